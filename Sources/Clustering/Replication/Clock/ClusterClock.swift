@@ -29,9 +29,9 @@ package struct ClusterClock {
     /// clocks run at the same rate, so an offset that drops by more than this means that the peer's clock was set back.
     private static let latency: Int64 = 100
 
-    /// The milliseconds by which the local clock may be ahead of the median and still be used. Peers appear to lag by
-    /// the age of their heartbeats, especially after startup. A clock that followed them would jump forward when faster
-    /// heartbeats arrive, and expire messages early.
+    /// The milliseconds by which the local clock may be ahead of the cluster's median and still be used. Heartbeat
+    /// delay makes the peers' clocks look slow, especially after startup. The median then jumps forward when faster
+    /// heartbeats arrive, so following it strictly would expire messages early.
     package static let agreement: Int64 = 1_000
 
     package init() {}

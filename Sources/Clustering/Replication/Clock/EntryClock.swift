@@ -41,7 +41,7 @@ package final class EntryClock {
 
     private func knowsTime(_ replica: Replica, now: Instant) -> Bool {
         if cluster.isKnown || now >= waitEnd(of: replica) { return true }
-        // Do not wait for peers' clocks if no peer is reachable: they are lost, or only node-local groups are led.
+        // Use the local clock at once if no peer is reachable, because no other clock readings can arrive.
         return !shard.peerNodes.contains { peer in shard.peers[peer].map { $0.isLinked || $0.isUp } ?? false }
     }
 
@@ -56,7 +56,7 @@ package final class EntryClock {
         if nextDeadline <= shard.now { proposeWaiting() }
     }
 
-    /// Schedules the groups that have pending commands. Those that still have to wait set the deadline again.
+    /// Retries the commands that were waiting for the peers' clock readings. A group that must still wait sets a timer.
     private func proposeWaiting() {
         nextDeadline = .distantFuture
         for replica in shard.allReplicas where replica.hasPending { shard.enqueue(replica) }

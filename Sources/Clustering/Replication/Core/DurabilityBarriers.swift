@@ -4,14 +4,14 @@ package import Raft
 
 /// Holds back Raft messages and durability notifications until the records that they depend on are durable.
 ///
-/// A shard's records reach the node log in order, so one write ticket per tick is enough. A ticket completes when the
-/// records of its tick and of all earlier ticks are durable.
+/// A shard's records reach the disk in order, so each tick's log write needs only one ID, its *ticket*. A ticket
+/// completes when the records of its tick and of all earlier ticks are durable.
 package struct DurabilityBarriers {
     /// A notification that the shard handles once the tick's records are durable.
     package enum Notice {
         case entries(GroupID, term: Term, through: LogIndex)
         case hardState(GroupID, HardState)
-        /// The record that drops these entries is durable, so their space can be released.
+        /// The truncation or group removal that dropped these entries is durable, so their disk space can be freed.
         case unneeded([EntryLocation])
         /// The record that completes a locally taken snapshot is durable.
         case snapshot(GroupID)

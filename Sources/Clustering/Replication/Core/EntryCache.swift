@@ -46,7 +46,7 @@ package struct EntryCacheBudget {
     /// Identifies a cached entry. The term distinguishes it from an entry that replaced it after a truncation.
     package typealias Arrival = (group: GroupID, index: LogIndex, term: Term)
 
-    /// The eviction queue is not searched for stale items while it is shorter than this.
+    /// Below this length, the eviction queue is not scanned for entries that have already left the cache.
     private static let fewItems = 4_096
 
     /// The byte limit for the cached entries of all groups. Entries that are not durable yet may exceed it.

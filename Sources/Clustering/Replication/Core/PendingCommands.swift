@@ -1,7 +1,7 @@
 package import Primitives
 
-/// Commands for the state machine of a group. Proposals concatenate: the headers of several, followed by their bodies
-/// in the same order, form one entry.
+/// A batch of commands for a group's state machine. Several batches can share one log entry, which then holds all their
+/// headers, followed by all their bodies in the same order.
 package struct Proposal: Sendable {
     package var headers: Bytes
     package var bodies: Bytes

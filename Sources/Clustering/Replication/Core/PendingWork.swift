@@ -3,9 +3,9 @@ import Primitives
 struct PendingWork {
     /// Groups with commands to propose or entries to apply in this tick.
     var queued = Ring<GroupID>()
-    /// Groups that accepted a suspected node as their leader during a Raft step.
+    /// Groups that have just accepted a leader that the failure detector suspects. They drop it after the Raft step.
     var suspectedAgain: [GroupID] = []
-    /// Groups whose replica may now vote or lead. The leader must be told, because an idle one sends no appends.
+    /// Groups whose local replica has regained the right to vote or lead, and has yet to tell its leader.
     var permitted: [GroupID] = []
     /// Appends that wait for a congested peer link or for the next tick.
     var postponedAppends: [(group: GroupID, to: NodeID)] = []
@@ -13,7 +13,7 @@ struct PendingWork {
     var awaitingDisk: Set<GroupID> = []
     /// Recently active groups, which the next periodic sweep checks for retransmissions and snapshots.
     var sweep = GroupBatchTimer()
-    /// Groups that this node leads and that have deferred appends; see `ThriftyReplication`.
+    /// Groups that this node leads and that are delaying appends to followers not needed for the quorum.
     var spares = GroupBatchTimer()
     /// Groups that this node leads, ordered by the next timeout of their state machines.
     var timeouts = DeadlineQueue<GroupID>()

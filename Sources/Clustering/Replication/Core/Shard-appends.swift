@@ -5,7 +5,7 @@ import Raft
 extension Shard {
     /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
     func send(_ order: OutgoingAppend, of replica: Replica) {
-        // Do not send the log to a node that runs on another data directory than the group's configuration names.
+        // A member is a node with a specific data directory. Do not replicate to a node that runs on an unexpected one.
         guard follows(order.to, replica) else { return }
         guard replica.leadership?.waitingAppends[order.to]?.isEmpty ?? true else {
             replica.leadership?.waitingAppends[order.to]?.append(order)
@@ -21,8 +21,8 @@ extension Shard {
     /// No further entries are added to a message once it holds this many bytes.
     private static let appendLimit = 1 << 20
 
-    /// Sends the entries that are in memory, in messages of bounded size. Returns the remainder, which must be read
-    /// from disk or does not fit the peer link or this tick.
+    /// Sends an append's cached entries, in messages of bounded size. Returns the rest of the append if an entry must
+    /// be read from disk, the peer link is congested, or this tick's byte limit is reached.
     private func sendAvailable(_ order: OutgoingAppend, of replica: Replica) -> OutgoingAppend? {
         var rest = order.append
         while true {
@@ -90,8 +90,8 @@ extension Shard {
         }
     }
 
-    /// Reserves every second tick for appends while some are postponed. Client commands are sent first in a tick, and
-    /// could otherwise starve them.
+    /// Reserves every second tick for a peer's postponed appends. Forwarded client commands are sent first in a tick,
+    /// so they could otherwise use up the peer's byte limit every time.
     func alternateWithCommands() {
         for peer in peerNodes {
             guard let state = peers[peer], !state.isBackedUp else { continue }

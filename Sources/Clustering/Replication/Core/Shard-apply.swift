@@ -33,8 +33,9 @@ extension Shard {
         return bytes < configuration.bytesInFlightLimit
     }
 
-    /// Returns the unsynced bytes at which a leader stops proposing. A busy queue stops at half of the limit, leaving
-    /// the rest to followers. A queue with no unsynced entries gets the full limit, so that others cannot starve it.
+    /// Returns how many bytes may wait for the disk before this leader stops proposing. A busy queue stops at half of
+    /// `backlogLimit`, which leaves room for the groups that this node follows. A queue with no unsynced entries gets
+    /// the full limit, so that busy queues cannot starve it.
     private func proposalBacklogLimit(of replica: Replica) -> Int {
         if replica.isVolatile { return configuration.backlogLimit / 4 * 3 }
         let isWritten = replica.raft.durableIndex >= replica.raft.lastIndex
@@ -94,7 +95,7 @@ extension Shard {
         guard replica.machine != nil else { return }
         let before = replica.applied
         applyCommitted(replica, &budget)
-        // Entries from the disk can be applied long after their commit, and a snapshot may be due then.
+        // Check soon whether a snapshot is due. Entries read from disk may be applied long after the group went idle.
         if replica.applied > before { stayActive(replica) }
         if replica.isCatchingUp { lifecycle.noteReplay(replica, Int(replica.applied - before)) }
     }
@@ -127,11 +128,11 @@ extension Shard {
         replica.machine?.apply(entry, now: now)
         awaitTimeout(replica)
         if entry.index == replica.leadership?.noop {
-            // Update the readiness now: if all followers replied while the log was being read, no Raft step follows.
+            // Mark the new leader as caught up. Raft steps normally do that, but an idle group may have no more.
             readiness.noteProgress(replica)
             membership.review(replica)
             replica.machine?.startServing()
-            // Do not pass on a leadership that was just transferred here: the sender may be draining too.
+            // A draining node gives up a new leadership, unless it came by transfer: two such nodes would ping-pong.
             if balancer.isDraining && !replica.raft.isTransferCandidacy { balancer.handOver(replica) }
         }
         if entry.header.kind == .configuration || entry.group == .topology { readiness.checkRejoined() }

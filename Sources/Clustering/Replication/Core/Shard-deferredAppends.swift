@@ -1,9 +1,10 @@
 import Primitives
 import Raft
 
-// Thrifty replication. Followers that the quorum does not need receive entries later and in batches, which saves most
-// of their syncs and wake-ups. If the quorum is slow, such a follower is sent the entries early and replaces the slow
-// one. While the quorum stays slow because all nodes are busy, nothing is deferred, which takes fewer messages.
+// Thrifty replication: a leader sends new entries at once only to enough followers for a quorum. The others get them
+// later in batches, which saves most of their syncs and wake-ups. If a commit is slow, they are sent the entries early,
+// and the leader picks other followers for the quorum. While commits stay slow because all nodes are busy, all
+// followers get entries at once, which then takes fewer messages.
 extension Shard {
     /// Returns the followers that are sent the next entry immediately. Deferring large entries would save little.
     func recipients(_ replica: Replica) -> RaftCore.Recipients {
@@ -54,7 +55,7 @@ extension Shard {
     func flushDeferred(_ replica: Replica) {
         replica.thrifty.release()
         step(replica) { $0.sendDeferredAppends(into: &$1) }
-        // The periodic sweep retransmits the appends if they are lost.
+        // Keep the group under the retransmission timer, in case the appends just sent are lost.
         activate(replica)
     }
 }

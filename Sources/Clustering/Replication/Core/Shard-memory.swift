@@ -3,8 +3,8 @@ import Primitives
 
 // Evicts entries from the cache when they are no longer needed or the cache exceeds its limit.
 extension Shard {
-    /// Evicts entries that the snapshot covers, up to the first one still in use. If the state machine refers to no
-    /// entry, evicts all that are applied and durable. A leader keeps the entries that a follower lacks.
+    /// Evicts cached entries up to the snapshot index, stopping at the first that the state machine still needs. If it
+    /// needs none, as in an empty queue, evicts all applied, durable entries. A leader keeps what a follower lacks.
     func dropUnneeded(_ replica: Replica) {
         guard !replica.tail.isEmpty else { return }
         let base = replica.locations.base
@@ -27,8 +27,8 @@ extension Shard {
                 cache.dropOldest()
                 continue
             }
-            // An entry that is not durable must stay, and later arrivals are not durable either. Unapplied entries are
-            // evicted, so that a leaderless group cannot pin the node's memory.
+            // Stop evicting at the first entry that is not on disk yet; newer ones are not either. Unapplied entries
+            // may be evicted, so that a leaderless group cannot pin the node's memory.
             guard cache.isExceeded, oldest.index < replica.locations.end else { break }
             cache.dropOldest()
             cache.freed(replica.tail.dropFirst())

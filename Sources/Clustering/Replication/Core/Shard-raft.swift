@@ -21,10 +21,11 @@ extension Shard {
         reportEligibility()
     }
 
-    /// The replica may now vote or lead, which its leader has to be told.
+    /// Schedules a message that tells the leader that this replica has regained the right to vote or lead.
     func eligibilityChanged(_ replica: Replica) { pendingWork.permitted.append(replica.group) }
 
-    /// Repeats the acknowledgement of followers that may now vote or lead. An idle leader would not ask again.
+    /// Makes followers that have regained the right to vote or lead say so, by resending their last append reply. An
+    /// idle leader sends no appends, so it would not find out otherwise.
     func reportEligibility() {
         while let group = pendingWork.permitted.popLast() {
             guard let replica = replicas[group], let leader = replica.knownLeader, leader != node else { continue }
@@ -72,7 +73,7 @@ extension Shard {
         for order in ready.appends { send(order, of: replica) }
         for node in ready.snapshotNeeded { snapshotSender.offer(replica, to: node) }
         if let change = ready.leader { leaderChanged(replica, to: change.leader) }
-        // Installing a snapshot of the metadata creates replicas, whose steps overwrite `ready`.
+        // Copy the step's results first: installing a metadata snapshot runs other Raft steps, which overwrite `ready`.
         let readable = ready.readable
         let failedReads = ready.failedReads
         let violations = ready.violations
@@ -99,7 +100,7 @@ extension Shard {
         if replica.isVolatile { treatAsDurable(replica, hardState, persisted) }
     }
 
-    /// Reports records to Raft as durable at once, for a volatile group, which does not have to survive its node.
+    /// Tells Raft that records are durable without waiting for the disk. Only for groups that do not survive a restart.
     private func treatAsDurable(_ replica: Replica, _ hardState: HardState?, _ entries: ClosedRange<LogIndex>?) {
         guard hardState != nil || entries != nil else { return }
         step(replica) { core, ready in
@@ -123,7 +124,7 @@ extension Shard {
     private func truncate(_ replica: Replica, from index: LogIndex) {
         precondition(index > replica.applied, "an applied entry is never truncated")
         output.records.append(.truncate(group: replica.group, from: index))
-        // On disk, the truncation also drops the entries received in a snapshot transfer.
+        // Abandon any incoming snapshot, because the truncation record also drops the entries received with it.
         snapshotReceiver.abandon(replica)
         cache.freed(replica.tail.truncate(from: index))
         barriers.add(.unneeded(replica.locations.truncate(from: index)))
@@ -188,7 +189,7 @@ extension Shard {
         } else {
             if leader != node { replica.election.lastLeader = nil }
             balancer.leaderElected(replica)
-            // Keep the election backoff if the leader still answers although the failure detector suspects it.
+            // Reset the election backoff, unless the failure detector suspects the new leader.
             if leader == node || !(leader.flatMap { peers[$0]?.isSuspected } ?? false) { replica.election.attempts = 0 }
         }
         output.leaderChanges.append((replica.group, leader, replica.raft.term))
@@ -239,7 +240,7 @@ extension Shard {
         if replica.damaged.arrived(location) { return repair.entryDurable(location, replica) }
         guard replica.term(at: location.index) == location.term else { return release(location) }
         if replica.locations.append(location) { return }
-        // The entry was written twice. Keep the new copy: the old one may precede a truncation that recovery replays.
+        // The entry is on disk twice. Keep the new copy: a truncation record between the two would void the old one.
         if let old = replica.locations[location.index], replica.move(old, to: location) {
             release(old)
         } else {
@@ -266,7 +267,7 @@ extension Shard {
 
     func received(raft content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
         let (message, entries) = try Shard.decodeRaft(content, group: group)
-        // A message for an unknown group never creates it; but its creation may be committed and not applied yet.
+        // If the group is unknown here, its creation may be committed but not applied yet, so apply the metadata now.
         if replicas[group] == nil { applyTopologySoon() }
         guard let replica = replicas[group] else { return }
         // A request may come from a member of a newer configuration. Replies count only from known members.
@@ -289,7 +290,7 @@ extension Shard {
             if !entries.isEmpty {
                 // The metadata group has a higher limit, so that busy queues cannot block its replication.
                 let limit = configuration.backlogLimit + (replica.group == .topology ? configuration.catchUpLimit : 0)
-                // Accept a duplicate append even over the limit: it needs no space, and its commit index is not resent.
+                // Drop new entries if the disk backlog is full. Accept duplicates: they may carry a new commit index.
                 guard barriers.entryBytes <= limit || replica.term(at: append.lastIndex) == append.entriesTerm else {
                     return
                 }
@@ -344,7 +345,7 @@ extension Shard {
 }
 
 extension RaftMessage {
-    /// Whether the message is a reply. A reply counts only if its sender runs on the data directory of a group member.
+    /// Whether the message is a reply to a pre-vote, a vote request or an append.
     fileprivate var isAnswer: Bool {
         switch self {
         case .preVoteReply, .voteReply, .appendReply: true

@@ -81,7 +81,7 @@ extension Shard {
                 continue
             }
             stayActive(replica)
-            // While the peer link is backed up, the append may not have left yet.
+            // Restart the retransmission timeout while the peer link is congested: the append may still be queued here.
             guard let heard = replica.followers.heard[peer], !(peers[peer]?.isBackedUp ?? false) else {
                 replica.followers.heard[peer] = now
                 replica.followers.backoff[peer] = nil

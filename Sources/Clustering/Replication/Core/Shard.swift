@@ -127,8 +127,8 @@ package final class Shard {
     /// Whether a group is assigned to this shard, regardless of whether the node has a replica of it.
     func hosts(_ group: GroupID) -> Bool { layout.shard(of: group) == number }
 
-    /// Whether the local metadata has applied the entry that registers this process. Until then old entries are being
-    /// replayed, and the metadata may show what was revoked long ago.
+    /// Whether the local metadata has applied the entry that records this node's current start. Until then the node is
+    /// replaying old entries, so the metadata may still show things that were deleted or revoked long ago.
     package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
     /// The members that founded the cluster; empty before that.
@@ -156,8 +156,8 @@ package final class Shard {
     /// Returns the position in `groups` at which a group is or would be inserted.
     func position(of group: GroupID) -> Int { groups.partitioningIndex { $0 >= group } }
 
-    /// Returns the leader of a group and its term, as far as this node knows. For a group without a replica here and
-    /// without an announced leader, returns a member that is up and can redirect, with term 0.
+    /// Returns a group's leader and term, as far as this node knows. If this node has no replica and has not been told
+    /// of a live leader, returns any live member with term 0. That member can redirect requests to the leader.
     package func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
         if let replica = replicas[group] { return (replica.knownLeader, replica.raft.term) }
         if let known = workers.leaders.leader(of: group, isUp: isUp) { return known }
@@ -172,7 +172,7 @@ package final class Shard {
         self.now = now
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
         lifecycle.create(.topology, GroupDescriptor(members: members, preferredLeader: first))
-        // The metadata may already list queues, if only the metadata group's creation record was lost to damage.
+        // If disk damage lost only the metadata group's creation record, the recovered metadata already lists queues.
         hostQueuesOfMetadata()
     }
 
@@ -203,7 +203,7 @@ package final class Shard {
         pendingWork.queued.append(replica.group)
     }
 
-    /// Records activity of the replica, and includes it in the next periodic sweep.
+    /// Marks the replica as recently active, so that it is checked for retransmissions and snapshots.
     func activate(_ replica: Replica) {
         replica.election.lastActivity = now
         stayActive(replica)

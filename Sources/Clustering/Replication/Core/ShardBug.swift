@@ -7,9 +7,9 @@
 package enum ShardBug: Sendable {
     /// A node counts as a group member even if it runs on another data directory than the configuration names.
     case acceptsAnyStore
-    /// After the loss of a majority, survivors that have not reported yet count as having empty logs.
+    /// After a majority of disks is lost, replicas campaign without waiting to learn the other survivors' log lengths.
     case skipsSurvivorReports
-    /// Nodes connect without comparing their start histories, so a restored data directory can go unnoticed.
+    /// Connecting nodes do not compare their lists of past node starts, so a restore from a backup can go unnoticed.
     case mergesHistories
     /// A former leader with a damaged entry campaigns without waiting for the other replicas.
     case campaignsWhileDamaged

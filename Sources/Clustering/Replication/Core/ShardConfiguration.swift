@@ -15,11 +15,11 @@ package struct ShardConfiguration: Sendable {
     package var entriesInFlightLimit = 4
     /// Commands wait once a group's uncommitted entries reach this size. The last entry may exceed the limit.
     package var bytesInFlightLimit = 4 << 20
-    /// Bytes that one tick sends to one peer, or to one gateway; the last message may exceed it.
+    /// Bytes that one tick sends to one peer, or to the clients of one event loop; the last message may exceed it.
     package var tickBytesLimit = 8 << 20
     /// The most entries that one tick applies, so that a long replay does not hold the loop.
     package var applyLimit = 2_048
-    /// Staggers the campaigns after a leader is lost: the successor of rank k waits k steps.
+    /// Staggers elections. A leader ranks its followers, and if it fails, follower k waits k times this to campaign.
     package var rankStep = Interval.milliseconds(15)
     /// The base delay before a failed campaign is retried. The first three retries normally wait only `rankStep`.
     package var campaignRetry = Interval.milliseconds(50)
@@ -39,15 +39,15 @@ package struct ShardConfiguration: Sendable {
     package var spareBytesLimit = 256 << 10
     /// Deferred appends are sent early if the quorum makes no progress for this long.
     package var slowQuorumDelay = Interval.milliseconds(2)
-    /// The longest time for which a repeatedly slow quorum suspends thrifty replication.
+    /// After slow commits, a leader sends entries to all followers at once, not just a quorum, for at most this long.
     static let thriftyPauseLimit = Interval.seconds(1)
     /// The interval at which active groups are checked for retransmissions, and the commit index is broadcast.
     package var sweepInterval = Interval.milliseconds(20)
     /// A silent node's sessions are closed, and its node-local queues deleted, after this time
     /// (`consumer_disconnected_timeout`).
     package var sessionExpiry = Interval.seconds(60)
-    /// A silent node's MQTT clients count as disconnected after this time. So does a process that has closed its
-    /// connections, if no other node can confirm that it has ended.
+    /// A silent node's MQTT clients count as disconnected after this time. A node that has closed its connections also
+    /// counts as gone after this time, if there is no third node to confirm that its process has ended.
     package var lossDelay = Interval.seconds(3)
     /// How long a node must be silent before other clients can take over its clients' exclusive resources.
     package static let takeoverDelay = Interval.seconds(5)
@@ -74,22 +74,22 @@ package struct ShardConfiguration: Sendable {
 
     package init() {}
 
-    /// Bytes of stored data in flight to one peer that is catching up. The peer may catch up from several leaders at
-    /// once, and its disk backlog also needs space for new entries.
+    /// The most bytes of old entries and snapshots in flight to one lagging peer. This is only part of `backlogLimit`,
+    /// because the peer's disk must also take new entries and other leaders' catch-up data.
     package var catchUpLimit: Int { shardShare(of: backlogLimit / 4) }
 
     /// The most concurrent election campaigns on one shard, which is its share of the node's limit.
     var shardCampaignLimit: Int { max(campaignLimit / shards, min(campaignLimit, 64)) }
 
-    /// Raises `stallLimit` so that leaders survive a fault too short for the failure detector. TCP backs off
-    /// exponentially, so a connection can stay silent for twice as long as the network was down.
+    /// Raises `stallLimit`, so that leaders do not step down in a network outage shorter than the failure timeout. TCP
+    /// backs off exponentially, so a connection can stay silent for twice as long as the network was down.
     package mutating func fit(failureTimeout: Interval) { stallLimit = max(stallLimit, failureTimeout * 2) }
 
     /// Divides a limit on the traffic to one peer among the shards, leaving each enough to saturate a fast network.
     private func shardShare(of bytes: Int) -> Int { max(bytes / shards, min(bytes, 2 << 20)) }
 
-    /// Lowers the bounds to their shares of a node's memory limit. Entries that wait for the disk are part of the
-    /// cache, so the two shares overlap.
+    /// Caps the entry cache, the disk backlog and the read buffers at fractions of the node's memory limit. Entries in
+    /// the disk backlog are also in the cache, so those two limits do not add up.
     package mutating func fit(memoryLimit: UInt64) {
         let memory = memoryLimit / UInt64(shards)
         func share(_ divisor: UInt64) -> Int { max(EntryHeader.sizeLimit, Int(clamping: memory / divisor)) }

@@ -3,7 +3,7 @@ import Topology
 
 /// What every component may use of its shard: the node's identity, the time, the replicas, the peers and the output.
 ///
-/// A component that needs more declares it in a protocol that refines this one. The shard owns its components and
+/// A component that needs more declares it in a protocol that refines `ShardContext`. The shard owns its components and
 /// outlives them.
 protocol ShardContext: AnyObject {
     var node: NodeID { get }

@@ -40,9 +40,10 @@ package struct ShardOutput: Sendable {
     package var topologyExpired: [UInt64] = []
     /// The results of checks that the metadata is up to date. `isConfirmed` is false after a timeout.
     package var metadataAnswers: [(requestID: UInt64, isConfirmed: Bool)] = []
-    /// Peers' requests that waited for a metadata index that is now applied. Answer each with `MetadataQueries.answer`.
+    /// Peers' requests to be told when this node has applied a metadata index, which it now has. Answer each with
+    /// `MetadataQueries.answer`.
     package var metadataSyncRequests: [MetadataSyncRequest] = []
-    /// Messages from other nodes to a gateway of this node.
+    /// Messages for the client-facing layer (gateway) of one of this node's event loops.
     package var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
     /// Entries to read back; each is answered by `EntryLoader.readCompleted`.
     package var reads: [ReadRequest] = []
@@ -106,7 +107,7 @@ package enum ShardEvent: Equatable, Sendable {
     case historiesDiverged(from: NodeID)
     /// This node has diverged from a peer that has a majority, so it must set its data aside and replicate it again.
     case historyAbandoned(for: NodeID)
-    /// The metadata group rejects this process's requests, because it knows a later incarnation of the node.
+    /// The metadata group rejects this process's requests, because it has recorded a higher start number for the node.
     case outrun(by: Incarnation)
     /// Groups that lost their majority wait until these nodes report their last log entries or are declared lost.
     case awaitsSurvivors([NodeID])

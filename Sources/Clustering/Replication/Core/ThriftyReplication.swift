@@ -7,9 +7,9 @@ package struct ThriftyReplication {
     /// When the oldest deferred entry was appended; nil if none is deferred.
     package private(set) var heldSince: Instant?
     package private(set) var heldBytes = 0
-    /// Selects the followers that form the quorum. It advances whenever the quorum is slow.
+    /// Selects which followers are sent entries immediately. It is incremented after a slow commit, to try others.
     private var turn: UInt64 = 0
-    /// The end of the pause after a slow quorum. Until then, all followers are sent entries immediately.
+    /// After a slow commit, all followers are sent entries immediately until this time.
     private var pausedUntil = Instant.zero
     /// How long deferring was last suspended. The time doubles with each consecutive slow quorum.
     private var pause = Interval.zero

@@ -49,12 +49,11 @@ package struct EventJournal: Sendable {
     package static let capacity = 16_384
 
     private var records = Ring<Record>()
-    /// The sequence number of the next event.
     package private(set) var next: UInt64 = 1
 
     package init() {}
 
-    /// The sequence number of the oldest retained event; `next` if the journal is empty.
+    /// The sequence number of the oldest retained event; `next` if there is none.
     package var first: UInt64 { next - UInt64(records.count) }
 
     package mutating func note(_ event: JournalEvent, at now: Instant) {

@@ -34,7 +34,7 @@ package struct LeadershipSummary: Sendable {
     /// A summary line is logged at the latest this long after its first leadership change.
     private static let maximumDelay = Interval.seconds(5)
 
-    /// The summary lines not logged yet, oldest first. There is at most one per cause: two for each node, plus two.
+    /// The pending log lines, oldest first. Each sums up the leader changes with one `Reason`, so the list stays short.
     private var lines: [Line] = []
 
     package init() {}

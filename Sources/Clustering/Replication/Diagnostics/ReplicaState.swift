@@ -19,9 +19,9 @@ package struct ReplicaState: Hashable, Sendable {
     package var isVoter: Bool
     /// The last index that is durable on this node.
     package var durable: LogIndex
-    /// Whether the replica may vote, which requires that none of its records is lost or unverified.
+    /// Whether the replica may vote. It may not if its disk may have lost a vote or an acknowledged entry.
     package var mayVote: Bool
-    /// Whether the log is verified. After a crash during a snapshot transfer, or a loss of entries, it is not at first.
+    /// False while the log must be checked against a leader's, after lost entries or a crash in a snapshot transfer.
     package var isJoined: Bool
     /// Whether the replica is lost when the node's process exits.
     package var isVolatile: Bool

@@ -12,7 +12,7 @@ package struct ShardTimes: Hashable, Sendable {
 }
 
 extension Shard {
-    /// Updates the journal, the leader's last progress time and the commit latency after the commit index advanced.
+    /// On a leader, records a commit's time and latency, and adds a term's first commit to the node's event history.
     func noteCommit(_ replica: Replica) {
         guard let leadership = replica.leadership else { return }
         if leadership.awaitsCommit { note(.committed(replica.group, replica.raft.term), of: replica) }

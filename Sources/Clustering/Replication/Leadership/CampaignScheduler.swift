@@ -22,12 +22,13 @@ protocol CampaignSchedulerHost: ShardContext {
 /// go first, idle groups use only some of the election slots, and no request is repeated while it is waiting for its
 /// answer.
 package final class CampaignScheduler {
-    /// How long the other nodes get for an election before a draining node or a damaged former leader takes part.
+    /// How long a draining node, or a former leader with a corrupt entry, delays its campaign so that others can win.
     private static let yieldDelay = Interval.seconds(1)
     private static let jitterLimit = Interval.milliseconds(5)
     /// A vote request counts as lost after this time, plus an allowance for the current load.
     private static let answerTimeout = Interval.seconds(1)
-    /// Idle groups that another node should lead campaign here once other nodes have won no election for this long.
+    /// When many groups lack a leader, this node leaves each idle group's election to the preferred candidate. It
+    /// campaigns itself once no other node has won an election for this long.
     private static let standbyDelay = Interval.milliseconds(250)
     /// The longest time for which an idle group waits for another node to win its election.
     private static let standbyLimit = Interval.seconds(15)
@@ -39,7 +40,7 @@ package final class CampaignScheduler {
     // Due campaigns that wait for an election slot, by priority. Those that are no longer due are skipped.
     private var urgent = Ring<GroupID>()
     private var idle = Ring<GroupID>()
-    /// Idle groups that another node should lead.
+    /// Leaderless idle groups for which this node delays its campaign, because another node is the preferred candidate.
     private var standby = Ring<(group: GroupID, since: Instant)>()
     private var standbyUntil = Instant.zero
     private var active = ActiveCampaigns()
@@ -72,7 +73,7 @@ package final class CampaignScheduler {
         )
     }
 
-    /// Schedules the campaign of a replica that has lost its leader. The delay grows with its successor rank.
+    /// Schedules a campaign after the leader is lost. Followers take turns, in the order that the old leader assigned.
     func scheduleAfterLeaderLoss(_ replica: Replica) {
         guard replica.election.attempts == 0 else {
             schedule(replica, campaignAfter: retryDelay(replica))
@@ -130,7 +131,7 @@ package final class CampaignScheduler {
         while active.count < limit, let group = urgent.popFirst() {
             if let replica = dueReplica(group) { run(replica) }
         }
-        // Groups that have waited too long for another node go first, so that retries cannot starve them.
+        // Campaign first for groups whose preferred candidate has not won in time, so that retries cannot starve them.
         runStandby { $0 + Self.standbyLimit <= shard.now }
         while active.count < idleLimit.value, let group = idle.popFirst() {
             guard let replica = dueReplica(group) else { continue }
@@ -167,7 +168,8 @@ package final class CampaignScheduler {
 
     private func isUrgent(_ replica: Replica) -> Bool { replica.election.isExpedited || replica.hasClients }
 
-    /// Whether this node should lead the group. Electing the preferred leader saves a second election for its return.
+    /// Whether this node should campaign first: it is the preferred leader, or next in line if that is unreachable.
+    /// Electing the preferred leader now saves a leadership transfer later.
     private func isFirstChoice(_ replica: Replica) -> Bool {
         let preferred = replica.descriptor.preferredLeader
         return shard.reaches(preferred) ? preferred == shard.node : replica.raft.successorRank == 0
@@ -192,8 +194,8 @@ package final class CampaignScheduler {
         guard shard.lossRecovery.allowsCampaign(replica) else {
             return schedule(replica, campaignAfter: shard.configuration.campaignRetry)
         }
-        // A draining node leaves leaderships to the others. It campaigns later, because they may lack the newest
-        // entries.
+        // A draining node lets the other nodes campaign first. It still campaigns later, because it may be the only one
+        // whose log is recent enough to win.
         if shard.balancer.isDraining, !replica.isAlone, replica.election.attempts == 0 {
             replica.election.attempts = 1
             return schedule(replica, campaignAfter: Self.yieldDelay)
@@ -208,8 +210,8 @@ package final class CampaignScheduler {
         schedule(replica, campaignAfter: retryDelay(replica))
     }
 
-    /// Lets the preferred leader of a new group campaign in the tick that creates it, so that its vote is synced
-    /// together with the record of the creation.
+    /// Lets a new group's preferred leader campaign immediately, so that one fsync covers both the group's creation
+    /// record and the node's vote for itself.
     func campaignAtOnce(_ replica: Replica) {
         guard !shard.balancer.isDraining, shard.hearsMajority(replica),
             !shard.histories.isIsolated || replica.peers.isEmpty
@@ -236,7 +238,7 @@ package final class CampaignScheduler {
     func received(_ message: RaftMessage, from node: NodeID, _ replica: Replica) {
         switch message {
         case .preVote(let request):
-            // Campaign sooner if the candidate's log is behind: it cannot get this vote, and may have clients waiting.
+            // A candidate with an older log cannot get this vote but may have clients waiting, so campaign here sooner.
             if (request.lastTerm, request.lastIndex) < (replica.raft.lastTerm, replica.raft.lastIndex) {
                 expedite(replica.group)
             }
@@ -244,7 +246,7 @@ package final class CampaignScheduler {
             // After granting a vote, postpone this replica's own campaign so that the candidate has time to win.
             replica.election.roundBegan = shard.now
             var delay = shard.configuration.rankStep * 4 + loadDelay + jitter()
-            // The target of a leadership transfer may be taking over many groups, so an idle group waits longer.
+            // In a leadership transfer the candidate may be taking over many groups. Give it more time for idle ones.
             if request.isTransfer, replica.group != .topology, !isUrgent(replica) {
                 delay = delay + shard.configuration.transferLimit
             }

@@ -2,16 +2,17 @@ package import Primitives
 
 /// Which nodes this node and each of its peers can reach.
 ///
-/// Clients' commands go directly to a queue's leader. When only one peer link is cut, the leader keeps its majority,
-/// but the clients of the node behind that link are not served. A leader therefore hands over to a voter that has
-/// reached more nodes for some time.
+/// Each node forwards its clients' commands directly to a queue's leader. If only the link between those two nodes is
+/// cut, the leader keeps its majority, but those clients are not served. A leader therefore hands over to a voter that
+/// has been connected to more nodes than the leader for some time.
 package struct Connectivity {
-    /// How long a peer must reach more nodes before leaderships move to it. Nodes notice failures at different times.
+    /// How long a peer must be connected to more nodes than this node before leaderships move to it. A brief difference
+    /// means nothing, because nodes notice a failure at different times.
     static let settlingTime = Interval.seconds(2)
 
     private(set) var own: Set<NodeID> = []
     private var reports: [NodeID: Set<NodeID>] = [:]
-    /// The peers that reach more or fewer nodes than this one, and since when.
+    /// The peers that are connected to more or fewer nodes than the local node is, and since when.
     private var differences: [NodeID: (isBetter: Bool, since: Instant)] = [:]
     /// When the leaderships are next checked for a better connected voter.
     var nextReview = Instant.distantFuture
@@ -19,7 +20,7 @@ package struct Connectivity {
     /// How many more nodes a peer reaches than this node does; zero if the peer has not reported.
     func advantage(of peer: NodeID) -> Int { reports[peer].map { $0.count - own.count } ?? 0 }
 
-    /// The peers that have reached more nodes than this one for at least `time`.
+    /// The peers that have been connected to more nodes than the local node for at least `time`.
     func betterPeers(for time: Interval, now: Instant) -> [NodeID] {
         differences.filter { $0.value.isBetter && now - $0.value.since >= time }.keys.sorted()
     }
@@ -34,7 +35,7 @@ package struct Connectivity {
     }
 
     /// Compares the nodes that each peer reaches with those that this node reaches now.
-    /// - Returns: the peers that reached fewer nodes for some time, have recovered, and may get their leaderships back.
+    /// - Returns: the peers that are no longer worse connected than this node, and so may get their leaderships back.
     mutating func update(own nodes: Set<NodeID>, now: Instant) -> [NodeID] {
         own = nodes
         var recovered: [NodeID] = []

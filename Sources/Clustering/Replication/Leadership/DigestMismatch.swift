@@ -1,23 +1,23 @@
 package import Primitives
 
-/// Tracks how long a peer's leadership digest has differed from the one that this node expects.
+/// Tracks how long a peer's digest (a hash of the groups that it leads) has differed from what this node expects.
 ///
-/// A leadership that ended unnoticed causes a constant difference. Queue churn causes a harmless difference that keeps
-/// changing, and repeatedly comparing thousands of groups would then cost more than the churn itself.
+/// If the peer stepped down unnoticed, the difference is constant. Creating and deleting queues causes a harmless
+/// difference that keeps changing. That is tolerated for longer, because comparing thousands of groups is costly.
 package struct DigestMismatch: Sendable {
-    /// The timeout is multiplied by this factor while the difference between the leadership digests keeps changing.
+    /// Two nodes' hashes of who leads which group may differ this many times longer if the difference keeps changing.
     private static let changingFactor: UInt64 = 20
 
     private var difference: UInt64 = 0
-    /// When the difference between the two digests last changed.
+    /// When `difference`, the XOR of the reported and expected hashes of the groups that the peer leads, last changed.
     private var since = Instant.zero
-    /// When the leadership digests began to differ.
+    /// When the peer's hash of the groups that it leads began to differ from the hash that this node expects.
     private var began = Instant.zero
 
     package init() {}
 
-    /// Records the XOR of the two digests. Returns true, and restarts the timeout, if they have differed for so long
-    /// that the groups' leaders should be compared one by one.
+    /// Records the XOR of the reported and the expected hash of the groups that a peer leads. Returns true, and
+    /// restarts the timeout, if they have differed for so long that the groups' leaders should be compared one by one.
     package mutating func lasts(_ newest: UInt64, timeout: Interval, now: Instant) -> Bool {
         if difference == 0 { began = now }
         if difference != newest { since = now }

@@ -13,17 +13,17 @@ protocol LeaderDirectoryHost: ShardContext {
 
 /// Keeps the nodes' knowledge of who leads each group in agreement.
 ///
-/// Heartbeats carry a digest of the leaderships that two nodes share, which reveals one that has ended unnoticed. Nodes
-/// without a replica of a queue are sent announcements, because they forward their clients' commands to its leader.
+/// Each heartbeat carries a *digest*: a hash of the groups that the sender leads and the receiver follows. A mismatch
+/// reveals a leader that has stepped down unnoticed. A leader also announces itself to the nodes without a replica of
+/// its queue, because they forward their clients' commands to it.
 package final class LeaderDirectory {
-    /// How long two nodes' leadership digests may differ, as during an election, before their groups are compared.
+    /// How long two nodes' hashes of who leads which group may differ, as in an election, before they compare lists.
     private static let mismatchTimeout = Interval.milliseconds(250)
 
     private unowned let shard: any LeaderDirectoryHost
-    /// The announced leaders of queues.
     private var announced: [GroupID: (node: NodeID, term: Term)] = [:]
     private var haveDigestsChanged = true
-    /// The leadership digests that each worker shard has reported, by peer.
+    /// By peer and worker shard, the hashes of the groups that this node leads and of those that the peer leads.
     private var workerDigests: [NodeID: [Int: LeadershipDigests]] = [:]
 
     init(_ shard: any LeaderDirectoryHost) { self.shard = shard }
@@ -50,13 +50,13 @@ package final class LeaderDirectory {
     }
 
     private func notify(_ peer: NodeID, of led: [Replica]) {
-        // Older releases reject announcements. Go by the peer's handshake, because the local metadata may be behind.
+        // Older releases reject leader announcements. Take the peer's version from its handshake; the metadata may lag.
         guard !led.isEmpty, shard.linkedPeer(peer, knows: .membership) else { return }
         send(.leaderAnnouncement, leaderships: led.map { ($0.group, $0.raft.term) }, to: peer)
     }
 
     func receive(announcement content: Bytes, from node: NodeID) throws(DecodingFailure) {
-        // An empty announcement asks this node to hand back the groups whose preferred leader is the sender.
+        // An empty list of leaderships is a request to hand back the groups whose preferred leader is the sender.
         if content.isEmpty { shard.balancer.scheduleReturn(of: node) }
         for (group, term) in try Self.decodeLeaderships(content)
         where shard.hosts(group) && !shard.topology.isDeleted(group) {
@@ -68,13 +68,13 @@ package final class LeaderDirectory {
 
     // MARK: Digests
 
-    /// Returns whether a leadership digest has changed since the last call.
+    /// Returns whether the hashes of who leads which group, which heartbeats carry, have changed since the last call.
     func takeDigestChange() -> Bool {
         defer { haveDigestsChanged = false }
         return haveDigestsChanged
     }
 
-    /// Returns the digest for heartbeats to a peer. It covers the groups that this node leads and the peer follows.
+    /// Returns the hash of the groups that this node leads and the peer follows, to be sent in heartbeats.
     package func digest(for peer: NodeID) -> UInt64 { nodeDigests(for: peer).led }
 
     func ownDigests(for peer: NodeID) -> LeadershipDigests { shard.peers[peer]?.digests ?? LeadershipDigests() }
@@ -90,8 +90,8 @@ package final class LeaderDirectory {
         }
     }
 
-    /// Compares the leadership digest in a peer's heartbeat with the groups that the peer is believed to lead. After a
-    /// lasting difference, the groups are compared one by one.
+    /// Checks the hash in a peer's heartbeat against the groups that this node believes the peer to lead. If the
+    /// mismatch lasts, the two nodes compare the groups one by one.
     package func receive(digest: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
         guard let peer = shard.peers[node], !peer.isForeign else { return }
@@ -116,7 +116,7 @@ package final class LeaderDirectory {
         return mix.next()
     }
 
-    /// Records the leader of a replica and updates the leadership digests.
+    /// Records a replica's leader, and updates the hashes with which heartbeats check that nodes agree on the leaders.
     func setLeader(of replica: Replica, from old: NodeID?, to new: NodeID?) {
         if let old { toggleDigest(replica, leader: old, term: replica.election.term) }
         replica.election.leader = new
@@ -134,13 +134,13 @@ package final class LeaderDirectory {
         }
     }
 
-    /// Adds a group that this node leads to the leadership digest for one follower, or removes it.
+    /// Adds a group to the hash of the groups that this node leads and `peer` follows, or removes it if present.
     func toggleFollower(_ replica: Replica, _ peer: NodeID) {
         haveDigestsChanged = true
         shard.peers[peer]?.digests.led ^= Self.digest(replica.group, replica.election.term)
     }
 
-    /// Adds a group to the leadership digests of a new peer, which leads or follows it.
+    /// Adds a group to the hashes with which this node and a new peer check that they agree on who leads.
     func toggleDigest(of replica: Replica, for peer: NodeID) {
         guard replica.knownLeader == peer else { return toggleFollower(replica, peer) }
         haveDigestsChanged = true
@@ -152,8 +152,8 @@ package final class LeaderDirectory {
         send(.leadershipRequest, leaderships: believed.map { ($0.group, $0.election.term) }, to: node)
     }
 
-    /// Answers a peer's list of the groups that it believes this node to lead. Wrong ones are denied, and missing ones
-    /// are sent an append.
+    /// Checks a peer's list of the groups that it believes this node to lead. Replies with those that this node does
+    /// not lead. For a led group missing from the list, sends an append, from which the peer learns the leader.
     func receive(request content: Bytes, from node: NodeID) throws(DecodingFailure) {
         let believed = try Self.decodeLeaderships(content)
         var named: Set<GroupID> = []

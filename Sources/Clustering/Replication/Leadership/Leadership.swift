@@ -22,7 +22,6 @@ final class Leadership {
     var pending = PendingCommands()
     /// The entry whose commit latency is being measured, and when it was proposed.
     var timed: (index: LogIndex, since: Instant)?
-    /// The last measured commit latency.
     var commitTime = Interval.zero
     /// Entries with traced messages that some member has not stored yet.
     var traced: [TracedEntry] = []

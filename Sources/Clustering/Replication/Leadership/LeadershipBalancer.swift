@@ -67,7 +67,7 @@ package final class LeadershipBalancer {
             } else {
                 returnLeadership(of: replica)
             }
-            // Count the transfer as running beyond its timeout, because a busy target's election can take longer.
+            // Count the transfer against the concurrency limit even after it times out: a busy target may need longer.
             if let end = replica.leadership?.transferEndsAt { transfers.begin(group, until: end + Self.returnRetry) }
         }
     }
@@ -180,8 +180,8 @@ package final class LeadershipBalancer {
         requestLeaderships(from: shard.peerNodes)
     }
 
-    /// Handles a new leader. If this node is the preferred leader, it asks for the leadership back, because only it
-    /// knows whether it is being drained.
+    /// Handles a group's new leader. If this node is the preferred leader but another won, it will ask for a transfer.
+    /// The winner waits to be asked, because it cannot know whether this node is being drained.
     func leaderElected(_ replica: Replica) {
         transfers.end(replica.group)
         if isMisplaced(replica) { claims.add(replica.group, now: shard.now) }
@@ -191,7 +191,7 @@ package final class LeadershipBalancer {
     private func isMisplaced(_ replica: Replica) -> Bool {
         guard !replica.isLeader, replica.group != .topology else { return false }
         return shard.topology.queue(group: replica.group)?.preferredLeader == shard.node
-            // Check the group's own configuration too, because the metadata may still be replaying.
+            // Also check the preferred leader in the Raft configuration: just after a start, the metadata may be stale.
             || replica.descriptor.preferredLeader == shard.node
     }
 
@@ -259,7 +259,7 @@ package final class LeadershipBalancer {
             && shard.reachableVoters(of: replica).contains(peer)
     }
 
-    /// Whether the preferred leader could take over at once and would reach as many nodes as this one.
+    /// Whether the preferred leader could take over at once, and is connected to at least as many nodes as this node.
     private func isDue(_ replica: Replica, for peer: NodeID) -> Bool {
         guard replica.isServing, !replica.isReconciling, replica.leadership?.transferEndsAt == nil,
             isPreferred(peer, by: replica), mayLead(peer, replica), connectivity.advantage(of: peer) >= 0
@@ -305,7 +305,7 @@ package final class LeadershipBalancer {
         returns.add(shard.allReplicas.filter { betterConnectedVoter(of: $0) != nil }.map(\.group), now: shard.now)
     }
 
-    /// Returns a voter that could take over and has reached more nodes than this leader for the settling time.
+    /// Returns a voter that could take over and has been connected to more nodes than this leader for `settlingTime`.
     private func betterConnectedVoter(of replica: Replica) -> NodeID? {
         guard replica.isServing, connectivity.hasBetterPeer, let voter = bestSuccessor(of: replica) else {
             return nil
@@ -314,8 +314,8 @@ package final class LeadershipBalancer {
         return better.contains(voter) ? voter : nil
     }
 
-    /// The number of this shard's queues that the node cannot serve, because their leader is probably on a node that
-    /// only others can reach.
+    /// The number of this shard's queues that a partial partition makes unavailable here: their leader is probably on a
+    /// node that the peers can reach but this node cannot.
     var partitionedQueues: Int {
         guard shard.campaigns.leaderlessGroups > 0,
             !connectivity.betterPeers(for: Self.partitionTimeout, now: shard.now).isEmpty

@@ -1,7 +1,6 @@
 import Primitives
 
-/// The queues whose preferred leader is this node and that another node leads. The node asks for them until it leads
-/// them.
+/// The queues that prefer this node as their leader but are led elsewhere. This node keeps asking for their transfer.
 struct LeadershipClaims {
     /// The delay before asking for leaderships back, so that one request covers many elections.
     private static let firstDelay = Interval.seconds(1)
@@ -17,7 +16,7 @@ struct LeadershipClaims {
         groups.insert(group)
     }
 
-    /// Keeps the groups that another node still leads, in no particular order, and sets the time of the next request.
+    /// Forgets the groups that this node no longer needs to take over, and schedules the next request for the rest.
     mutating func renew(until time: Instant, keeping isMisplaced: (GroupID) -> Bool) {
         groups = groups.filter(isMisplaced)
         next = groups.isEmpty ? .distantFuture : time

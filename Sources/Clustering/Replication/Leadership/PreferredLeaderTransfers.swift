@@ -16,7 +16,7 @@ package struct PreferredLeaderTransfers {
 
     package mutating func expect(_ node: NodeID, at time: Instant) { nodes.insert(node, at: time) }
 
-    /// Schedules another check of a node that could not take over yet. One retry serves all groups.
+    /// Schedules another attempt to hand leaderships to a node that was not ready. One attempt covers all its groups.
     mutating func retry(_ node: NodeID, at time: Instant) {
         guard retries[node] == nil else { return }
         retries[node] = time
@@ -30,7 +30,7 @@ package struct PreferredLeaderTransfers {
     }
 
     var hasGroups: Bool { !groups.isEmpty }
-    /// Whether more than one batch of transfers is queued. Searching for further groups would then queue duplicates.
+    /// Whether more than one batch of transfers is queued. Another scan for groups to transfer would add them twice.
     var isBusy: Bool { groups.count > PreferredLeaderTransfers.atOnce }
 
     package mutating func add(_ due: [GroupID], now: Instant) {

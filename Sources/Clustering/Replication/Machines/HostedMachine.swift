@@ -13,7 +13,7 @@ package protocol HostedMachine: AnyObject {
     /// Whether the state refers to no applied log entry, so that all of them can leave the cache.
     var refersToNothing: Bool { get }
     var nextTimeout: WallTime? { get }
-    /// Whether clients wait for their local replica, so that all followers need entries and commits without delay.
+    /// Whether clients wait for their own node's replica to apply a change, so appends must never be delayed.
     var isUrgent: Bool { get }
     /// Whether nodes without a replica send requests to the leader, and so have to be told who leads.
     var servesOtherNodes: Bool { get }
@@ -38,8 +38,8 @@ package protocol HostedMachine: AnyObject {
     /// The leader has applied every entry that was committed before its term.
     func startServing()
     func didStepDown()
-    /// Whether the members that a membership change removed may delete their replicas, whose files cannot be rebuilt
-    /// from the log. If not, the state machine calls `ReplicaHandle.reviewMembers` once they may.
+    /// Whether members removed from the group may delete their replicas yet. They may hold files that the new members
+    /// cannot rebuild from the log. After returning false, call `ReplicaHandle.reviewMembers` once deletion is safe.
     func canReleaseLeavingMembers(revision: UInt64) -> Bool
     /// The state of another node has changed. Called on the leader only.
     func peerChanged(_ peer: NodeID, _ change: PeerChange)
@@ -48,7 +48,8 @@ package protocol HostedMachine: AnyObject {
 
     // MARK: Timers and reads
 
-    /// Called on a serving leader after each entry, and when its timer fires without a timeout being due.
+    /// Lets a leader's state machine do periodic work. Called after each applied entry, and when the leader's timer
+    /// fires before `nextTimeout` is due.
     ///
     /// - Returns: the latest time at which the timer has to fire again.
     func checkIn(now: Instant) -> Instant

@@ -85,7 +85,7 @@ package final class MachineHost {
     /// Whether the process of a peer has certainly ended.
     package func hasEnded(_ peer: NodeID) -> Bool { shard.hasEnded(peer) }
 
-    /// Sends a payload to the gateway of an event loop, on this node or another. It is lost if the peer link fails.
+    /// Sends a payload to the client-facing layer of an event loop on any node. It is lost if the peer link fails.
     package func sendToGateway(of receiver: NodeID, loop: UInt16, _ payload: Bytes) {
         guard receiver == node else { return shard.sendToGateway(of: receiver, loop: loop, payload) }
         shard.output.gatewayMessages.append((node, loop, payload))

@@ -16,8 +16,8 @@ package protocol MachineService: AnyObject {
     /// Handles a peer message whose `PeerMessageKind.groupKind` is this service's kind. The group may have no replica
     /// on this node.
     func receive(_ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure)
-    /// Fetches and syncs whatever a leader's snapshot refers to outside the log. The snapshot is installed only then,
-    /// because the replica counts towards the quorum for everything that it covers. The replica may have no machine.
+    /// Fetches and syncs any files outside the log that a leader's snapshot refers to. Installation waits for this,
+    /// because the leader then counts the replica as storing all that data. The replica may have no state machine yet.
     ///
     /// - Parameter done: may be called at once. With false, the transfer is abandoned, and the leader offers another.
     func prepareToInstall(_ state: any GroupState, in group: GroupID, then done: @escaping (Bool) -> Void)

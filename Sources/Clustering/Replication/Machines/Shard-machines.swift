@@ -38,7 +38,7 @@ extension Shard {
         if let replica = replicas[group] { submit(proposal, to: replica) }
     }
 
-    /// Passes what a gateway has sent as `GatewayPayload.toMachine` to the service of a kind.
+    /// Passes a request from a client's node (`GatewayPayload.toMachine`) to the service that runs this kind of group.
     package func receive(
         fromGateway content: Bytes, on sender: NodeID, for kind: GroupKind, group: GroupID, now: Instant
     ) throws(DecodingFailure) {

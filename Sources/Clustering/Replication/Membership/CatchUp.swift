@@ -17,7 +17,7 @@ package struct CatchUp: Sendable {
     private var roundBegan: Instant
     private var progress: LogIndex
     private var grewAt: Instant
-    /// Whether the leader has repeated the configuration entry, in case the learner has lost it.
+    /// Whether the leader has proposed the current membership again, in case the learner's disk has lost it.
     var isReminded = false
 
     /// - Parameters:
@@ -32,11 +32,11 @@ package struct CatchUp: Sendable {
 
     /// Updates the learner's progress, and returns whether it can be promoted to voter.
     ///
-    /// - Parameter received: the learner's match index, including acknowledgements that do not count yet.
+    /// - Parameter received: the learner's match index, including what it acknowledged while barred from voting.
     package mutating func isComplete(
         counted: LogIndex, commit: LogIndex, received: LogIndex = .zero, now: Instant
     ) -> Bool {
-        // Once the learner has nearly the whole log, only acknowledgements that could count in a quorum are progress.
+        // A learner that has nearly the whole log but is still barred from voting counts as making no progress.
         let reached = isNear(received, commit: commit) ? counted : max(counted, received)
         if reached > progress {
             progress = reached

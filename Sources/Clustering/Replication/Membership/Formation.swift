@@ -38,7 +38,8 @@ package struct Formation: Sendable {
         case wait
         /// Create the metadata group with these founders, which include this data directory.
         case found([GroupDescriptor.Member])
-        /// This data directory is not a founder. Create the metadata group with these founders, and wait to be added.
+        /// The cluster was founded without this data directory. Create the local metadata replica with these founding
+        /// members, and wait for the leader to add this node.
         case join([GroupDescriptor.Member])
     }
 
@@ -80,7 +81,7 @@ package struct Formation: Sendable {
     }
 
     package var decision: Decision {
-        // Reports from unconfigured nodes count too: a member that joined later also knows the founders.
+        // Any peer can name the cluster's founding members, even one that is missing from this node's configuration.
         for peer in reports.keys.sorted() {
             guard let (_, report) = reports[peer], !report.isEmpty else { continue }
             let isFounder = report.members.contains { $0.node == node && $0.store == store }

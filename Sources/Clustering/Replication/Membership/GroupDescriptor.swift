@@ -38,8 +38,8 @@ package struct GroupDescriptor: Hashable, Sendable {
     package var members: [Member]
     /// The node that should lead first.
     package var preferredLeader: NodeID
-    /// The revision of the queue's membership. Metadata with an older revision is stale for this group. In a replica's
-    /// creation record, this is the revision that added the replica.
+    /// The version number of the queue's member list. Cluster metadata with a lower number is stale for this group. In
+    /// a replica's creation record, this is the version that added the replica.
     package var revision: UInt64
     /// Whether the group ends with the process of its only member. Its records need not be durable, and are ignored
     /// after a restart.
@@ -69,8 +69,8 @@ package struct GroupDescriptor: Hashable, Sendable {
         return nil
     }
 
-    /// Returns the Raft configuration as the replica `own` sees it. An earlier or later replica on the same node is
-    /// omitted, because the Raft core knows only node IDs and would mistake that member for itself.
+    /// Returns the Raft configuration for the local replica `own`. A different member on the same node, such as its old
+    /// disk, is omitted: the Raft core knows only node IDs, and would mistake that member for itself.
     func configuration(for own: Member) -> RaftConfiguration {
         let known = members.filter { $0.node != own.node || $0.isSame(as: own) }
         return RaftConfiguration(
@@ -152,6 +152,6 @@ extension GroupDescriptor {
 }
 
 extension RecoveredGroup {
-    /// Whether the group ended with the process that wrote it.
+    /// Whether the recovered group is non-durable, and so must be discarded after a restart.
     var isVolatile: Bool { created.flatMap { try? GroupDescriptor(decoding: $0) }?.isVolatile ?? false }
 }

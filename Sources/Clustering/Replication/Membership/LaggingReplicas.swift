@@ -3,7 +3,7 @@ package import Primitives
 /// Replicas that may lack what was committed while this node was down.
 package struct LaggingReplicas {
     package private(set) var groups: Set<GroupID> = []
-    /// The index that each replica must reach: the first commit index from its leader, as later ones keep moving.
+    /// The index at which each replica counts as caught up: the first commit index that it heard from its leader.
     private var goals: [GroupID: LogIndex] = [:]
 
     package init() {}

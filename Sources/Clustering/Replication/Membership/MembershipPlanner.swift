@@ -13,9 +13,9 @@ package struct MembershipPlanner {
     private let hasCaughtUp: (NodeID) -> Bool
 
     /// - Parameters:
-    ///   - isReplaced: whether another data directory has replaced the member's.
+    ///   - isReplaced: whether the member's node has moved to a new data directory.
     ///   - canSpare: whether the other voters form a working quorum without the node.
-    ///   - staysVoter: whether a replaced voter has to stay until its successor has the log.
+    ///   - staysVoter: whether a node's old data directory must remain a voter until its new one has the log.
     ///   - hasCaughtUp: whether the node has nearly the whole log.
     package init(
         leader: NodeID, current: GroupDescriptor, target: GroupDescriptor,
@@ -59,8 +59,8 @@ package struct MembershipPlanner {
         return current.members == target.members && current.revision != target.revision ? step(current.members) : nil
     }
 
-    /// Whether another replica or data directory on the same node is to replace the member. A directory that the
-    /// metadata does not know is not replaced: after a start, the local metadata may be behind the group.
+    /// Whether the member must make way for a newer replica or data directory on the same node. A data directory
+    /// unknown to the local metadata is left alone, because the metadata may lag behind the group after a restart.
     private func isSuperseded(_ member: GroupDescriptor.Member) -> Bool {
         let successor = target.member(member.node)
         return isReplaced(member) && successor?.store != member.store
@@ -71,7 +71,8 @@ package struct MembershipPlanner {
         step(current.members.filter { $0 != member })
     }
 
-    /// Builds a configuration. Its revision is at least that of each member, which may come from metadata since lost.
+    /// Builds a configuration. Its revision is never below the revision that added any member. That can exceed the
+    /// target's revision if the cluster has lost recent metadata.
     private func step(_ members: [GroupDescriptor.Member]) -> GroupDescriptor {
         GroupDescriptor(
             members: members, preferredLeader: target.preferredLeader,

@@ -41,12 +41,12 @@ struct MemberObservations {
 
 /// A process whose replica is a member of a group and reports that it may not vote.
 private struct VotelessMember {
-    /// How long the leader waits for a member to regain its vote before repeating the configuration entry.
+    /// How long a member may be barred from voting before the leader resends the member list, in case it was lost.
     static let timeout = Interval.seconds(5)
 
     var process: Incarnation
     var since: Instant
-    /// Whether the leader has repeated the configuration entry for this member.
+    /// Whether the leader has proposed the current membership again, in case this member's disk has lost it.
     var isReminded = false
 }
 
@@ -71,8 +71,9 @@ final class MembershipReconciler {
             return descriptor(placements, preferredLeader: replica.descriptor.preferredLeader, revision: 0)
                 .map { keepingReturningStores($0, of: replica) }
         }
-        // Metadata older than the group's membership revision is stale, unless it has already issued that revision
-        // number. In that case the revision was lost with a majority of the disks, and the older record applies.
+        // If the group's membership revision is newer than the metadata's, wait for the metadata to catch up. But if
+        // the metadata's counter is already past that revision, the change was lost with a majority of the disks. The
+        // metadata's older member list then applies.
         guard let queue = shard.topology.queue(group: replica.group),
             queue.membershipRevision >= replica.descriptor.revision
                 || shard.topology.hasAssigned(replica.descriptor.revision)
@@ -95,8 +96,8 @@ final class MembershipReconciler {
         return GroupDescriptor(members: members, preferredLeader: preferredLeader, revision: revision)
     }
 
-    /// Keeps a replaced data directory in the metadata group while queues depend on it, because its vote may be needed
-    /// to commit its own return. Meanwhile the node's new directory receives the metadata without a vote.
+    /// Keeps a node's old data directory as a voter in the metadata group while queues depend on it. If that disk comes
+    /// back, its vote may be needed to readmit it. The new directory receives the metadata but does not vote yet.
     private func keepingReturningStores(_ target: GroupDescriptor, of replica: Replica) -> GroupDescriptor {
         var next = target
         for position in next.members.indices {
@@ -202,7 +203,7 @@ final class MembershipReconciler {
             remindStuckMember(replica)
             yieldIfStuck(replica)
         } else if !isSurplus(replica, target) || shard.reachableVoters(of: replica).isEmpty {
-            // Give up for now. Only a leader that is being removed keeps waiting, for a voter to finish its replay.
+            // No membership step is possible now. Only a leader that must remove itself keeps waiting, for a successor.
             end(replica)
         }
     }
@@ -216,7 +217,7 @@ final class MembershipReconciler {
             hasCaughtUp: { self.hasCaughtUp($0, replica) })
     }
 
-    /// Starts to send the log to nodes on new data directories.
+    /// Starts to replicate to members' nodes that have come back with a new data directory.
     private func sendFirstAppends(_ replica: Replica) {
         guard replica.leadership?.reconciliation.needsFirstAppend ?? false else { return }
         replica.leadership?.reconciliation.needsFirstAppend = false
@@ -241,8 +242,8 @@ final class MembershipReconciler {
             && replica.descriptor.members.filter { $0.node != shard.node } == target.members
     }
 
-    /// Whether a replaced data directory that may return stays a voter until its successor has the log. With an odd
-    /// number of voters this costs no fault tolerance, because removing one voter would not reduce the quorum.
+    /// Whether a node's old data directory stays a voter until the new one has the log, in case the old disk returns.
+    /// With an odd number of voters this costs no fault tolerance: removing one voter would not reduce the quorum.
     private func staysVoter(_ member: GroupDescriptor.Member, _ replica: Replica, after target: GroupDescriptor) -> Bool
     {
         guard shard.topology.isEnabled(.returningStores), member.role == .voter,
@@ -257,8 +258,9 @@ final class MembershipReconciler {
 
     // MARK: Members without a vote
 
-    /// Repeats the configuration entry once for each process that has the whole log and still may not vote. If its
-    /// `ReplicaMetadata` was damaged, it has lost the configuration and waits for such an entry.
+    /// Proposes the current membership again for a member that has caught up but is still barred from voting. Its
+    /// stored member list (`ReplicaMetadata`) may be damaged, and only a new configuration entry restores that. This is
+    /// done once per start of the member's node.
     private func remindStuckMember(_ replica: Replica) {
         let member = replica.followers.membership.catchUps.keys.sorted().first { member in
             guard let catchUp = replica.followers.membership.catchUps[member], !catchUp.isReminded,
@@ -289,7 +291,8 @@ final class MembershipReconciler {
         if replica.followers.membership.voteless[member]?.isReminded == false { shard.stayActive(replica) }
     }
 
-    /// Outside a membership change, repeats the configuration entry for members that have the log but may not vote.
+    /// Proposes the current membership again if a member has caught up but is still barred from voting, because its
+    /// disk may have lost the member list. Does nothing during a membership change.
     func remindVotelessMembers(_ replica: Replica) {
         guard !replica.followers.membership.voteless.isEmpty else { return }
         guard replica.isServing, !replica.isReconciling else { return shard.stayActive(replica) }
@@ -311,8 +314,8 @@ final class MembershipReconciler {
 
     // MARK: The progress of members
 
-    /// Whether the other voters form a quorum that is connected and has caught up. A voter that is still catching up
-    /// does not count: it would lose its vote if it crashed now.
+    /// Whether the voters other than `peer` form a connected, caught-up quorum. A voter that is still catching up does
+    /// not count, because a crash at that stage could leave it unable to vote.
     func canSpare(_ peer: NodeID, _ replica: Replica) -> Bool {
         let others = replica.raft.configuration.voters.filter { $0 != peer }
         let present = others.filter { $0 == shard.node || hasCaughtUp($0, replica) }

@@ -81,12 +81,12 @@ package final class ReplicaReadiness {
         return RejoinProgress(queues: whole + missing.count, whole: whole, orphans: orphans.map(\.group).sorted())
     }
 
-    /// Whether the node had its replica of a queue in an earlier data directory. Nothing depends on a replica that was
-    /// assigned later, because the previous members keep the queue until it is complete.
+    /// Whether this node's replica of a queue was lost with an earlier data directory. A replica assigned after the
+    /// disk was replaced does not count: the queue keeps its previous members until the new replica has caught up.
     private func wasLost(_ queue: QueueRecord) -> Bool {
         guard let assigned = queue.replica(on: shard.node), !assigned.isLeaving else { return false }
-        // Queue IDs, membership revisions and data directories share one counter, so their numbers give their order. A
-        // directory that returns counts as new, because it lacks what was confirmed in its absence.
+        // Check whether the node changed data directories after it was assigned the replica; one counter numbers both
+        // events. Going back to an old directory is a change too, because it lacks what was confirmed in its absence.
         return shard.topology.stores(of: shard.node).dropFirst().contains { $0.since >= max(queue.id, assigned.since) }
     }
 
@@ -97,7 +97,8 @@ package final class ReplicaReadiness {
 
     func isLate(_ group: GroupID) -> Bool { late.contains(group) }
 
-    /// Marks every durable replica as lagging, even a sole member, whose group may have grown in the meantime.
+    /// Marks every durable replica as lagging after a restore from a backup. That includes a group's only member,
+    /// because the group may have gained members since the backup.
     func markAllLate() {
         for replica in shard.allReplicas where !replica.isVolatile { late.insert(replica.group) }
     }
@@ -144,7 +145,7 @@ package final class ReplicaReadiness {
     /// Except during a rejoin, the cost does not depend on the number of queues.
     package var serviceObstacle: ServiceObstacle? {
         if let reason = shard.histories.obstacle { return reason }
-        // Startup replays old metadata first. Once it is current, the local replicas of all earlier queues exist.
+        // Until the metadata log is replayed up to this start, the node does not know which replicas it should have.
         guard let metadata = shard.replicas[.topology], !shard.workers.fromAll(\.isMetadataCurrent).contains(false)
         else { return .metadataBehind }
         guard let leader = metadata.knownLeader, shard.reaches(leader) else { return .noMetadataLeader }
@@ -154,7 +155,7 @@ package final class ReplicaReadiness {
         }
         if case let queues = shard.workers.sum(\.balancer.partitionedQueues), queues > 0 { return .partitioned(queues) }
         guard shard.lifecycle.mayVote else { return .recordsLost }
-        // Replicas without a vote are reported first, because they would show no progress in the checks below.
+        // Report replicas that are barred from voting first, or they would look like a catch-up that never advances.
         if case let count = votelessReplicas, count > 0 { return .voteless(count) }
         if let progress = rejoinProgress { return .refilling(progress) }
         if case let count = shard.workers.sum(\.readiness.lateSinceStart), count > 0 { return .late(count) }
@@ -186,7 +187,6 @@ package final class ReplicaReadiness {
             .sorted()
     }
 
-    /// Returns those of the given groups that would lose their majority if this node stopped.
     package func groupsThatNeedThisNode(among groups: ArraySlice<GroupID>, apart: [NodeID: Set<NodeID>]) -> [GroupID] {
         groups.filter { group in
             guard let replica = shard.replicas[group], !replica.isVolatile else { return false }

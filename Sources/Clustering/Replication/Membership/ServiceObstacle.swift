@@ -9,7 +9,7 @@ package enum ServiceObstacle: Hashable, Sendable {
     case notTakenIn
     /// The node cannot reach a majority of the metadata group's voters, counting itself.
     case cutOff
-    /// This many queues have no leader that this node can reach, although other nodes reach more of the cluster.
+    /// A partial network partition cuts this node off from the leaders of this many queues.
     case partitioned(Int)
     /// Some queue replicas from the node's previous data directory have not been fully restored yet.
     case refilling(RejoinProgress)
@@ -23,8 +23,8 @@ package enum ServiceObstacle: Hashable, Sendable {
     case olderCopy
     /// The data directory is a file-level copy, and these nodes have not yet confirmed that it is up to date.
     case unverifiedCopy([NodeID])
-    /// The logs of these nodes diverged from this node's after a data directory was restored, and neither side can
-    /// replace the other.
+    /// The logs of these nodes diverged from this node's after a restore from a backup. Neither side has a majority
+    /// without the other, so neither can be told to discard its data.
     case diverged([NodeID])
 
     /// Whether the condition may be transient, and end with an election or a reconnection.

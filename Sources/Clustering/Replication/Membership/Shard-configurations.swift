@@ -17,8 +17,8 @@ extension Shard {
         peers[node]?.isLinked ?? false && isMember(node, of: replica)
     }
 
-    /// Whether the leader replicates to a node. The node must be a member, or run on the data directory that will
-    /// replace the member's. For a queue, the second case applies only during a membership change.
+    /// Whether the leader replicates to a node: either a member, or a member's node on a newly registered data
+    /// directory. A queue replicates to such a new directory only during a membership change.
     func follows(_ peer: NodeID, _ replica: Replica) -> Bool {
         if isMember(peer, of: replica) { return true }
         guard topology.isEnabled(.returningStores), let member = replica.descriptor.member(peer),

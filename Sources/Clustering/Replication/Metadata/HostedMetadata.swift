@@ -3,7 +3,7 @@ import Topology
 
 /// The state machine of the metadata group.
 ///
-/// The shard holds the state, because it needs it before the group exists.
+/// The metadata itself is stored in `Shard.topology`, because the shard reads it before this Raft group exists.
 final class HostedMetadata: HostedMachine {
     private unowned let shard: Shard
     private unowned let replica: Replica
@@ -16,8 +16,8 @@ final class HostedMetadata: HostedMachine {
     var state: any GroupState { shard.topology }
     var isUrgent: Bool { true }
 
-    /// Checks the nodes' data directories before any waiting command, so that new queues are placed on the current
-    /// ones.
+    /// On a new metadata leader, registers changed data directories ahead of all waiting commands. Otherwise a new
+    /// queue could be placed on a disk that has been replaced.
     func startServing() {
         guard let leadership = replica.leadership else { return }
         let waiting = leadership.pending

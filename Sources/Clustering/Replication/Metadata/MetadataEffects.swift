@@ -94,7 +94,7 @@ struct MetadataEffects {
         let known = shard.isMetadataCurrent ? nil : Set(shard.groups)
         shard.topology = newer
         for change in changes { perform(change, at: index) }
-        // Recovered logs whose creation record is damaged may have waited for this metadata to name their members.
+        // Restore the groups whose member list on disk was damaged, because the new metadata may supply it.
         if shard.lifecycle.hasUndescribed { shard.lifecycle.hostAllQueues() }
         if let known {
             for group in shard.groups where !known.contains(group) {
@@ -111,7 +111,7 @@ struct MetadataEffects {
         }
         shard.stores.metadataRestored()
         shard.metadataProposer.metadataReplaced(by: newer)
-        // Pass on the snapshot even without visible changes: all metadata copies must deduplicate requests alike.
+        // Give the other threads the snapshot even if nothing visible changed: they need it to deduplicate requests.
         if newer.lastApplied != older.lastApplied { shard.output.topologySteps.append(.replaced(by: newer)) }
         guard !changes.isEmpty else { return }
         shard.output.topologyApplied.append(TopologyApplied(request: .none, outcome: .done, changes: changes))

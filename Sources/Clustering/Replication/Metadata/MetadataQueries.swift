@@ -23,7 +23,7 @@ package final class MetadataQueries {
     private struct MetadataQuery {
         /// The index that the replicas must apply; nil until the leader has reported it.
         var index: LogIndex?
-        /// The other nodes that are not known to have applied the query's index.
+        /// The other nodes that have not confirmed yet that they have applied the metadata up to `index`.
         var behind: Set<NodeID>
         var deadline: Instant
     }
@@ -89,7 +89,7 @@ package final class MetadataQueries {
         }
     }
 
-    /// Whether a peer's release answers queries. Its handshake counts too, as the local metadata may lag an upgrade.
+    /// Whether a peer's release supports metadata queries, going by the cluster's feature level or the handshake.
     private func supportsQueries(_ other: NodeID) -> Bool {
         shard.topology.isEnabled(.returningStores)
             || shard.peers[other]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
@@ -192,7 +192,7 @@ package final class MetadataQueries {
                 continue
             }
             if query.index == nil { askLeader(number) }
-            // A node that is down is not waited for. It asks the leader when it returns with old metadata.
+            // Stop waiting for nodes that are down. When one returns, it checks its metadata against the leader's.
             for other in query.behind where !shard.isUp(other) { queries[number]?.behind.remove(other) }
             settle(number)
         }

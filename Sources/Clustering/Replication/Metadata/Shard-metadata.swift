@@ -15,8 +15,8 @@ extension Shard {
         return .none
     }
 
-    /// Returns why the cluster cannot use a feature yet: a node runs an older release, or may do so. Nil means that no
-    /// leader would be sent a command that it does not understand.
+    /// Returns why the cluster cannot use a feature yet: some node runs an older release, or its release is unknown.
+    /// Returns nil if every node understands the feature's commands.
     package func obstacle(to feature: ClusterFeature) -> String? {
         guard !topology.isEnabled(feature) else { return nil }
         let others = clusterMembers.filter { $0 != node }

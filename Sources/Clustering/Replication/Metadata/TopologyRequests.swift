@@ -14,7 +14,7 @@ package struct TopologyRequests {
     }
 
     private var pending = Ring<Pending>()
-    /// Requests that are held back because they are too far ahead of the oldest pending one to be deduplicated.
+    /// Metadata requests not sent yet, because the cluster deduplicates only a limited window of requests per node.
     private var held = Ring<Pending>()
     private var counter: UInt64 = 0
 
@@ -59,7 +59,7 @@ package struct TopologyRequests {
         for request in rest { requests.append(request) }
     }
 
-    /// Returns the held-back requests that the metadata can now deduplicate, in order, and marks them as sent.
+    /// Returns the unsent metadata requests that now fit the deduplication window, in order, and marks them as sent.
     package mutating func takeDue() -> [Bytes] {
         var due: [Bytes] = []
         while let next = held.first, isWithinWindow(next.counter) {

@@ -6,12 +6,12 @@ protocol AbsenceDetectorHost: ShardContext {
     func nodeEnded(_ node: NodeID)
 }
 
-/// Decides when an unreachable node counts as gone, so that its node-local queues are deleted and what its clients hold
-/// is released.
+/// Decides when an unreachable node counts as gone. Its non-replicated queues are then deleted, and its clients'
+/// resources are released.
 ///
-/// One node's view is not enough, because only a peer link may be down, so the other nodes are asked first. An ended
-/// process is declared lost once no node receives its heartbeats, so its clients find their resources free on
-/// reconnection.
+/// The other nodes are asked first, because only this node's link to it may be down. A node that has shut down or
+/// closed its connections is gone as soon as nobody receives its heartbeats. Its clients thus find their resources free
+/// when they reconnect.
 ///
 /// A silent node may only be paused, so its queues stay for `sessionExpiry`. But its clients may also have lost it and
 /// reconnected elsewhere, so a queue that a client declares again is deleted after `takeoverDelay`.
@@ -22,7 +22,7 @@ package final class AbsenceDetector {
         /// The nodes that have not said yet whether they receive the absent node's heartbeats.
         var open: Set<NodeID>
         var isHeard = false
-        /// Whether any other node could be asked about the absent one.
+        /// Whether there was a third node to ask if it still receives the unreachable node's heartbeats.
         let hasWitnesses: Bool
     }
 
@@ -87,8 +87,8 @@ package final class AbsenceDetector {
             return
         }
         let silence = shard.now - max(state.lostAt, firstWatch ?? shard.now)
-        // A node with a closed peer link may only be paused, because every silent peer is disconnected. But older
-        // releases would lock clients out, and block publishers, for as long as its queues are kept.
+        // A silent node is disconnected even if it is only paused, so a closed link is no reason to delete its queues
+        // early. The exception is a cluster with older releases, where keeping them blocks clients and publishers.
         let mayBePaused = state.isLinked || shard.topology.isEnabled(.fencedDeletions)
         let limit = max(mayBePaused ? shard.configuration.sessionExpiry : .zero, shard.configuration.lossDelay)
         let isLost = state.end != .open && !state.isLinked || silence >= limit

@@ -8,9 +8,9 @@ package import Primitives
 package enum PeerMessageKind: UInt8, Sendable {
     /// A `RaftMessage`. An append is followed by its encoded entries.
     case raft = 1
-    /// A `ClientMessage` from a gateway to the leader of the group.
+    /// A `ClientMessage` from a client's node to the queue's leader.
     case client = 2
-    /// A `LeaderMessage` from the leader of the group to the gateway of the receiver's first event loop.
+    /// A `LeaderMessage` from a queue's leader for clients on the receiver's first event loop.
     case leader = 3
     /// Commands for the metadata leader, encoded as an entry's command headers.
     case topologyCommands = 4
@@ -18,16 +18,16 @@ package enum PeerMessageKind: UInt8, Sendable {
     case leadershipRequest = 5
     /// The groups of a `leadershipRequest` that the sender does not lead, in the same format.
     case leadershipDenial = 6
-    /// Gateway messages for the receiver's first event loop, such as alarms, usage, requests and direct replies.
+    /// Messages such as alarms, usage, requests and direct replies, for the client-facing layer of event loop 0.
     case gateway = 7
     case snapshot = 8
     /// Requests entries that the sender's disk lost: (u64 index, u64 term) each. Term 0 means known to be committed.
     case repairRequest = 9
     /// The response to `repairRequest`: the requested entries that the sender has, encoded.
     case repair = 10
-    /// A queue leader's message to a gateway on any event loop but the first: the u16 loop number, then the message.
+    /// A queue leader's message for clients on any event loop but the first: the u16 loop number, then the message.
     case leaderToLoop = 11
-    /// Gateway messages for any event loop but the first: the u16 loop number, then the messages.
+    /// Messages for the client-facing layer of any event loop but the first: the u16 loop number, then the messages.
     case gatewayToLoop = 12
     /// The queues that the sender leads and the receiver has no replica of, in the format of `leadershipRequest`. An
     /// empty list asks the receiver to hand back the groups whose preferred leader is the sender.
@@ -49,7 +49,8 @@ package enum PeerMessageKind: UInt8, Sendable {
     /// The nodes that are up and connected to the sender, a u16 each. Sent only to a node that knows
     /// `ClusterFeature.partialPartitions`.
     case reachableNodes = 20
-    /// The node starts that the sender knows of (`StartHistoryMessage`). Requires `ClusterFeature.storeHistories`.
+    /// The sender's list of each node's past starts (`StartHistoryMessage`), used to detect a restore from a backup.
+    /// Requires `ClusterFeature.storeHistories`.
     case storeHistories = 21
     /// A u64 sequence number that keeps messages on the worker shards' connections from overtaking those on the main
     /// connection; see `PeerLinkMarks`. Sent only to a node with the same number of workers.
@@ -65,7 +66,7 @@ package struct PeerOutbox: ~Copyable {
     private var closed: [Bytes] = []
     /// The total size of the completed payloads.
     private var closedBytes = 0
-    /// Whether the outbox holds any message other than those between gateways.
+    /// Whether the outbox holds a message for the peer's replication layer, and not only for its client-facing layer.
     private(set) var hasShardMessages = false
 
     /// A new payload is started at this size, so that the frames of the peer link stay small.

@@ -13,9 +13,9 @@ struct PeerState {
         case certain
     }
 
-    /// The result of comparing start histories with the peer, which detects restored data directories.
+    /// The result of comparing lists of past node starts with the peer, to detect a disk restored from a backup.
     enum HistoryCheck {
-        /// There is no peer link, or the peer's release does not compare start histories.
+        /// The peer is not connected, or its release is too old to check for disks restored from a backup.
         case unchecked
         case awaited
         case compatible
@@ -26,7 +26,7 @@ struct PeerState {
     }
 
     var historyCheck = HistoryCheck.unchecked
-    /// The last durable log frame that this node has reported to the peer along with its start histories.
+    /// The durable log position that this node last sent the peer, so that the peer can detect a later rollback.
     var reportedFrame: UInt64 = 0
     var isUp = false
     var isBackedUp = false
@@ -37,12 +37,12 @@ struct PeerState {
     /// Whether the data connection is open.
     var isLinked = false
     var incarnation: Incarnation?
-    /// The peer's incarnation on the newest data connection.
+    /// The peer's start number (incarnation) on the newest data connection.
     var process: Incarnation?
     /// When the peer last changed from up to suspected.
     var lostAt = Instant.zero
-    /// Until this time, the data directory that the peer announced is not trusted. The metadata has recorded another
-    /// one, and the peer link may still be open although its process has ended.
+    /// Until this time, the data directory named in the peer's handshake is not trusted. The metadata has just recorded
+    /// a new directory for the peer, and the open connection may be left over from its previous process.
     var storeDistrustedUntil = Instant.zero
     /// Whether the process is known to have ended since its heartbeats stopped.
     var end = End.open
@@ -56,12 +56,12 @@ struct PeerState {
     var isForeign = false
     /// Whether the peer's data directory appears rolled back, so further messages on this connection are ignored.
     var isDistrusted = false
-    /// Tracks a difference between the leadership digest that the peer reports and the one that this node expects.
+    /// Tracks how long the peer's heartbeats have disagreed with this node about which groups the peer leads.
     var mismatch = DigestMismatch()
     var digests = LeadershipDigests()
 }
 
-/// Hashes of the groups in which this shard and a peer lead each other. Heartbeats compare them to find stale leaders.
+/// Hashes of the shared groups that this node leads and that a peer leads. Heartbeats use them to find stale leaders.
 struct LeadershipDigests: Sendable {
     /// The XOR of the hashes of the groups that this node leads and the peer follows.
     var led: UInt64 = 0

@@ -72,7 +72,7 @@ extension Shard {
         }
     }
 
-    /// Sends a payload to the gateway of an event loop on another node.
+    /// Sends a payload to the client-facing layer (gateway) of an event loop on another node.
     package func sendToGateway(of peer: NodeID, loop: UInt16, _ payload: Bytes) {
         let isFirst = loop == 0
         peers.outboxes[peer]?.outbox.append(

@@ -37,7 +37,7 @@ extension Shard {
         peers.add(peer)
         catchUps.peerAdded(peer)
         clock.setClusterSize(peerNodes.count + 1)
-        // Add the existing leaderships to the digests that heartbeats compare with the new peer.
+        // Compute the hashes with which heartbeats check that this node and the new peer agree on who leads each group.
         for group in groups {
             guard let replica = replicas[group], let leader = replica.knownLeader else { continue }
             if leader == peer || leader == node && replica.peers.contains(peer) {

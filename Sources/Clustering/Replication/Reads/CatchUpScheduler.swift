@@ -24,7 +24,8 @@ final class CatchUpScheduler {
     /// Frees the flow-control credit of a group's data for a peer, because the data could not be read.
     func release(_ group: GroupID, of peer: NodeID) { windows[peer]?.release(group) }
 
-    /// Queues a group whose follower needs stored data from `index` on. Earlier batches from there on are superseded.
+    /// Queues a group to send a lagging follower its log from `index` on. Data already in flight from that index on
+    /// stops counting against the flow-control window, because it will be sent again.
     func enqueue(_ replica: Replica, of follower: NodeID, from index: LogIndex) {
         guard replica.readBuffers[.follower(follower)]?.reading == nil || index == .zero else { return }
         windows[follower]?.release(replica.group, from: index)

@@ -11,7 +11,7 @@ protocol LinearizableReadsHost: ShardContext {
 struct LinearizableRead {
     enum Purpose {
         case machine
-        /// A node asks for the metadata's applied index.
+        /// A node asks the metadata leader for its applied index, to find out whether its own copy is up to date.
         case metadata(NodeID, requestID: UInt64)
     }
 

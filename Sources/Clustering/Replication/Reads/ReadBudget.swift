@@ -13,7 +13,7 @@ struct ReadBudget {
     private var waiting = Ring<ReadRequest>()
     /// Bytes of the reads that were started and have not finished.
     private(set) var readingBytes = 0
-    /// The ID and size of the last read into each buffer. A buffer that its replica dropped counts until it is evicted.
+    /// The ID and size of the last read into each buffer. The size counts until eviction, even if it was freed earlier.
     private var buffers: [BufferKey: (read: UInt64, bytes: Int)] = [:]
     /// The buffers in eviction order, oldest first. An item is stale once a later read has refilled its buffer.
     private var fills = Ring<(key: BufferKey, read: UInt64, expires: Instant)>()

@@ -146,7 +146,7 @@ extension EntryLocations {
         return true
     }
 
-    /// Adds the location of a formerly missing entry that the snapshot covers and the state machine still needs.
+    /// Adds the location of a repaired entry at or below the snapshot index. The state machine still needs the entry.
     package mutating func retain(_ location: EntryLocation) {
         precondition(location.index <= base)
         retained.insert(location, at: retained.position(from: location.index))

@@ -10,7 +10,7 @@ package struct GroupRecovery: Hashable, Sendable {
     package let lastIndex: LogIndex
     /// The size of the log entries that recovery found.
     package let entryBytes: UInt64
-    /// The number of entries found, including the snapshot's still-needed entries.
+    /// The number of log entries found, including those kept below the snapshot index.
     package let entries: UInt32
     /// The size of the snapshot on disk.
     package let snapshotBytes: UInt32

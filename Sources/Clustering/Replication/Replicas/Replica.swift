@@ -101,7 +101,7 @@ final class Replica {
         descriptors = descriptors.filter { $0.key >= oldest }
     }
 
-    /// Returns the members of the configuration entry at `index`, after demoting voters that were declared lost.
+    /// Returns the members of the configuration at `index`, demoting voters whose disks an operator declared lost.
     func descriptor(at index: LogIndex) -> GroupDescriptor { (descriptors[index] ?? founding).after(losses) }
 
     /// The Raft configurations in log order, from the one at the snapshot index to the current one.
@@ -109,7 +109,7 @@ final class Replica {
         raft.configurations.map { GroupConfiguration(index: $0.index, descriptor: descriptor(at: $0.index)) }
     }
 
-    /// Converts a member list to a Raft configuration, after demoting voters that were declared lost.
+    /// Converts a member list to a Raft configuration, demoting voters whose disks an operator declared lost.
     func configuration(of descriptor: GroupDescriptor) -> RaftConfiguration {
         descriptor.after(losses).configuration(for: identity)
     }
@@ -154,7 +154,7 @@ final class Replica {
 struct Election {
     /// When the group was last active. Groups with recent traffic hold their elections first.
     var lastActivity: Instant
-    /// The leader that the shard last reported to its gateways, and its term.
+    /// The group's leader and term, as last reported to the code that routes this node's client commands.
     var leader: NodeID?
     var term = Term.zero
     /// Whether the replica has lost its leader, or has not found one since startup.
@@ -173,7 +173,7 @@ struct Election {
     var roundBegan: Instant?
 }
 
-/// Which of the shard's work lists contain a group, to prevent duplicates. Stepping down does not remove it from them.
+/// Which of the shard's work lists a group is on, so that it is not added twice. The flags outlast a leadership.
 struct WorkListFlags {
     var isQueued = false
     var isActive = false
@@ -189,7 +189,7 @@ enum ReadPurpose: Hashable {
     case apply
     case delivery
     case follower(NodeID)
-    /// Entries above an index that are sent to a follower because a snapshot refers to them.
+    /// Old entries that are sent to a follower along with a snapshot, because its state still refers to them.
     case snapshot(to: NodeID, after: LogIndex)
     /// Entries that another member needs to repair its log.
     case repair(of: NodeID)

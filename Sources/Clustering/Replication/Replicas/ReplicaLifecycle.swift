@@ -31,7 +31,7 @@ protocol ReplicaLifecycleHost: ShardContext {
 /// Restores the replicas that the data directory holds, and creates and deletes replicas as the metadata requires.
 package final class ReplicaLifecycle {
     private unowned let shard: any ReplicaLifecycleHost
-    /// Whether replicas may vote. If the data directory has lost records, a group that seems new may have voted before.
+    /// False if the data directory has lost records. They may have included any group's vote, so no replica may vote.
     let mayVote: Bool
     /// Groups that a committed command has removed from this data directory. Replaying their creation has no effect.
     private let removedGroups: Set<GroupID>
@@ -91,7 +91,7 @@ package final class ReplicaLifecycle {
             do {
                 state = try stateType.init(decompressing: snapshot.bytes, at: snapshot.index)
             } catch {
-                // The log cannot be applied. The replica follows until a leader sends it a snapshot.
+                // Without its snapshot the replica cannot apply its log. It must not lead until a leader sends another.
                 shard.output.events.append(.snapshotUnreadable(group, "\(error)"))
                 state = nil
                 restored.mayLead = false
@@ -99,16 +99,16 @@ package final class ReplicaLifecycle {
         }
         let metadata = Self.storedMetadata(recovered)
         let noted = metadata?.unverified ?? .none
-        // If acknowledged entries were lost, the log is unverified until the commit index reaches its former end.
+        // If the disk lost acknowledged entries, the replica may not vote until its commit index has passed them.
         var unverified = UnverifiedLogRange(
             transferredThrough: noted.transferredThrough,
             lostThrough: max(noted.lostThrough, recovered?.lostThrough ?? .zero))
-        // A snapshot transfer is recorded before its entries, so without one, entries after a gap indicate a loss.
+        // Entries after a gap in the log mean that records were lost, unless a snapshot transfer wrote those entries.
         if let recovered, noted.transferredThrough == .zero {
             unverified.lostThrough = max(unverified.lostThrough, recovered.strayThrough)
         }
-        // A crash after a snapshot can leave the log marked as unverified. Clear the mark if the snapshot covers the
-        // range, unless the log after the snapshot is incomplete, which needs a commit first.
+        // A log range may still be marked as untrusted although a snapshot has replaced it, if the node crashed in
+        // between. Clear the mark, unless the log after the snapshot is incomplete too.
         if unverified.through <= restored.snapshotIndex && restored.mayVote { unverified = .none }
         // An interrupted snapshot transfer can leave decreasing terms in the log, which then do not indicate damage.
         let isInOrder = restored.mayVote || (unverified != .none && recovered?.mayVoteOnceWhole ?? false)
@@ -127,9 +127,9 @@ package final class ReplicaLifecycle {
                 entries: recovered?.usableEntries ?? []),
             snapshotThreshold: threshold + Int(shard.random.next(below: UInt64(max(threshold, 1)))), now: shard.now)
         if let state { shard.put(state, at: restored.snapshotIndex, into: replica) }
-        // Persist lost entries and members now, before log compaction removes the evidence.
+        // Record on disk now which entries and members were lost, before log compaction removes the evidence.
         if noted != unverified || !losses.isEmpty { replica.needsMetadataWrite = true }
-        // Obsolete configurations must leave the stored `ReplicaMetadata` before a snapshot covers their index.
+        // Erase stored configurations that are not in the log. Once a snapshot passed them, they would look committed.
         if let metadata, metadata.installation != nil || metadata.configurations != configurations {
             replica.needsMetadataWrite = true
         }
@@ -149,8 +149,8 @@ package final class ReplicaLifecycle {
     private func writeRestored(_ replica: Replica) {
         if replica.needsMetadataWrite { shard.writeReplicaMetadata(replica) }
         guard replica.unverified.transferredThrough > .zero else { return }
-        // A snapshot transfer may have left a gap in the log. Truncate the entries after it, which may be stale: a
-        // later start would mistake them for the continuation once the log has grown up to them.
+        // An interrupted snapshot transfer may have left stale entries on disk beyond the log's end. Truncate them, or
+        // a later restart would take them for part of the log once it has grown up to their index.
         shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
     }
 
@@ -175,15 +175,15 @@ package final class ReplicaLifecycle {
 
     // MARK: Creating
 
-    /// Creates a replica, with an empty log unless the disk held one. The creation record precedes all its other
-    /// records. If the group names another data directory of this node, the replica waits for a leader to add it.
+    /// Creates a replica, with an empty log unless the disk held one. Its creation record is written first. If
+    /// `founding` lists this node with a different data directory, the replica is no member until a leader adds it.
     func create(_ group: GroupID, _ founding: GroupDescriptor) {
         guard shard.replicas[group] == nil, let stateType = shard.stateType(of: founding.kind(of: group)),
             !unknownGroups.contains(where: { $0.group == group })
         else { return }
         let known = undescribed.removeValue(forKey: group)
-        // If the data directory has lost records, this replica may have had a log before, so it must not vote. A
-        // volatile group is exempt, because its log never survives a restart.
+        // If the disk has lost records, this seemingly new replica may have voted before, so it must not vote now. A
+        // non-durable group is exempt, because it never survives a restart.
         let isNew = mayVote || founding.isVolatile
         let restored = known.map { RestoredLog($0) } ?? RestoredLog(mayVote: isNew, mayLead: isNew)
         // Some founding members may have been lost before the local metadata learned of this group.
@@ -213,7 +213,7 @@ package final class ReplicaLifecycle {
         guard shard.hosts(record.group) else { return }
         leave(record, at: shard.topology.lastApplied)
         guard let assigned = record.replica(on: shard.node), shard.replicas[record.group] == nil,
-            // A recovered log whose creation record is damaged can be identified only once the metadata is current.
+            // If the group's creation record on disk is damaged, wait for up-to-date metadata to supply its members.
             undescribed[record.group] == nil || shard.isMetadataCurrent,
             // Startup replays old metadata, which lists replicas that have since been deleted.
             assigned.since > 0 || !removedGroups.contains(record.group),
@@ -223,8 +223,8 @@ package final class ReplicaLifecycle {
         create(record.group, founding)
     }
 
-    /// Returns the first members of a queue's group, which are the same on every node. Returns nil for a node-local
-    /// queue of an earlier process.
+    /// Returns the initial members of a queue's group, which are the same on every node. Returns nil for a
+    /// non-replicated, transient queue that was declared before this node restarted.
     private func founding(of record: QueueRecord) -> GroupDescriptor? {
         switch record.placement {
         case .transient(_, let incarnation, _):
@@ -249,8 +249,8 @@ package final class ReplicaLifecycle {
 
     // MARK: Deleting
 
-    /// Deletes the local replica of a queue if it was removed from the group. A replica that is newer than `record`
-    /// stays, because startup replays old metadata.
+    /// Deletes a queue's local replica if the queue's metadata `record` no longer lists it. Startup replays old
+    /// metadata, so a record from before the replica was added is ignored.
     func leave(_ record: QueueRecord, at index: LogIndex) {
         guard let replica = shard.replicas[record.group], replica.identity.since <= record.membershipRevision,
             !record.isTransient, record.replica(on: shard.node)?.since != replica.identity.since
@@ -263,8 +263,8 @@ package final class ReplicaLifecycle {
         }
     }
 
-    /// Removes the replicas that the metadata's snapshot at `index` shows as deleted. A crash may have come between the
-    /// snapshot and the removal records, or the snapshot may cover both the creation and the deletion.
+    /// Removes the replicas of groups that are deleted according to the metadata snapshot at `index`. They can be left
+    /// over if the node crashed before writing their removal, or if the snapshot made it skip the deleting entry.
     func removeDeleted(at index: LogIndex) {
         for group in shard.groups where group != .topology && shard.topology.isDeleted(group) {
             shard.removeReplica(group, at: index)
@@ -282,8 +282,8 @@ package final class ReplicaLifecycle {
 
     // MARK: Reclaiming the node log
 
-    /// Returns which of these entries are still needed. Must be called after a flush, so that the records that made an
-    /// entry obsolete are in the log before its space is reclaimed.
+    /// Tells log compaction which of these entries are still needed. Flush the shard first, so that an entry is never
+    /// dropped before the snapshot or truncation that made it obsolete is in the log.
     package func isLive(_ locations: [EntryLocation]) -> [Bool] {
         locations.map { shard.replicas[$0.group]?.needs($0) ?? undescribed[$0.group]?.needs($0) ?? false }
     }

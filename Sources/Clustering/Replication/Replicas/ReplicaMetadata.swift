@@ -2,10 +2,10 @@ package import Primitives
 
 /// Metadata that a replica stores about its log: the payload of the group's configuration record.
 ///
-/// During a snapshot transfer, the node log interleaves the snapshot's still-needed entries with the replica's own.
-/// After a crash, recovery cannot tell whether they form one log. The replica therefore does not lead until it knows
-/// that the whole range is committed (`RestoredLog.isJoined`). If part of the log is lost, the replica also does not
-/// vote until the range that it had acknowledged is committed locally.
+/// A leader's snapshot comes with the old entries that it refers to, and these are written among the replica's own.
+/// After a crash, recovery cannot tell whether the mix is a valid log. The replica therefore does not lead until it
+/// knows that the whole range is committed (`RestoredLog.isJoined`). If part of the log is lost, the replica also does
+/// not vote until the range that it had acknowledged is committed locally.
 ///
 /// Startup does not read entries, so this record repeats the configuration entries. It is written before each such
 /// entry, and again after a truncation that drops one. All configurations at or below the snapshot index are therefore
@@ -35,8 +35,8 @@ package struct ReplicaMetadata: Hashable, Sendable {
         }
     }
 
-    /// The members as of a leader's snapshot that is being installed. They are ignored until the snapshot is complete
-    /// on disk, and then replace all configurations up to its index.
+    /// The membership that came with a leader's snapshot. Recovery ignores it unless that snapshot is complete on disk.
+    /// If it is, this membership replaces all configurations up to the snapshot's index.
     package struct Installation: Hashable, Sendable {
         package var snapshot: LogIndex
         /// The index of the configuration entry; zero for the founding members.
@@ -58,7 +58,7 @@ package struct ReplicaMetadata: Hashable, Sendable {
     /// learner stays a learner, whatever the configurations say.
     package var losses: [GroupDescriptor.Member] = []
 
-    /// The known starts of all nodes, which are used to detect data directories that were restored from a backup.
+    /// The list of each node's past starts, used to detect a data directory that was restored from a backup.
     package var histories: StartHistories?
 
     package init(_ unverified: UnverifiedLogRange) { self.unverified = unverified }

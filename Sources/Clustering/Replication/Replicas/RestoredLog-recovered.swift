@@ -25,7 +25,8 @@ extension RestoredLog {
 }
 
 extension RecoveredGroup {
-    /// Whether the replica may vote again once its lost entries are recommitted, ignoring decreasing terms in its log.
+    /// Whether the replica may vote again once a leader has resent and committed the entries that its disk lost. A
+    /// decreasing term in the recovered log does not prevent that.
     var mayVoteOnceWhole: Bool {
         (mayVote || lostThrough > .zero) && (usableEntries.last?.term ?? snapshot?.term ?? .zero) <= term
     }

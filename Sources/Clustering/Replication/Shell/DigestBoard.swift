@@ -1,7 +1,7 @@
 import Primitives
 import Synchronization
 
-/// The leadership digests that heartbeats carry. The main loop writes them, and the heartbeat thread reads them.
+/// For each peer, a hash of the groups that this node leads. The main loop writes it; the heartbeat thread sends it.
 final class DigestBoard: Sendable {
     private let digests: Mutex<[NodeID: UInt64]>
 

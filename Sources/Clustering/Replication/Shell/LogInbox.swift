@@ -37,7 +37,7 @@ final class LogInbox: Sendable {
 
     func asked(_ locations: [EntryLocation], answer: @escaping @Sendable ([Bool]) -> Void) {
         onNode { node in
-            // Flush first: the records that made an entry obsolete must be submitted before compaction may drop it.
+            // Flush first: a snapshot or truncation must be in the log before compaction drops the entries it replaces.
             node.flush()
             node.shard.workers.isLive(locations, answer: answer)
             if !node.workers.isEmpty { node.setNeedsFlush() }

@@ -85,8 +85,8 @@ extension ReplicationNode: PeerLinksDelegate {
         return false
     }
 
-    /// Proposes to admit connected peers that are missing from the metadata. Such a peer is listed in the
-    /// configuration, or learned of the cluster from a node with stale metadata.
+    /// Proposes to add connected peers that the metadata does not list. Such a peer could connect because it is in the
+    /// configuration file, or because it learned of the cluster from a node with stale metadata.
     func admitUnknownPeers() {
         guard formation == nil else { return }
         for peer in shard.peerNodes where shard.clusterStore(of: peer) == nil {
@@ -161,8 +161,8 @@ extension ReplicationNode: PeerLinksDelegate {
     package func notAdmitted(_ refusal: PeerRefusal) {
         if refusal.code == .wentBack { return setAside(refusal.text) }
         if refusal.code == .older { return suspendVoting(refusal.text) }
-        // A cluster member keeps running when it is refused. A node that has not joined yet cannot continue, and a node
-        // whose data directory is retired must not.
+        // When a peer refuses the connection, a cluster member only logs the error. The node exits if it has not joined
+        // the cluster yet, or if the refusal is permanent, as for a replaced data directory.
         guard formation != nil || refusal.code == .retired else {
             logger.error("a peer refused this node: \(refusal.text)")
             return
@@ -189,8 +189,9 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// Restarts the node with a higher incarnation, because the peers know a later one than the current one. Either the
-    /// clock was behind when the data directory was created, or the node has used another directory in the meantime.
+    /// Restarts the node with a higher start number (incarnation), because peers have seen a number above its current
+    /// one. The numbers derive from the clock. Either the clock was behind when this data directory was created, or the
+    /// node has run on another directory since it last used this directory.
     package func outrun(by known: Incarnation) {
         restart("the peers have seen a later start of this node, so its clock is or was behind") {
             order, disk throws(DiskFailure) in
@@ -204,7 +205,7 @@ extension ReplicationNode: PeerLinksDelegate {
         event.log(to: logger, of: shard)
         leaderships.add(event, at: .now)
         switch event {
-        // The next handshake tells the peer to shut down, or to copy all data from the other nodes.
+        // Disconnect a peer on a replaced or rolled-back disk. The next handshake tells it to exit or to resync.
         case .foreignStore(let node, _), .wentBack(let node, _): peerLinks?.reset(node, .closed)
         case .outrun(let known): outrun(by: known)
         case .copyVerified: rollbackFiles.renewStamp()
@@ -281,7 +282,7 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
-    /// Publishes the leadership digests to the heartbeat thread if they have changed.
+    /// Gives the heartbeat thread the hashes of the groups that this node leads, if they have changed.
     func publishDigests() {
         guard shard.leaders.takeDigestChange() else { return }
         var digests: [NodeID: UInt64] = [:]
@@ -289,7 +290,7 @@ extension ReplicationNode: PeerLinksDelegate {
         self.digests.publish(digests)
     }
 
-    /// Processes each peer's last heartbeat: its log position, wall clock, leadership digest and failure timeout.
+    /// Processes each peer's last heartbeat: its log position, wall clock, hash of led groups and failure timeout.
     func receiveDigests() {
         for peer in shard.peerNodes {
             let linked = peerLinks?.linkedPeer(peer)

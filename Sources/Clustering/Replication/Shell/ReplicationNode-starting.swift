@@ -57,7 +57,7 @@ package struct OpenedStore: Sendable {
     let log: NodeLog<FileDisk>
     let recovered: RecoveredStore
     let opening: StoreOpening
-    /// The log position found at startup, which is reported to peers; nil if an operator has accepted an older copy.
+    /// The end of the log at startup, which peers check for a rollback; nil if an operator approved a restored backup.
     let found: StoreMark?
     /// The log positions of the peers' data directories, as saved by an earlier process.
     let knownStores: [StoreID: ProcessFrame]
@@ -79,7 +79,7 @@ package struct OpenedStore: Sendable {
             do throws(DiskFailure) {
                 disk = try FileDisk(path: configuration.directory)
                 order = try NextStart(on: disk)
-                // When the node's data is set aside, drop the peers' saved log positions, or they may seem rolled back.
+                // A node that starts afresh forgets its peers' log positions, or it might wrongly report a rollback.
                 if order.setAside != nil { try KnownStores.remove(from: disk) }
             } catch {
                 throw .disk(error)
@@ -104,14 +104,14 @@ package struct OpenedStore: Sendable {
             found =
                 order.acceptsOlderCopy
                 ? nil : StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
-            // An operator's acceptance of an older copy stays on disk until the metadata has recorded this start.
+            // Keep the operator's approval of a restored backup on disk until the metadata has recorded this start.
             var left = NextStart()
             left.acceptsOlderCopy = order.acceptsOlderCopy
             do throws(DiskFailure) { try left.write(to: disk) } catch { throw .disk(error) }
             knownStores = KnownStores.read(from: disk)
-            // A data directory whose contents were just set aside is new, so it does not count as a copy.
+            // Check whether the data directory was copied, as from a backup. One that was just emptied counts as new.
             isCopy = order.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
-            // Renew the stamp file that detects copied directories. On a full disk the previous one stays valid.
+            // Rewrite the file `stamp`, whose inode reveals a copied directory. On a full disk the old one stays valid.
             if !isCopy { try? DirectoryStamp.renew(on: disk) }
         } catch {
             throw .store(directory: configuration.directory, error)
@@ -122,12 +122,12 @@ package struct OpenedStore: Sendable {
             "data directory opened", metadata: OpenedStore.metadata(opening, directory: configuration.directory))
     }
 
-    /// Returns the minimum incarnation for this start: the wall clock in seconds. A node's incarnations must increase
+    /// Returns the minimum start number (incarnation): the wall clock in seconds. A node's start numbers must increase
     /// strictly, even across data directories, but an empty directory has no counter and a rolled-back one has a stale
     /// counter. Each start therefore uses the clock or the next counter value, whichever is higher.
     private static func firstIncarnation(_ now: WallTime) -> Incarnation {
         let seconds = now.milliseconds / 1_000
-        // Ignore a clock that is decades ahead, because it would leave no incarnations for later starts.
+        // Ignore a clock that is decades ahead: the 32-bit start number derived from it would have no room to grow.
         return Incarnation(seconds < UInt64(clockLimit) ? UInt32(max(1, seconds)) : 1)
     }
 
@@ -311,7 +311,7 @@ extension ReplicationNode {
         shard.found(members: founders, now: .now)
         peerLinks?.bootstrap = StoreReport(members: founders).encoded()
         peerLinks?.cluster = clusterID
-        // Reconnect to the peers that were told that this data directory is empty, so that they get the new report.
+        // Reconnect to the peers that are still waiting for a cluster: the new handshake tells them its founders.
         let unsafe = UncheckedReference(self)
         eventLoop.execute { for peer in waiting { unsafe.value.peerLinks?.reset(peer, .closed) } }
         setNeedsFlush()

@@ -152,14 +152,14 @@ package final class ReplicationNode {
     private func handle(_ report: WorkerReport) {
         let effects = shard.workers.handle(report, frame: io.writer.lastFrame, now: .now)
         for (peer, payload) in effects.output.payloads { peerLinks?.send(payload, to: peer) }
-        // The worker shard must learn of a backed-up peer link before it is told that it may relay more.
+        // Check for congested peer links now, so that the worker hears of them before it gets credit to send more.
         if !effects.output.payloads.isEmpty { noteBackedUpPeers() }
         deliver(effects.output)
         for peer in effects.drained { delegate?.observe(.peerLinkDrained(peer)) }
         for (peer, reason) in effects.resets { peerLinks?.reset(peer, reason) }
         setNeedsFlush()
         guard report.byteCount > 0 else { return }
-        // Return the worker's flow-control credit only after the flush, which tells it of consumers that were paused.
+        // Let the worker send more deliveries only after the next flush, which tells it which consumers are paused.
         eventLoop.execute { [window = workers[report.shard - 1].reports, bytes = report.byteCount] in
             window.handled(bytes)
         }
@@ -238,7 +238,8 @@ package final class ReplicationNode {
         setNeedsFlush()
     }
 
-    /// On a node without configured peers, bootstraps the cluster if no peer connects, and warns if it has peers.
+    /// Runs on a node whose configuration lists no peers. Bootstraps a cluster if no other node connects in time, and
+    /// warns if the cluster turns out to have other nodes.
     private func watchJoiners() {
         if let formation { return act(on: formation.decision) }
         guard !hasLoggedJoiners, !shard.peerNodes.isEmpty else { return }

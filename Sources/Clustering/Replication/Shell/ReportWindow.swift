@@ -1,10 +1,10 @@
 import Dispatch
 import NIOConcurrencyHelpers
 
-/// Bounds the bytes that a worker shard has reported and the main loop has not handled yet.
+/// Limits the bytes of deliveries that a worker shard has passed to the main loop and that are still unhandled.
 ///
-/// A gateway pauses a slow consumer only after it has been given the deliveries. A worker that ran ahead of the main
-/// loop could read a whole backlog into memory by then.
+/// A slow consumer is paused only once its deliveries reach its connection's event loop. Without this limit, a worker
+/// could read a queue's whole backlog into memory before then.
 final class ReportWindow: Sendable {
     /// The maximum wait, so that a worker shard still answers its peers while the main loop is stalled.
     private static let timeout = DispatchTimeInterval.milliseconds(100)
@@ -31,7 +31,7 @@ final class ReportWindow: Sendable {
         if isSignalled { opened.wait() }
     }
 
-    /// Frees a report's bytes. The main loop calls this after it has passed the gateways' responses to the worker.
+    /// Returns flow-control credit to the worker. The main loop first tells the worker of any consumers to pause.
     func handled(_ bytes: Int) {
         let hasOpened = state.withLockedValue { state in
             state.bytes -= bytes

@@ -12,10 +12,10 @@ struct RollbackFiles {
     let logger: Logger
     /// The peers' log positions as last read from or submitted to the file `known-stores`.
     var knownStores: [StoreID: ProcessFrame]
-    /// Whether an operator has accepted an older copy of the data directory, and the metadata is not current yet.
+    /// Whether an operator has approved starting from a restored backup, and the cluster has yet to record this start.
     var isAccepted: Bool
 
-    /// Clears the operator's acceptance of an older copy, so that the next start is checked.
+    /// Clears the operator's approval of a restored backup, so that peers check the next start for a rollback again.
     mutating func endAcceptance() {
         isAccepted = false
         thread.submit { [disk, logger] _ in
@@ -29,7 +29,8 @@ struct RollbackFiles {
         }
     }
 
-    /// Rewrites the stamp file that marks the data directory as not a copy. If that fails, the next start verifies it.
+    /// Rewrites the file `stamp`, which records its own inode so that a copied data directory can be recognized. If the
+    /// write fails on a copied directory, the peers have to check it again at the next start.
     func renewStamp() {
         thread.submit { [disk, logger] _ in
             do throws(DiskFailure) {
@@ -45,7 +46,8 @@ struct RollbackFiles {
     {
         guard known != knownStores else { return eventLoop.makeSucceededVoidFuture() }
         knownStores = known
-        // Renew the stamp file: a backup restored over the existing files is detected only if its stamp is outdated.
+        // Recreate the file `stamp`, which records its own inode and birth time. An older backup restored over the
+        // existing files then holds outdated values, and is detected.
         if !isUnverifiedCopy { renewStamp() }
         return thread.runIfActive(eventLoop: eventLoop) { [disk, logger] in
             do throws(DiskFailure) {

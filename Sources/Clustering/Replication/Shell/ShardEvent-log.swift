@@ -125,7 +125,7 @@ extension ShardEvent {
 }
 
 extension LeadershipSummary.Line {
-    /// Logs the summary, including how long ago its first change happened. `shard` provides the queue's name.
+    /// Logs one line for a batch of leader changes, with the age of the first. `shard` provides the queue's name.
     func log(to logger: Logger, of shard: Shard, at now: Instant) {
         var metadata: Logger.Metadata = queues == 1 ? shard.topology.logMetadata(of: group, in: term) : [:]
         metadata["queues"] = "\(queues)"

@@ -10,7 +10,7 @@ struct ShardIO: Sendable {
     /// Encodes and decodes snapshots, and writes small files such as `known-stores`.
     let snapshotThread = NIOThreadPool(numberOfThreads: 1)
 
-    /// Starts the work of a tick.
+    /// Starts the log writes, disk reads and snapshot work that a shard's tick has asked for.
     ///
     /// - Parameter answer: called on another thread with a closure that passes a result to the shard.
     func perform(_ output: ShardOutput, answer: @escaping @Sendable (@escaping @Sendable (Shard) -> Void) -> Void) {

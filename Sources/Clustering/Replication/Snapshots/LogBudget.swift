@@ -11,10 +11,10 @@ struct LogEstimate {
     fileprivate var notBefore = Instant.zero
 }
 
-/// Bounds the obsolete entries that all replicas of a shard keep together, by taking snapshots of those with the most.
+/// Limits the disk space of obsolete log entries on a shard, by taking snapshots of the replicas that waste the most.
 ///
-/// Finding a replica's still-needed entries takes time. Its whole log therefore counts as obsolete after a change, and
-/// is measured only when the sum exceeds the budget.
+/// Finding out which entries a replica still needs is slow. After a change, its whole log is therefore assumed to be
+/// obsolete. The true amount is measured only when the total of these estimates exceeds the budget.
 package final class LogBudget {
     /// What an entry costs besides its bytes: its index data on disk, and its location in memory.
     private static let entryOverhead = 128
@@ -32,8 +32,8 @@ package final class LogBudget {
     private unowned let shard: any LogBudgetHost
     private var releasable = ReleasableBytes()
     private var hasDiskAlarm = false
-    /// Set from when the budget is exceeded until the sum falls to three quarters of it. Without this hysteresis, idle
-    /// replicas could fill the budget, and a busy one would take a snapshot in every periodic sweep.
+    /// Set from when obsolete log bytes exceed the budget until they fall to three quarters of it. Without this
+    /// hysteresis, idle replicas could fill the budget, and a busy one would take a snapshot at every check.
     private var isReleasing = false
 
     init(_ shard: any LogBudgetHost) { self.shard = shard }
@@ -61,8 +61,8 @@ package final class LogBudget {
     /// Drops the estimated reclaimable bytes of a replica that has begun a snapshot or was removed.
     func forget(_ group: GroupID) { releasable.remove(group) }
 
-    /// Takes a bounded number of snapshots if the obsolete entries exceed their limit. Called after a periodic sweep.
-    /// - Parameter activeGroups: the number of groups in the sweep. Large sweeps are rare, so each has to free more.
+    /// Takes a bounded number of snapshots if the obsolete log entries exceed their limit. Called periodically.
+    /// - Parameter activeGroups: with many active groups the calls are rarer, so each may take more snapshots.
     func enforce(activeGroups: Int) {
         let share = shard.configuration.obsoleteLogLimit / shard.configuration.shards
         let limit = hasDiskAlarm ? share / Self.alarmDivisor : share
@@ -80,7 +80,8 @@ package final class LogBudget {
         if isReleasing { requestSweep() }
     }
 
-    /// Takes a snapshot if it frees at least half of the estimated bytes, and otherwise corrects the estimate.
+    /// Measures how much log a snapshot would free. Takes one if that is at least half of `estimate`, and otherwise
+    /// records the measured amount.
     private func examine(_ replica: Replica, estimate: Int) {
         guard replica.applied > replica.locations.base else { return }
         guard shard.snapshotTaker.canTake(replica), let state = replica.machine?.state else {
@@ -92,7 +93,7 @@ package final class LogBudget {
         let gain = Self.size(of: replica) - needed - Self.leastGain - state.approximateSnapshotSize
         if 2 * gain >= estimate { return shard.snapshotTaker.take(replica, state, live: live) }
         releasable.set(gain, for: replica.group)
-        // A longer backlog takes longer to measure, so it is measured less often.
+        // Measuring the reclaimable space takes longer in a long log, so wait longer before measuring it again.
         let pause = min(Interval.microseconds(100 * UInt64(replica.locations.count)), .seconds(2))
         replica.snapshots.estimate.notBefore = shard.now + pause
     }

@@ -6,7 +6,7 @@ protocol SnapshotJobsHost: ShardContext {
     var snapshotReceiver: SnapshotReceiver { get }
 }
 
-/// Why a state is being encoded or decoded.
+/// Why a snapshot is being encoded or decoded.
 enum SnapshotPurpose {
     /// The replica is taking its own snapshot at this index.
     case own(LogIndex)

@@ -10,10 +10,10 @@ package enum SnapshotMessage: Sendable {
     /// a varint distance from the end of the previous one and a varint length - 1. If the configuration at the
     /// snapshot's index comes from a log entry, that entry's u64 index and the length-prefixed descriptor follow.
     case offer(SnapshotOffer)
-    /// The follower requests the still-needed entries above `after` or, once it has them all, the state from `offset`
-    /// on. u64 after, u64 offset.
+    /// The follower requests the next part: first the old entries above `after` that the snapshot refers to, then the
+    /// state from `offset` on. u64 after, u64 offset.
     case request(SnapshotName, after: LogIndex, offset: Int)
-    /// The leader sends the live entries above `after` and up to `through` that are still needed. u64 after, u64
+    /// The leader sends old log entries that the snapshot refers to, above `after` and up to `through`. u64 after, u64
     /// through, then the encoded entries.
     case entries(SnapshotName, after: LogIndex, through: LogIndex, [Entry])
     /// The leader sends a chunk of the snapshot's state that starts at `offset`. u64 offset, then the bytes.

@@ -26,7 +26,7 @@ package struct SnapshotPolicy {
         byteCount >= threshold && applied > checkedIndex
     }
 
-    /// Whether a pending check should run now, because the log has grown enough or enough time has passed.
+    /// Whether to consider a snapshot now, because the log has grown enough or enough time has passed.
     package func isDue(byteCount: Int, applied: LogIndex, now: Instant) -> Bool {
         isPending(byteCount: byteCount, applied: applied)
             && (byteCount - checkedBytes >= threshold || now - checkedAt >= SnapshotPolicy.interval)

@@ -131,8 +131,8 @@ final class SnapshotReceiver {
         var last = after
         for entry in entries {
             guard entry.index > last, entry.index <= through, entry.term <= name.term else { return }
-            // The replica is still writing its own copy of this entry, and the two write completions would be confused.
-            // This part of the snapshot is requested again later.
+            // Drop this snapshot part if the replica is still writing the same entry from an append. The completions of
+            // the two writes could not be told apart. The part is requested again later.
             guard entry.index < replica.locations.end || replica.raft.term(at: entry.index) != entry.term else {
                 return
             }
@@ -234,7 +234,7 @@ final class SnapshotReceiver {
         _ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term
     ) {
         guard var incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
-        // In the meantime the log has grown and was compacted beyond the snapshot.
+        // The received snapshot is obsolete if the local log was compacted up to its index during the transfer.
         guard name.index > replica.locations.base else { return abandon(replica) }
         let live = liveEntries(of: incoming, replica)
         let keepsSuffix = replica.raft.keepsSuffix(afterSnapshotAt: name.index, term: name.term)
@@ -245,15 +245,15 @@ final class SnapshotReceiver {
         replica.reception.snapshot = incoming
         // The configuration at the snapshot's index must be on disk before the snapshot is.
         if incoming.configuration != nil || !replica.descriptors.isEmpty { shard.writeReplicaMetadata(replica) }
-        // Tell recovery that the snapshot replaces the log, because received and conflicting entries may be mixed.
+        // The old log may conflict with the leader's snapshot. Tell crash recovery never to fall back on that log.
         if !keepsSuffix || replica.unverified != .none { replica.snapshots.replacesLog = true }
         shard.snapshotTaker.write(incoming.state, at: name, live: Self.ranges(live.map(\.index)), of: replica)
         guard !replica.raft.planted(.installsBeforeDurable) else { return installationDurable(replica) }
         shard.barriers.add(.installation(replica.group))
     }
 
-    /// Returns the entries on this disk that the snapshot refers to: the received ones and the replica's own committed
-    /// ones. Any others hold messages that were acknowledged after the snapshot.
+    /// Returns where the entries that a leader's snapshot refers to are on this disk, whether received or already
+    /// committed here. A missing entry is harmless: its messages were acknowledged after the snapshot was taken.
     private func liveEntries(of incoming: IncomingSnapshot, _ replica: Replica) -> [EntryLocation] {
         let arrived = incoming.received
         var position = 0
@@ -265,8 +265,8 @@ final class SnapshotReceiver {
                 while position < arrived.count, arrived[position].index < next { position += 1 }
                 let came = position < arrived.count ? arrived[position] : nil
                 let own = replica.locations.first(from: next).flatMap { $0.index <= replica.raft.commit ? $0 : nil }
-                // A received entry is preferred, because the replica's own may be damaged. If the damage was found
-                // after the offer, nothing was received, and the location is kept until the entry is repaired.
+                // Prefer the leader's copy of an entry, because the local copy may be damaged. If the damage was found
+                // only after the transfer began, the leader sent no copy, so keep the local one until it is repaired.
                 guard let location = [came, own].compactMap({ $0 }).min(by: { $0.index < $1.index }),
                     location.index <= range.upperBound
                 else { break }
@@ -310,11 +310,11 @@ final class SnapshotReceiver {
         for held in install.held { shard.receive(held.message, held.entries, replica, from: held.from) }
     }
 
-    /// Completes or abandons the installation of a durable snapshot that the Raft core did not need.
+    /// Handles a received snapshot that is on disk but that Raft ignored. Installs it only if the replica is stuck.
     private func settleInstall(of name: SnapshotName, _ replica: Replica) {
         guard replica.reception.snapshot?.name == name else { return }
         if replica.isStuck(before: name.index), name.index > replica.locations.base {
-            // The replica has the log but cannot apply it, so its state machine needs the snapshot anyway.
+            // Disk damage keeps the replica from applying its own log, so its state machine needs the snapshot.
             completeInstallation(replica)
             replica.raft.compact(through: name.index)
         } else {

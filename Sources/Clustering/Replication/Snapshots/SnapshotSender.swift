@@ -45,7 +45,7 @@ final class SnapshotSender {
     func offer(_ replica: Replica, to node: NodeID) {
         guard replica.isLeader, shard.follows(node, replica) else { return }
         if !isSending(replica) {
-            // Offer a snapshot only at an index that is durable and that the log can continue from.
+            // The snapshot is taken at the applied index, which must be durable and not before the start of the log.
             guard replica.applied < replica.locations.end, replica.applied >= replica.locations.base,
                 let term = replica.raft.term(at: replica.applied), let state = replica.machine?.state
             else { return }
@@ -162,8 +162,8 @@ final class SnapshotSender {
         // After a failed read, the follower requests the snapshot part again.
         if case .failure(.damaged(let location)) = result {
             shard.repair.noteDamage(replica, location)
-            // The state no longer needs the damaged entry, so the other members may have released it. Offer a newer
-            // snapshot, which does not include it.
+            // If only the outgoing snapshot still needs the damaged entry, no member may have a copy to repair it from.
+            // Offer a snapshot of the current state instead.
             if replica.isLeader && !replica.refersTo(location.index) {
                 replica.leadership?.transmission.snapshot = nil
                 offer(replica, to: node)

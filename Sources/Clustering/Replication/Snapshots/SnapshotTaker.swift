@@ -27,7 +27,8 @@ struct OwnSnapshots {
     fileprivate var writing: Pending?
     /// Whether the snapshot on disk is damaged and has to be replaced as soon as possible.
     fileprivate(set) var isDamaged = false
-    /// Whether a leader's snapshot has replaced this log. Later snapshots repeat the flag, as only the newest is kept.
+    /// Whether a leader's snapshot has ever replaced this log, so that recovery must not fall back on the old entries.
+    /// Every later snapshot stores the flag again, because only the newest snapshot is kept.
     var replacesLog = false
     var estimate = LogEstimate()
 
@@ -106,7 +107,7 @@ final class SnapshotTaker {
         if replica.snapshots.writing != nil { replica.snapshots.isDamaged = false }
     }
 
-    /// Whether a new snapshot can begin, and nobody is reading or being sent what a snapshot would release.
+    /// Whether a snapshot can be taken now: none is being written or transferred, and no reader needs the old entries.
     func canTake(_ replica: Replica) -> Bool {
         replica.applied > replica.locations.base && !replica.snapshots.isWriting
             && !replica.reception.isActive && !shard.snapshotSender.isSending(replica)
@@ -125,13 +126,13 @@ final class SnapshotTaker {
         }
     }
 
-    /// Writes the encoded state, unless a leader's snapshot has arrived in the meantime.
+    /// Writes the replica's own snapshot, unless a leader's snapshot began to arrive while the state was being encoded.
     func stateEncoded(_ replica: Replica, at index: LogIndex, _ state: Bytes?) {
         guard let snapshot = replica.snapshots.writing, snapshot.index == index else { return }
         guard let state, !replica.reception.isActive, index >= replica.locations.base else {
             replica.snapshots.writing = nil
             guard state != nil else { return shard.output.events.append(.snapshotTooLarge(replica.group)) }
-            // The leader's snapshot may fail to arrive, so the reclaimable log space must be estimated again.
+            // The local snapshot gave way to a leader's. That transfer may fail, so consider a local one again later.
             replica.snapshots.estimate = LogEstimate()
             return shard.stayActive(replica)
         }

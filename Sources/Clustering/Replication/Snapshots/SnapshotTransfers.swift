@@ -82,7 +82,7 @@ package struct IncomingSnapshot {
     /// The chunks of the compressed state received so far.
     private var chunks: [Bytes] = []
     private(set) var stateCount = 0
-    /// The snapshot part being written: the index that it reaches, and the terms of its entries.
+    /// The received entries that are being written: the last index that their batch covers, and the term of each.
     package var writing: (through: LogIndex, entries: [LogIndex: Term])?
     /// Whether the snapshot is complete, and its state is being decoded.
     var isDecoding = false
@@ -99,7 +99,7 @@ package struct IncomingSnapshot {
         through = after
     }
 
-    /// Keeps the entries received with an earlier, unfinished snapshot that this one also needs.
+    /// Reuses entries from an earlier, unfinished snapshot transfer if the new snapshot refers to them too.
     mutating func inherit(_ earlier: IncomingSnapshot) {
         guard earlier.through > through else { return }
         // One pass suffices, because the received entries and the needed ranges are both sorted by index.
@@ -123,7 +123,7 @@ package struct IncomingSnapshot {
         return writer.take()
     }
 
-    /// Records a durable entry. Entries can arrive out of order, because a repair may also have fetched a damaged one.
+    /// Records that a received entry is on disk. The order can vary, as damage repair may have written the same entry.
     /// - Returns: false if the entry is not in the snapshot part being written, or is already recorded.
     package mutating func append(_ location: EntryLocation) -> Bool {
         guard writing?.entries[location.index] == location.term else { return false }
@@ -133,7 +133,7 @@ package struct IncomingSnapshot {
         return true
     }
 
-    /// Whether the entry was received in this snapshot transfer, durable or not, or the installation refers to it.
+    /// Whether the incoming snapshot needs the entry: it came with the snapshot, or is a local entry being reused.
     func needs(_ location: EntryLocation) -> Bool {
         received.position(of: location) != nil || writing?.entries[location.index] == location.term
             || install?.live.position(of: location) != nil
@@ -142,7 +142,7 @@ package struct IncomingSnapshot {
     mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
         let position = received.position(of: location)
         if let position { received[position] = copy }
-        // The installation's entry locations will replace those of the log, so they must be updated too.
+        // Also update the snapshot being installed, or it would bring back the moved entry's old disk location.
         let installed = install?.live.position(of: location)
         if let installed { install?.live[installed] = copy }
         return position != nil || installed != nil
@@ -156,7 +156,8 @@ struct SnapshotInstall {
     var state: any GroupState
     var live: [EntryLocation]
     var keepsSuffix: Bool
-    /// Appends that arrived during the installation. They are kept because the leader does not repeat a commit index.
+    /// Appends that arrived while the snapshot was being written. Dropping one could lose a commit index, which the
+    /// leader sends only once.
     private(set) var held: [(message: RaftMessage, entries: [Entry], from: NodeID)] = []
     private var heldBytes = 0
 

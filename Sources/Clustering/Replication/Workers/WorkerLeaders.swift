@@ -1,7 +1,7 @@
 import Primitives
 import Topology
 
-/// The main shard's cache of the leaders of the workers' groups, so that a gateway's lookup never waits for a worker.
+/// The main thread's cache of who leads the groups on worker threads, so that looking up a leader never blocks.
 struct WorkerLeaders {
     /// The groups that have a replica on a worker.
     private var hosted: Set<GroupID> = []

@@ -20,7 +20,8 @@ package struct WorkerBatch: Sendable {
     var mainState: MainShardState?
     var steps: [TopologyStep] = []
     var inputs: [WorkerInput] = []
-    /// By peer, the sequence numbers that order the worker shard's connection after the main connection.
+    /// For each peer, the last sequence numbers sent and received on the main connection. They keep messages on the
+    /// worker's own connection from being handled before earlier ones on the main connection.
     var marks: [(peer: NodeID, marks: PeerLinkMarks)] = []
     /// The size of the messages and commands in `inputs`.
     package internal(set) var byteCount = 0
@@ -28,7 +29,7 @@ package struct WorkerBatch: Sendable {
 
 /// An input that the main shard passes on to a worker.
 enum WorkerInput: Sendable {
-    /// A peer link has opened or closed. Without a route of its own, the worker sends through the main shard.
+    /// A peer link has opened or closed. If the route is nil, the main shard relays the worker's messages to the peer.
     case peerLink(NodeID, number: UInt64?, PeerRoute?)
     case peerLinkUp(PeerIdentity, FeatureLevel)
     case peerLinkDown(NodeID)
@@ -50,7 +51,7 @@ enum WorkerInput: Sendable {
     case digestsDiffer(NodeID)
     /// A message that arrived on the main connection, and has passed the main shard's checks of its sender.
     case message(PeerMessageKind, Bytes, group: GroupID, from: NodeID)
-    /// The main shard has written and sent the start histories that the worker shard's output was waiting for.
+    /// The worker may release its held output: the main shard has written or sent the lists of past node starts.
     case historiesDone(UInt64)
     case isLive([EntryLocation], requestID: UInt64)
     case relocated([Relocation])
@@ -61,7 +62,8 @@ enum WorkerInput: Sendable {
 /// A request or notification from a worker to the main shard.
 enum WorkerRequest: Sendable {
     case propose(TopologyCommand)
-    /// Asks the main shard to write or send the start histories. The worker shard holds its output back until then.
+    /// Asks the main shard to write or send the lists of past node starts, which expose a disk restored from a backup.
+    /// The worker holds back its entries and messages until that is done.
     case histories(StartHistoryNeeds, id: UInt64)
     /// A peer lacks entries that it acknowledged earlier, so its data directory was rolled back.
     case forgot(PeerIdentity)
@@ -75,12 +77,14 @@ enum WorkerRequest: Sendable {
     case live([Bool], requestID: UInt64)
 }
 
-/// How the main shard must write or send the start histories before a worker shard's output is released.
+/// What a worker is about to write or send. The main shard must first store or send the lists of past node starts, so
+/// that a later restore from a backup can be detected.
 struct StartHistoryNeeds: Equatable, Sendable {
-    /// Whether the output has log entries, before which the start histories must be written.
+    /// Whether the worker is about to write log entries.
     var hasEntries = false
     var isNewTerm = false
-    /// The peers to which the worker's output sends votes. They must be sent this node's log position first.
+    /// The peers to which the worker is about to send votes. They must first be told how far this node's log is
+    /// durable, so that they can detect a later rollback that erases the vote.
     var voters: [NodeID] = []
 }
 
@@ -88,9 +92,9 @@ struct StartHistoryNeeds: Equatable, Sendable {
 package struct WorkerReport: Sendable {
     let shard: Int
     var requests: [WorkerRequest] = []
-    /// The output that the main loop handles: leader changes, gateway messages, events and state machine output.
+    /// The output that the main loop handles: leader changes, messages for clients, events and state machine output.
     var output = ShardOutput()
-    /// The size of the messages for this node's gateways.
+    /// The size of the deliveries and other messages for this node's clients.
     var byteCount = 0
 }
 
@@ -113,7 +117,7 @@ struct MainShardState: Equatable, Sendable {
     var founders: [GroupDescriptor.Member] = []
     var peers: [Peer] = []
     var isIsolated = false
-    /// Whether the start histories contain node starts that must be written before the next entry.
+    /// Whether the main shard knows of a node restart that it must record on disk before any further log entry.
     var hasUnrecordedStarts = true
 
     init() {}

@@ -1,12 +1,12 @@
 import PeerLink
 import Primitives
 
-/// Marks are sequence numbers that count the ticks in which a main shard sent a peer anything other than gateway
-/// messages.
+/// Sequence numbers (*marks*) on the main connection to a peer. The main shard sends one after each tick's messages,
+/// unless all of those were between the nodes' client-facing layers (gateways).
 ///
-/// A worker's message may depend on an earlier one of its main shard, such as a queue's creation or the start histories
-/// that validate the peer link. Workers use separate connections, so a worker announces the last mark that its main
-/// shard sent, and the receiver holds the following messages until that mark has arrived.
+/// A worker's message may depend on an earlier one of its main shard: a vote for a new queue must follow the queue's
+/// creation. But workers use separate connections. A worker therefore announces the last mark that its main shard sent,
+/// and the receiver holds the worker's next messages until that mark has arrived on the main connection.
 struct PeerLinkMarks: Equatable, Sendable {
     var sent: UInt64 = 0
     var received: UInt64 = 0
@@ -23,9 +23,9 @@ struct PeerLinkMarks: Equatable, Sendable {
     }
 }
 
-/// A worker shard's share of one peer link.
+/// A worker shard's state for exchanging messages with one peer, directly or through the main shard.
 struct WorkerPeerLink {
-    /// The most bytes that are buffered while waiting for the main connection to catch up. More reset the peer link.
+    /// The most received bytes that may wait for earlier messages on the main connection. Beyond it, the link is reset.
     private static let waitingLimit = 64 << 20
 
     /// Distinguishes this peer link from earlier ones to the same peer.
@@ -38,7 +38,8 @@ struct WorkerPeerLink {
     /// The bytes passed to the main shard for relaying that it has not acknowledged yet.
     var relayedBytes = 0
     private var announcedMark: UInt64 = 0
-    /// The main connection's sequence number that payloads wait for. It starts at 1, so the start histories come first.
+    /// Received payloads wait until the main connection has delivered this sequence number. It starts at 1, so that the
+    /// main shard first checks whether the peer was restored from a backup.
     private var awaitedMark: UInt64 = 1
     private var waiting = Ring<Bytes>()
     private var waitingBytes = 0
@@ -48,7 +49,8 @@ struct WorkerPeerLink {
         self.route = route
     }
 
-    /// Returns a payload that announces the main connection's sequence number, if that has advanced. Send it first.
+    /// Returns a payload to send ahead of the worker's messages. It makes the peer hold them until everything sent so
+    /// far on the main connection has arrived. Returns nil if the last such payload still applies.
     mutating func takeAnnouncement() -> Bytes? {
         guard announcedMark < marks.sent else { return nil }
         announcedMark = marks.sent

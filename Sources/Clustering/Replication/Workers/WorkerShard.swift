@@ -13,13 +13,15 @@ package struct WorkerOutput {
 
 /// Connects a worker's `Shard` to the main shard and to its own peer connections. It is pure, like the shard.
 package final class WorkerShard {
-    /// Output that waits for the main shard to write or send the start histories, or behind earlier output that does.
+    /// One tick's output, queued in order. Entries and votes may have to wait until the main shard has written or sent
+    /// the lists of past node starts, which expose a disk restored from a backup.
     private struct Held {
         /// The ID of the request to the main shard that this output waits for; zero if none.
         var awaits: UInt64 = 0
         var work = ShardOutput()
         var payloads: [(to: NodeID, link: UInt64, payload: Bytes)] = []
-        /// Replies that tell log compaction which entries are needed. They must follow the records that obsolete any.
+        /// Replies that tell log compaction which entries are still needed. They wait with the held records, because
+        /// one of those may be the snapshot or truncation that makes an entry obsolete.
         var answers: [WorkerRequest] = []
     }
 
@@ -33,7 +35,7 @@ package final class WorkerShard {
 
     init(_ shard: Shard) { self.shard = shard }
 
-    /// Whether log records of earlier ticks are held back until the main shard has written the start histories.
+    /// Whether output of earlier ticks is waiting for the main shard to write or send the lists of past node starts.
     package var isHoldingOutput: Bool { !held.isEmpty }
 
     // MARK: From the main shard
@@ -92,7 +94,7 @@ package final class WorkerShard {
 
     // MARK: From the worker's own connections
 
-    /// Handles a payload as soon as everything that preceded it on the main connection has arrived.
+    /// Handles a payload from the worker's own connection, after the peer's earlier messages on the main connection.
     package func receive(_ payload: Bytes, over route: PeerRoute, now: Instant) {
         let peer = route.peer.node
         guard peerLinks[peer]?.route == route else { return }

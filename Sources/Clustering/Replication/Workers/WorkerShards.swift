@@ -4,7 +4,7 @@ package import Primitives
 
 /// The work that the main event loop has to perform for a worker shard's report.
 package struct WorkerEffects {
-    /// The events, the output for the gateways, and the payloads to relay over the main connections.
+    /// The worker's events, its output for this node's clients, and its payloads to relay to peers.
     package var output: ShardOutput
     package var resets: [(peer: NodeID, reason: PeerLinkDownReason)] = []
     /// The peers to which commands can be sent again.
@@ -20,7 +20,7 @@ package final class WorkerShards {
         /// Whether each worker has a connection of its own.
         let isDirect: Bool
         var marks = PeerLinkMarks()
-        /// The workers whose connections are backed up, and the bytes of commands that each has been given since.
+        /// For each worker with a congested connection, the bytes of client commands given to it during the congestion.
         var backedUp: [Int: Int] = [:]
         /// For each worker shard, the bytes that the main shard has relayed to the peer and not yet reported back.
         var relayed: [Int: Int] = [:]
@@ -101,7 +101,7 @@ package final class WorkerShards {
         batches[worker - 1].byteCount += bytes
     }
 
-    /// Runs a task on a shard: at once on this one, and on a worker after this tick. The shard is flushed afterwards.
+    /// Runs a task on a shard: at once on the calling shard, or after this tick on a worker. A flush follows.
     package func run(on number: Int, now: Instant, _ task: @escaping @Sendable (Shard) -> Void) {
         shard.now = now
         if number == shard.number { task(shard) } else { enqueue(.task(task), to: number) }
@@ -141,7 +141,7 @@ package final class WorkerShards {
             peerLinks[peer]?.marks.received = try PeerLinkMarks.decode(content)
             hasNewMarks = true
             return true
-        // If the worker shards have their own connections, each gets this request directly from its counterpart.
+        // Do not forward "which groups do you lead?" to workers with their own connections: they are asked directly.
         case .leadershipRequest where peerLinks[peer]?.isDirect ?? false: return false
         case .leadershipRequest, .leadershipDenial, .leaderAnnouncement, .reachableNodes, .logEnds:
             enqueue(.message(kind, content, group: group, from: peer))
@@ -180,7 +180,7 @@ package final class WorkerShards {
         if peerLinks[peer]?.isDirect == false { enqueue(.backedUp(peer, isBackedUp)) }
     }
 
-    /// Returns how many more command bytes the workers accept for a peer in this tick; nil if a connection must drain.
+    /// Returns how many more bytes of client commands workers may forward to a peer in this tick; nil if congested.
     ///
     /// A backed-up connection still accepts one tick's worth of commands, so that appends cannot starve them.
     func commandBudget(to peer: NodeID) -> Int? {
@@ -195,7 +195,8 @@ package final class WorkerShards {
     /// Whether inputs have been collected that were not passed to the worker shards yet.
     var hasUnposted: Bool { batches.contains { !$0.inputs.isEmpty } }
 
-    /// Ends the tick's messages on each main connection with a sequence number that workers' messages can wait for.
+    /// Sends each peer a sequence number after this tick's messages on the main connection. Workers quote it on their
+    /// own connections, so that the peer handles their messages after the main shard's.
     func writeMarks() {
         for peer in shard.peerNodes {
             guard let link = peerLinks[peer], link.isDirect, let box = shard.peers.outboxes[peer],
@@ -206,8 +207,8 @@ package final class WorkerShards {
         }
     }
 
-    /// Passes the tick's inputs to the worker shards. Must be called after the tick's records were submitted and its
-    /// payloads sent, so that those of the workers follow them.
+    /// Passes the tick's inputs to the worker shards. Call this after submitting the main shard's log records and
+    /// sending its messages, so that the workers' records and messages come later.
     package func post(after output: ShardOutput) {
         guard !isEmpty else { return }
         let present = MainShardState(of: shard)
