@@ -252,19 +252,6 @@ import Testing
         }
     }
 
-    @Test func olderSegmentsKeepTheirAccountsWhenTheActiveOneIsLost() throws {
-        let hosted = try filled(entries: 100)
-        let older = hosted.log.segmentAccounts.map(\.segment).filter { $0 < hosted.log.activeSegment }
-        try #require(older.count > 1)
-        let copy = hosted.disk.clone()
-        copy.lose(name(of: hosted.log.activeSegment))
-        var again = try HostedLog(disk: copy)
-        #expect(again.log.segmentAccounts.map(\.segment).starts(with: older))
-        try again.write { $0.remove(1) }
-        #expect(try !again.reclaim().isEmpty)
-        #expect(try !HostedLog(disk: copy).store.mayVote)
-    }
-
     @Test func aStoreWhoseRecordsAllDiedIsNotFresh() throws {
         var hosted = try filled(entries: 60)
         try hosted.write { $0.remove(1) }

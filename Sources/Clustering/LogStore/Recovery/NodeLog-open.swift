@@ -236,19 +236,6 @@ struct LogOpening<D: Disk> {
         var contents: [SegmentContents] = []
         var active: ActiveSegment<D.File>
         var ready: [PreparedSegment<D.File>] = []
-        // Track the older segments' space usage even if the active segment was lost, or they would never be compacted.
-        for segment in scan.segments[..<(activePosition ?? scan.segments.count)] {
-            if segment.isSealed || !segment.frames.isEmpty {
-                let frames = segment.frameNumbers
-                accounts.open(segment.header.segment, size: segment.length, firstFrame: frames.first)
-                accounts.seal(segment.header.segment, size: segment.length, lastFrame: frames.last)
-            }
-            if !segment.isSealed {
-                if !segment.frames.isEmpty { scan.noteDamagedFooter() }
-                contents.append(self.contents(of: segment))
-            }
-            disk.close(segment.file)
-        }
         if let position = activePosition {
             let found = scan.segments[position]
             active = ActiveSegment(
@@ -257,7 +244,20 @@ struct LogOpening<D: Disk> {
             for segment in scan.segments[(position + 1)...] {
                 ready.append(PreparedSegment(header: segment.header, file: segment.file, length: segment.length))
             }
+            for segment in scan.segments[..<position] {
+                if segment.isSealed || !segment.frames.isEmpty {
+                    let frames = segment.frameNumbers
+                    accounts.open(segment.header.segment, size: segment.length, firstFrame: frames.first)
+                    accounts.seal(segment.header.segment, size: segment.length, lastFrame: frames.last)
+                }
+                if !segment.isSealed {
+                    if !segment.frames.isEmpty { scan.noteDamagedFooter() }
+                    contents.append(self.contents(of: segment))
+                }
+                disk.close(segment.file)
+            }
         } else {
+            for segment in scan.segments { disk.close(segment.file) }
             highest += 1
             active = ActiveSegment(try makeSegment(highest, size: configuration.firstSegmentSize))
             identity.lastSegment = highest
