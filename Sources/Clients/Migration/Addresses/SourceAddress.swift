@@ -1,5 +1,6 @@
 import ManagementClient
 import ManagementFormat
+import Primitives
 
 /// An AMQP address at which Warren's nodes reach a RabbitMQ node, with the login to use there.
 package struct SourceAddress: Hashable, Sendable, CustomStringConvertible {
@@ -28,7 +29,7 @@ package struct SourceAddress: Hashable, Sendable, CustomStringConvertible {
 
     /// The URI for a shovel, with credentials.
     package func uri(vhost: String) -> String {
-        "\(scheme)://\(user.escaped):\(password.escaped)@\(authority)/\(vhost.escaped)"
+        "\(scheme)://\(user.percentEncoded):\(password.percentEncoded)@\(authority)/\(vhost.percentEncoded)"
             + (query.isEmpty ? "" : "?\(query)")
     }
 }

@@ -33,7 +33,7 @@ package struct MigrationShovel: Sendable {
         [
             "src-uri": .array(sources.map { .string($0.uri(vhost: queue.vhost)) }),
             "src-queue": .string(queue.name), "src-predeclared": true, "src-prefetch-count": .integer(Int64(prefetch)),
-            "dest-uri": .string("amqp:///\(queue.vhost.escaped)"), "dest-queue": .string(queue.name),
+            "dest-uri": .string("amqp:///\(queue.vhost.percentEncoded)"), "dest-queue": .string(queue.name),
             "dest-predeclared": true, "dest-keep-routing": true, "ack-mode": "on-confirm",
             "reconnect-delay": .integer(1),
         ]

@@ -1,6 +1,7 @@
 import ArgumentParser
 import ManagementClient
 import ManagementFormat
+import Primitives
 
 struct ShovelCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -120,7 +121,7 @@ struct ShovelCommand: AsyncParsableCommand {
             if let deleteAfter {
                 keys["src-delete-after"] = Int64(deleteAfter).map(JSON.integer) ?? JSON.string(deleteAfter)
             }
-            let here = JSON.string("amqp:///" + link.vhost.name.escaped)
+            let here = JSON.string("amqp:///" + link.vhost.name.percentEncoded)
             let body = options.body(keys, defaults: ["src-uri": here, "dest-uri": here])
             try await finding("virtual host '\(link.vhost.name)'") { () throws(ManagementFailure) in
                 try await client.put(["parameters", "shovel"] + link.path, body)
