@@ -74,7 +74,8 @@ extension StringProtocol {
     package var isLoopbackHost: Bool {
         let parts = dropFirst(hasPrefix("::ffff:") ? 7 : 0).split(separator: ".", omittingEmptySubsequences: false)
         // Resolvers also read short forms, such as 127.1.
-        let isAddress = (2...4).contains(parts.count) && parts.allSatisfy { UInt32($0) != nil }
+        let isAddress =
+            (2...4).contains(parts.count) && parts.allSatisfy { $0.first?.isNumber == true && UInt32($0) != nil }
         return self == "localhost" || self == "::1" || (isAddress && parts[0] == "127")
     }
 }

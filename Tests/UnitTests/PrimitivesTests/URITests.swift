@@ -25,7 +25,9 @@ import Testing
 
     @Test func loopback() {
         for host in ["localhost", "::1", "127.1", "127.9.8.7", "::ffff:127.0.0.1"] { #expect(host.isLoopbackHost) }
-        for host in ["", "127.example.com", "127.0.0.1.example.com", "128.0.0.1", "::ffff:10.0.0.1", "::"] {
+        for host in [
+            "", "127.0.0.+1", "127.example.com", "127.0.0.1.example.com", "128.0.0.1", "::ffff:10.0.0.1", "::",
+        ] {
             #expect(!host.isLoopbackHost)
         }
     }
