@@ -53,6 +53,11 @@ package struct ShardMemoryUse: Hashable, Sendable {
 package struct GroupConfiguration: Hashable, Sendable {
     package var index: LogIndex
     package var descriptor: GroupDescriptor
+
+    package init(index: LogIndex, descriptor: GroupDescriptor) {
+        self.index = index
+        self.descriptor = descriptor
+    }
 }
 
 extension Shard {
