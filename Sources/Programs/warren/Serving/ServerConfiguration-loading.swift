@@ -58,7 +58,7 @@ extension ServerConfiguration {
     func problemsAtStart(besides known: [ConfigurationError], readsDefinitions: Bool) -> [ConfigurationError] {
         var checks: [() throws -> Void] = []
         if (try? ownNode()) != nil { checks.append { try checkPeerEncryption() } }
-        if readsDefinitions, !definitions.isEmpty { checks.append { _ = try BootDefinitions(definitions) } }
+        if readsDefinitions, !definitions.path.isEmpty { checks.append { _ = try BootDefinitions(definitions.path) } }
         checks.append { try checkLogDirectory() }
         // Certificates are not loaded if a required setting, such as a file name, is missing.
         let hasNames = !known.contains { $0.description.contains(": needs ") }
