@@ -138,6 +138,17 @@ import Topology
         #expect(refused > 100)
     }
 
+    @Test func aSnapshotReportsAnMQTTStoreThatListingsHide() throws {
+        var harness = Harness.bootstrapped()
+        harness.apply(.raiseFeatureLevel(ClusterFeature.mqtt.level))
+        let before = harness.topology
+        harness.declareQueue(QueueRecord.mqttStoreName)
+        let store = try #require(harness.topology.mqttStore(vhost: "/"))
+        #expect(harness.topology.queues.isEmpty && harness.topology.groups == [store])
+        #expect(before.changes(to: harness.topology).contains(.queueCreated(store)))
+        #expect(harness.topology.changes(to: before).contains(.queueDeleted(store)))
+    }
+
     @Test func copiesAreIndependentAndOldEntriesDoNothing() {
         var harness = Harness.bootstrapped()
         let before = harness.topology

@@ -5,13 +5,13 @@ extension Topology {
     package func changes(to newer: Topology) -> [TopologyChange] {
         guard newer.generation != generation else { return [] }
         var changes: [TopologyChange] = []
-        for queue in queues where newer.state.queue(id: queue.id) == nil { changes.append(.queueDeleted(queue)) }
+        for queue in groups where newer.state.queue(id: queue.id) == nil { changes.append(.queueDeleted(queue)) }
         for host in virtualHosts where newer.virtualHost(host.name) == nil {
             changes.append(.virtualHostDeleted(host.name))
         }
         for user in users where newer.user(user.name) == nil { changes.append(.userDeleted(user.name)) }
         changes.append(.replaced)
-        for queue in newer.queues {
+        for queue in newer.groups {
             guard let known = state.queue(id: queue.id) else {
                 changes.append(.queueCreated(queue))
                 continue

@@ -191,7 +191,7 @@ struct Membership {
             var count = Count(queues: 0)
             var planned: Set<UInt64> = []
             for _ in 1...Membership.plans {
-                let records = try await view.read { $0.topology }.queues
+                let records = try await view.read { $0.topology }.groups
                 let next = try await plan(records)
                 let forced = try await check?.check(next.removals(among: records)) ?? []
                 let made = try await make(next.moves)
