@@ -64,14 +64,18 @@ import Testing
         return key[...dot] + "N"
     }
 
-    /// All that a configuration says, the elements of sets in order. Properties such as `hasVersions` tell that
-    /// something was set, not what holds.
+    /// Whether a property holds a value, as opposed to recording that a key was set.
+    private func holdsValue(_ name: String) -> Bool {
+        !name.hasPrefix("has") && name != "isConfigured" && name != "warnings"
+    }
+
+    /// A value with all its parts. Sets are sorted, and an element that a list repeats counts once.
     private func text(_ value: Any) -> String {
         let mirror = Mirror(reflecting: value)
         guard !mirror.children.isEmpty else { return "\(value)" }
-        let parts = mirror.children.filter { $0.label?.hasPrefix("has") != true }.map {
-            "\($0.label ?? ""): \(text($0.value))"
-        }
+        var seen: Set<String> = []
+        let parts = mirror.children.filter { holdsValue($0.label ?? "") }
+            .map { "\($0.label ?? ""): \(text($0.value))" }.filter { seen.insert($0).inserted }
         return "(\((mirror.displayStyle == .set ? parts.sorted() : parts).joined(separator: ", ")))"
     }
 
@@ -79,10 +83,11 @@ import Testing
     private func text(ofFields configuration: ServerConfiguration) -> [String] {
         var fields: [String] = []
         _forEachFieldWithKeyPath(of: ServerConfiguration.self) { name, path in
-            fields.append("\(String(cString: name)): \(text(configuration[keyPath: path]))")
+            let name = String(cString: name)
+            if holdsValue(name) { fields.append("\(name): \(text(configuration[keyPath: path]))") }
             return true
         }
-        return fields.filter { !$0.hasPrefix("has") }
+        return fields
     }
 
     @Test func everyKeyIsOnThePageOnce() throws {
