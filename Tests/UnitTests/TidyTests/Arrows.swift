@@ -24,10 +24,21 @@ enum Arrows {
     static let layers: [String: Layer] = ((try? Repository.this.targets(in: "Sources")) ?? [])
         .reduce(into: [:]) { $0[$1.name] = Layer(path: $1.path) }
 
-    /// The only modules of ours that the public client library and its base may import.
+    /// The only modules of ours that each client may import. Their layer alone would also allow the state machines.
     static let restricted: [String: Set<String>] = [
         "Networking": ["Primitives"],
         "AMQPClient": ["Primitives", "AMQP", "Networking"],
+        "ManagementClient": ["Networking", "Primitives", "StreamLog", "Topology", "ManagementFormat"],
+        "Migration": [
+            "Networking", "Primitives", "StreamLog", "StreamProtocol", "Topology", "ManagementFormat",
+            "ManagementClient",
+        ],
+        "Bench": [
+            "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "MQTT", "STOMP", "StreamLog",
+            "StreamProtocol",
+        ],
+        "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "MQTT"],
+        "LocalCluster": ["CCrypto", "ManagementClient", "ManagementFormat", "Primitives"],
     ]
 
     /// Imports that the layers allow, but that would tie consensus to one state machine, or a state machine to its

@@ -24,6 +24,7 @@ import Testing
         ("Sources/Broker/Gateway/Shell/X.swift", "import NIOSSL"),
         ("Sources/Broker/Links/X.swift", "import Networking"),
         ("Sources/Formats/StreamProtocol/X.swift", "import StreamLog"),
+        ("Sources/Clients/Bench/X.swift", "import QuorumQueue"),
         ("Sources/Unknown/Unknown/X.swift", "import Primitives"),
     ])
     func forbiddenImports(_ path: String, _ text: String) {
