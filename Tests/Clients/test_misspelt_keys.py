@@ -156,6 +156,12 @@ def test_one_wrong_letter_admits_no_more(check, line, thorough):
 @pytest.mark.parametrize("variable, value, setting", [
     ("WARREN_DEFAULT_PASSWORD", "secret", "default_pass = ********"),
     ("WARREN_LOOPBACK_USERS_ADMIN", "true", "loopback_users.admin = true"),
+    ("WARREN_LOOPBACK_USERSS_ADMIN", "true", "loopback_users.admin = true"),
+    ("WARREN_LOOPBACK_USERS__ADMIN", "true", "loopback_users._admin = true"),
+    ("WARREN_LOOPBAK_USERS__ADMIN", "true", "loopback_users._admin = true"),
+    ("WARREN_LOOPBACK_USER_SAM", "true", "loopback_users.sam = true"),
+    ("WARREN_LOOPBACK_USER_S3", "true", "loopback_users.s3 = true"),
+    ("WARREN_AUTH_MECHANISM_S1", "EXTERNAL", "auth_mechanisms.1 = EXTERNAL"),
     ("WARREN_LOOPBACK_USERS_GUST", "true", "loopback_users.guest = true"),
     ("WARREN_MQTT_LISTENERS_TCP_DEFAULT", "127.0.0.1:1", "mqtt.listeners.tcp.default = 127.0.0.1:1"),
     ("WARREN_ENABLED_PLUGINS", "rabbitmq_truststore", "enabled_plugins = rabbitmq_trust_store")])

@@ -125,7 +125,9 @@ struct Correction {
             let name = Spelling(candidate.name)
             if !candidate.isList, let distance = spelling.distance(to: name, limit: candidate.toleratedMistakes) {
                 matches.append((candidate.name, distance, 2 * distance))
-            } else if candidate.isList, let (distance, length) = spelling.beginning(near: name) {
+            } else if candidate.isList,
+                let (distance, length) = spelling.beginning(near: name, expectsNumber: !candidate.hasNamedElements)
+            {
                 // Any name fits a list, so a whole key with one more mistake is more likely.
                 let element = String(decoding: key.utf8.dropFirst(length), as: UTF8.self)
                 matches.append((candidate.name + element, distance, 2 * distance + 3))

@@ -17,11 +17,18 @@ struct Spelling: Sendable {
     }
 
     /// The beginning of this name that is nearest to `prefix`, and that leaves at least one letter.
-    func beginning(near prefix: Spelling) -> (distance: Int, length: Int)? {
+    ///
+    /// Among equally near ones it prefers one that ends with a separator: `user_sam` means `users.sam`, although a swap
+    /// of two letters gives `users.am`. With `expectsNumber`, one that is followed by a digit comes before that.
+    func beginning(near prefix: Spelling, expectsNumber: Bool) -> (distance: Int, length: Int)? {
+        func rank(_ length: Int) -> Int {
+            if expectsNumber && UInt8(ascii: "0")...UInt8(ascii: "9") ~= letters[length] { return 0 }
+            return letters[length - 1] == UInt8(ascii: "_") ? 1 : 2
+        }
         let lengths = [0, -1, 1, -2, 2].map { prefix.letters.count + $0 }.filter { $0 > 0 && $0 < letters.count }
         return lengths.compactMap { length -> (distance: Int, length: Int)? in
             Spelling.distance(letters.prefix(length), prefix.letters, limit: Spelling.limit).map { ($0, length) }
-        }.min { $0.distance < $1.distance }
+        }.min { ($0.distance, rank($0.length)) < ($1.distance, rank($1.length)) }
     }
 
     private static func distance(_ one: ArraySlice<UInt8>, _ other: ArraySlice<UInt8>, limit: Int) -> Int? {
