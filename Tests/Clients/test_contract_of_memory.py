@@ -105,7 +105,8 @@ def test_a_large_body_is_shared_in_small_frames_too(serve, protocol):
 @pytest.mark.parametrize("size", [1000, 300_000])
 def test_stalled_receivers_leave_a_node_within_its_limit(serve, dial, protocol, size):
     """With `-s`, it also prints the rate of a healthy client before and beside them."""
-    server = serve(LIMIT)
+    # The clients send no heartbeats, and in AMQP 1.0 only the server can turn them off.
+    server = serve(LIMIT, "heartbeat=0")
     declare(server, protocol, "healthy")
     healthy = dial(server.port).log_in()
     healthy.subscribe("healthy", prefetch=100)
