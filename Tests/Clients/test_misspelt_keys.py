@@ -169,6 +169,14 @@ def test_a_variable_is_read_as_it_was_meant(check, variable, value, setting):
     assert setting in check(**{variable: value})[0]
 
 
+@pytest.mark.parametrize("lines, variables", [
+    (["auth_ldap..use_ssl = true"], {}), ([], {"WARREN_AUTH_LDAP_USE__SSL": "true"}),
+    ([], {"WARREN_AUTH__LDAP_USE_SSL": "true"})])
+def test_a_doubled_separator_gets_one_warning(check, lines, variables):
+    settings, warnings = check("auth_backends.1 = ldap", *BACKENDS["ldap"], *lines, **variables)
+    assert "auth_ldap.use_ssl = true" in settings and warnings.count("is read as auth_ldap.use_ssl") == 1
+
+
 def test_variables_configure_a_login_backend(check):
     lines = [
         "auth_backends.1.authn = ldap", "auth_backends.1.authz = internal", "auth_backends.2 = oauth2",

@@ -1,3 +1,4 @@
+import Authentication
 package import Gateway
 
 /// The configuration that a node runs with: its settings, with those that restrict access corrected if misspelt.
@@ -64,6 +65,23 @@ package struct CheckedConfiguration {
             correct(lines, on: machine, inspect: inspect)
         }
         configuration.report(unknownVariables: unknown, besides: self.settings)
+        reportSurplusSeparators()
+    }
+
+    /// The login backends skip the empty parts of a key, so such a setting applies without a correction. It is not
+    /// reported as a fault, which would make `warren status` fail for a configuration that works.
+    private mutating func reportSurplusSeparators() {
+        for (index, setting) in settings.enumerated() where BackendConfiguration.owns(setting.key) {
+            let key = setting.key.split(separator: ".").joined(separator: ".")
+            let isVariable = setting.origin.hasPrefix("WARREN_") && setting.origin.contains("__")
+            guard isVariable || key != setting.key, LoginKey.outcome(of: setting.key, setting.value) == .applied else {
+                continue
+            }
+            let subject = isVariable ? setting.origin : "\(setting.origin): \(setting.key)"
+            let warning = "\(subject) is read as \(key); correct its spelling"
+            if !configuration.warnings.contains(warning) { configuration.warnings.append(warning) }
+            settings[index].key = key
+        }
     }
 
     private mutating func correct(_ lines: [Line], on machine: Machine, inspect: Inspection) {
