@@ -34,7 +34,10 @@ def await_absence(node, seen_from):
 
 @contextlib.contextmanager
 def cut(node, *others):
+    """Cuts the links to `others`, or else all links of the node at once."""
     try:
+        if not others:
+            run("Chaos/partition", node)
         for other in others:
             run("Chaos/partition", node, "--from", other)
         yield
@@ -185,7 +188,9 @@ def test_a_will_for_an_unavailable_queue_holds_up_only_its_clients_messages(conn
 
 
 @needs_root
-def test_wills_reach_a_queue_that_has_closed_the_session_of_their_node(connect):
+def test_wills_reach_a_queue_that_has_closed_the_session_of_their_node(alone, connect):
+    """The store must keep its leader, so the queue's node is cut off from both others. Another leader would forward
+    the wills in a session of its own."""
     first = connect(1, "first", will=Will("lost/state", b"first"))
     leader = store_leader()
     remote = next(node for node in NODES if node != leader)
@@ -197,15 +202,17 @@ def test_wills_reach_a_queue_that_has_closed_the_session_of_their_node(connect):
         # This will opens the session.
         first.close()
         assert wait_for(lambda: channel.basic_get("lost", auto_ack=True)[2]) == b"first"
-        monitor = connect(leader).subscribe("lost/#", options=0)
-        with cut(leader, remote):
-            await_absence(leader, seen_from=remote)
-            for body in BODIES[:3]:
-                connect(leader, body.decode(), will=Will("lost/state", body)).close()
-                assert monitor.take().payload == body
-        assert connect(leader, "2").publish("lost/state", b"Online") == 0
-        assert drain("lost", remote) == [*BODIES[:3], b"Online"]
-        channel.queue_delete("lost")
+    monitor = connect(leader).subscribe("lost/#", options=0)
+    with cut(remote):
+        await_absence(leader, seen_from=remote)
+        for body in BODIES[:3]:
+            connect(leader, body.decode(), will=Will("lost/state", body)).close()
+            assert monitor.take().payload == body
+        device = connect(leader, "2")
+        device.send("lost/state", b"Online")
+    assert device.expect(PUBACK).code == 0
+    await_all_nodes()
+    assert drain("lost", remote) == [*BODIES[:3], b"Online"]
 
 
 @needs_root
