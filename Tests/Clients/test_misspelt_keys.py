@@ -161,6 +161,10 @@ def test_one_wrong_letter_admits_no_more(check, line, thorough):
     ("WARREN_LOOPBAK_USERS__ADMIN", "true", "loopback_users._admin = true"),
     ("WARREN_LOOPBACK_USER_SAM", "true", "loopback_users.sam = true"),
     ("WARREN_LOOPBACK_USER_S3", "true", "loopback_users.s3 = true"),
+    ("WARREN_LOOPBACK_USER_SADMIN", "true", "loopback_users.admin = true"),
+    ("WARREN_LOOPBACK_USERSBOB", "true", "loopback_users.bob = true"),
+    ("WARREN_LOOPBACK_USERSÉVE", "true", "loopback_users.éve = true"),
+    ("WARREN_AUTH_MECHANISMS10", "EXTERNAL", "auth_mechanisms.10 = EXTERNAL"),
     ("WARREN_AUTH_MECHANISM_S1", "EXTERNAL", "auth_mechanisms.1 = EXTERNAL"),
     ("WARREN_LOOPBACK_USERS_GUST", "true", "loopback_users.guest = true"),
     ("WARREN_MQTT_LISTENERS_TCP_DEFAULT", "127.0.0.1:1", "mqtt.listeners.tcp.default = 127.0.0.1:1"),
@@ -175,6 +179,22 @@ def test_a_variable_is_read_as_it_was_meant(check, variable, value, setting):
 def test_a_doubled_separator_gets_one_warning(check, lines, variables):
     settings, warnings = check("auth_backends.1 = ldap", *BACKENDS["ldap"], *lines, **variables)
     assert "auth_ldap.use_ssl = true" in settings and warnings.count("is read as auth_ldap.use_ssl") == 1
+
+
+def test_a_doubled_separator_loses_no_restriction(check):
+    settings, _ = check(
+        "auth_backends.1 = ldap", "auth_backends..1.autz = internal", *BACKENDS["ldap"], "auth_ldap.use_ssl = true",
+        "auth_ldap..user_dn_pattern = cn=${username},ou=a", WARREN_AUTH_LDAP_USE__SSL="false",
+        WARREN_AUTH_LDAP_USER_DN_PATERN="cn=${username}")
+    assert settings >= {
+        "auth_backends.1.authz = internal", "auth_ldap.use_ssl = true",
+        "auth_ldap.user_dn_pattern = cn=${username},ou=a"}
+
+
+@pytest.mark.parametrize("name", ["TC_PLOCAL", "TCPLOCAL", "TCPP_LOCAL"])
+def test_a_misspelt_listener_overrides_the_one_that_was_meant(check, name):
+    settings, _ = check("listeners.tcp.local = 1", **{f"WARREN_LISTENERS_{name}": "127.0.0.1:1"})
+    assert settings == check("listeners.tcp.local = 127.0.0.1:1")[0]
 
 
 def test_variables_configure_a_login_backend(check):
@@ -284,6 +304,7 @@ def test_a_misspelt_key_may_refer_to_a_variable(check):
     (["listeners.ssl.1 = 2", "enabled_plugins = rabbitmq_trust_store"], {"WARREN_SSL_OPTIONS_CACERTFIL": "missing"},
      "AMQPS"),
     (["listeners.ssl.1 = 2"], {"WARREN_SSL_OPTIONS_CCERTFILE": "other.pem"}, "the AMQPS listener stays closed"),
+    (["listeners.tcp.a = 1"], {"WARREN_LISTNERS_TCP_B": "127.0.0.1:1"}, "the AMQP listener stays closed"),
     (["http_dispatch.auth_backend.1 = http"], {}, "the management API is closed to other machines"),
     (["listeners.ssl.1 = 2", "enabled_plugins = [rabbitmq_trust_store].", "trust_store.providers.1 = http"], {},
      "AMQPS")])

@@ -10,8 +10,6 @@ struct AccessKey: Sendable {
     let restricts: @Sendable (_ value: String) -> Bool
 
     var isList: Bool { name.hasSuffix(".") }
-    /// Whether the elements of a list are users or tags. Those of other lists are usually numbered.
-    var hasNamedElements: Bool { name == "loopback_users." || name == "default_user_tags." }
 
     /// The maximum edit distance. It is lower for names and passwords, whose values give no hint of the intended key.
     var toleratedMistakes: Int { name.hasSuffix("_user") || name.hasSuffix("_pass") ? 1 : 2 }

@@ -1,4 +1,3 @@
-import Authentication
 package import Gateway
 
 /// The configuration that a node runs with: its settings, with those that restrict access corrected if misspelt.
@@ -25,11 +24,12 @@ package struct CheckedConfiguration {
         self.problems = problems
     }
 
-    /// - Parameter variables: the environment. `settings` already has the variables that are spelt correctly.
+    /// - Parameter variables: the environment. `written` already has the variables that are spelt correctly.
     package init(
-        _ settings: [Setting], variables: [String: String] = [:], on machine: Machine = Machine(),
+        _ written: [Setting], variables: [String: String] = [:], on machine: Machine = Machine(),
         inspect: Inspection = { _, _ in [] }
     ) {
+        var settings = written.map(LoginKey.withoutEmptyParts)
         self.init(literal: settings, on: machine, inspect: inspect)
         let origins = Set(settings.map(\.origin))
         // A file may refer to a variable of any name, as in `default_pass = $(WARREN_DEFAULT_PASSWORD)`.
@@ -37,7 +37,6 @@ package struct CheckedConfiguration {
             guard name.hasPrefix("WARREN_"), !origins.contains(name) else { return false }
             return LoginKey.setting(variable: name, value: value) != nil || !settings.contains { $0.refers(to: name) }
         }
-        var settings = settings
         let firstOverride = settings.firstIndex { setting in
             setting.origin == "--set" || setting.origin == ConfigurationFile.variable(for: setting.key)
         }
@@ -57,30 +56,20 @@ package struct CheckedConfiguration {
         if problems.isEmpty {
             let corrections = unknown.sorted { $0.key < $1.key }.compactMap { Correction(variable: $0, value: $1) }
             for correction in corrections { unknown[correction.written] = nil }
-            let needed = corrections.filter { correction in
+            let needed = corrections.flatMap { $0.readings(among: settings) }.filter { correction in
                 settings.last { $0.key == correction.setting.key }?.value != correction.setting.value
             }
-            var lines: [Line] = settings.map { ($0, Correction($0)) }
+            var lines: [Line] = settings.map { ($0, Correction($0)?.readings(among: settings).first) }
             lines.insert(contentsOf: needed.map { (nil, $0) }, at: afterFiles)
             correct(lines, on: machine, inspect: inspect)
         }
         configuration.report(unknownVariables: unknown, besides: self.settings)
-        reportSurplusSeparators()
-    }
-
-    /// The login backends skip the empty parts of a key, so such a setting applies without a correction. It is not
-    /// reported as a fault, which would make `warren status` fail for a configuration that works.
-    private mutating func reportSurplusSeparators() {
-        for (index, setting) in settings.enumerated() where BackendConfiguration.owns(setting.key) {
-            let key = setting.key.split(separator: ".").joined(separator: ".")
-            let isVariable = setting.origin.hasPrefix("WARREN_") && setting.origin.contains("__")
-            guard isVariable || key != setting.key, LoginKey.outcome(of: setting.key, setting.value) == .applied else {
+        for setting in written + logins {
+            guard let warning = LoginKey.surplusSeparator(in: setting), !configuration.warnings.contains(warning) else {
                 continue
             }
-            let subject = isVariable ? setting.origin : "\(setting.origin): \(setting.key)"
-            let warning = "\(subject) is read as \(key); correct its spelling"
-            if !configuration.warnings.contains(warning) { configuration.warnings.append(warning) }
-            settings[index].key = key
+            // A fault would make `warren status` fail for a configuration that works.
+            configuration.warnings.append(warning)
         }
     }
 
@@ -102,7 +91,9 @@ package struct CheckedConfiguration {
             let trial = CheckedConfiguration(literal: settings, on: machine, inspect: inspect)
             let hosts = trial.configuration.requiredHosts.subtracting(configuration.requiredHosts)
             let foreign = hosts.first { !machine.isHere($0) }.map { "\($0) is not an address of this machine" }
-            let problem = trial.problems.first?.description ?? foreign
+            let ports = trial.configuration.clashingPorts.subtracting(configuration.clashingPorts)
+            let clash = ports.min().map { "port \($0) is used by another listener" }
+            let problem = trial.problems.first?.description ?? foreign ?? clash
             failures[position] = correction.isAmbiguous ? "another key is as similar" : problem
             guard failures[position] == nil else { continue }
             applied.insert(position)

@@ -8,6 +8,8 @@ struct Correction {
     private(set) var isMisspelt = true
     /// Another key is as similar, so that applying this one could admit the wrong clients.
     private(set) var isAmbiguous = false
+    /// Equally near keys of the same list. `user_sam` may mean `users.sam`, or `users.am` with two letters swapped.
+    private var alternatives: [String] = []
 
     /// - Parameter original: a setting of a file or of the command line.
     init?(_ original: Setting) {
@@ -62,6 +64,21 @@ struct Correction {
         Correction(Setting(key: setting.key, value: "", origin: setting.origin))?.setting.key ?? setting.key
     }
 
+    /// Chooses among equally near elements of a list one that is already set, because the setting would override it.
+    ///
+    /// All possible loopback users are restricted, because a wrong choice would admit the intended one.
+    func readings(among settings: [Setting]) -> [Correction] {
+        var keys = [setting.key] + alternatives
+        if !setting.key.hasPrefix("loopback_users.") {
+            keys = [keys.first(where: settings.map(\.key).contains) ?? setting.key]
+        }
+        return keys.map { key in
+            var reading = self
+            reading.setting.key = key
+            return reading
+        }
+    }
+
     /// Whether it gives clients without a password an identity, which may have more rights than their present one.
     var namesAnonymousUser: Bool {
         let prefixes = ["anonymous_login_", "mqtt.default_", "stomp.default_", "amqp1_0.default_"]
@@ -93,7 +110,7 @@ struct Correction {
         guard let list = lists.first(where: setting.key.hasPrefix), setting.word.hasSuffix("internal") else {
             return nil
         }
-        let position = setting.key.dropFirst(list.count).prefix(while: \.isNumber)
+        let position = setting.key.dropFirst(list.count).drop { $0 == "." }.prefix(while: \.isNumber)
         let key = "\(list)\(position).authz"
         guard !position.isEmpty, setting.key != "\(list)\(position).authn" else { return nil }
         return Spelling(setting.key).distance(to: Spelling(key)) == nil ? nil : key
@@ -119,24 +136,23 @@ struct Correction {
         let excess = longForms.first { key.hasSuffix($0.key) }?.value ?? 0
         let spelling = Spelling(String(key.dropLast(excess)))
         let word = setting.word
-        var matches: [(key: String, distance: Int, rank: Int)] = []
+        var matches: [(keys: [String], distance: Int, rank: Int)] = []
         // A reference that could not be resolved leaves an empty value.
         for candidate in AccessKey.all where word.isEmpty || candidate.restricts(word) {
             let name = Spelling(candidate.name)
             if !candidate.isList, let distance = spelling.distance(to: name, limit: candidate.toleratedMistakes) {
-                matches.append((candidate.name, distance, 2 * distance))
-            } else if candidate.isList,
-                let (distance, length) = spelling.beginning(near: name, expectsNumber: !candidate.hasNamedElements)
-            {
+                matches.append(([candidate.name], distance, 2 * distance))
+            } else if candidate.isList, let (distance, lengths) = spelling.beginnings(near: name) {
+                let keys = lengths.map { candidate.name + String(decoding: key.utf8.dropFirst($0), as: UTF8.self) }
                 // Any name fits a list, so a whole key with one more mistake is more likely.
-                let element = String(decoding: key.utf8.dropFirst(length), as: UTF8.self)
-                matches.append((candidate.name + element, distance, 2 * distance + 3))
+                matches.append((keys, distance, 2 * distance + 3))
             }
         }
         guard let best = matches.min(by: { $0.rank < $1.rank }) else { return false }
         let rival = Correction.otherKeys.compactMap { spelling.distance(to: $0) }.min() ?? .max
         guard best.distance <= rival else { return false }
-        setting.key = best.key
+        setting.key = best.keys[0]
+        alternatives = Array(best.keys.dropFirst())
         isMisspelt = best.distance > 0 || excess > 0
         isAmbiguous = best.distance == rival
         return true

@@ -104,6 +104,10 @@ extension ServerConfiguration {
 extension ListenAddress {
     var isWildcard: Bool { host == ListenAddress.everywhere || host == "0.0.0.0" }
 
+    func clashes(with other: ListenAddress) -> Bool {
+        port != 0 && port == other.port && (host == other.host || isWildcard || other.isWildcard)
+    }
+
     /// Whether a listener at this address is reachable only locally. A host name other than `localhost`, even one that
     /// begins with `127.`, makes a node listen on all interfaces.
     var isLoopback: Bool { host.isLoopbackHost }

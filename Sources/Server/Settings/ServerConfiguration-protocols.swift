@@ -186,10 +186,7 @@ extension ServerConfiguration {
         var used = [plainManagement, secureManagement, (try? ownNode())?.address].compactMap(\.self)
         for listener in clientListeners {
             let address = listener.address
-            let isTaken = used.contains { other in
-                other.port == address.port && (address.host == other.host || address.isWildcard || other.isWildcard)
-            }
-            if isTaken && address.port != 0 && !listener.isRequired {
+            if used.contains(where: address.clashes) && !listener.isRequired {
                 listeners.closed.insert(listener)
                 let name = listener.kind.displayName
                 report(closure: "port \(address.port) is used by another listener; the \(name) listener stays closed")

@@ -4,11 +4,19 @@ import PeerLink
 
 // Restrictions of access that cannot be applied as they are written.
 extension ServerConfiguration {
+    private var requiredAddresses: [ListenAddress] {
+        clientListeners.filter(\.isRequired).map(\.address) + [plainManagement, secureManagement].compactMap(\.self)
+    }
+
+    /// The ports that two required listeners would both have to bind.
+    var clashingPorts: Set<Int> {
+        let addresses = requiredAddresses + [(try? ownNode())?.address].compactMap(\.self)
+        return Set(addresses.filter { addresses.count(where: $0.clashes) > 1 }.map(\.port))
+    }
+
     /// The hosts that the node cannot start without binding.
     var requiredHosts: Set<String> {
-        let management = [plainManagement, secureManagement].compactMap(\.self)
-        let addresses = clientListeners.filter(\.isRequired).map(\.address) + management
-        return Set(addresses.filter { !$0.isWildcard }.map(\.host) + [discovery?.listenHost].compactMap(\.self))
+        Set(requiredAddresses.filter { !$0.isWildcard }.map(\.host) + [discovery?.listenHost].compactMap(\.self))
     }
 
     /// Keeps client listeners closed, with a warning and a failing health check.

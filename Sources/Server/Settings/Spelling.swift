@@ -16,19 +16,22 @@ struct Spelling: Sendable {
         Spelling.distance(letters, other.letters, limit: limit)
     }
 
-    /// The beginning of this name that is nearest to `prefix`, and that leaves at least one letter.
+    /// The beginnings of this name that are nearest to `prefix` and leave at least one letter, the likeliest first.
     ///
-    /// Among equally near ones it prefers one that ends with a separator: `user_sam` means `users.sam`, although a swap
-    /// of two letters gives `users.am`. With `expectsNumber`, one that is followed by a digit comes before that.
-    func beginning(near prefix: Spelling, expectsNumber: Bool) -> (distance: Int, length: Int)? {
+    /// One that is followed by a whole number is likeliest, and then one that ends with a separator.
+    func beginnings(near prefix: Spelling) -> (distance: Int, lengths: [Int])? {
+        let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
         func rank(_ length: Int) -> Int {
-            if expectsNumber && UInt8(ascii: "0")...UInt8(ascii: "9") ~= letters[length] { return 0 }
+            if digits.contains(letters[length]) && !digits.contains(letters[length - 1]) { return 0 }
             return letters[length - 1] == UInt8(ascii: "_") ? 1 : 2
         }
-        let lengths = [0, -1, 1, -2, 2].map { prefix.letters.count + $0 }.filter { $0 > 0 && $0 < letters.count }
-        return lengths.compactMap { length -> (distance: Int, length: Int)? in
-            Spelling.distance(letters.prefix(length), prefix.letters, limit: Spelling.limit).map { ($0, length) }
-        }.min { ($0.distance, rank($0.length)) < ($1.distance, rank($1.length)) }
+        let near = [0, -1, 1, -2, 2].compactMap { shift -> (distance: Int, length: Int)? in
+            let length = prefix.letters.count + shift
+            guard length > 0, length < letters.count, !UTF8.isContinuation(letters[length]) else { return nil }
+            return Spelling.distance(letters.prefix(length), prefix.letters, limit: Spelling.limit).map { ($0, length) }
+        }
+        guard let least = near.map(\.distance).min() else { return nil }
+        return (least, near.filter { $0.distance == least }.map(\.length).sorted { rank($0) < rank($1) })
     }
 
     private static func distance(_ one: ArraySlice<UInt8>, _ other: ArraySlice<UInt8>, limit: Int) -> Int? {
