@@ -185,7 +185,9 @@ def test_a_doubled_separator_loses_no_restriction(check):
     settings, _ = check(
         "auth_backends.1 = ldap", "auth_backends..1.autz = internal", *BACKENDS["ldap"], "auth_ldap.use_ssl = true",
         "auth_ldap..user_dn_pattern = cn=${username},ou=a", WARREN_AUTH_LDAP_USE__SSL="false",
-        WARREN_AUTH_LDAP_USER_DN_PATERN="cn=${username}")
+        WARREN_AUTH_LDAP_USER_DN_PATERN="cn=${username}", WARREN_AUTH_LDAP__USER_DN_PATTERN="cn=${username}",
+        WARREN_AUTH_LDAP__SSL_OPTIONS_VERIFY="verify_none")
+    assert "auth_ldap.ssl_options.verify = verify_none" not in settings
     assert settings >= {
         "auth_backends.1.authz = internal", "auth_ldap.use_ssl = true",
         "auth_ldap.user_dn_pattern = cn=${username},ou=a"}
@@ -195,6 +197,22 @@ def test_a_doubled_separator_loses_no_restriction(check):
 def test_a_misspelt_listener_overrides_the_one_that_was_meant(check, name):
     settings, _ = check("listeners.tcp.local = 1", **{f"WARREN_LISTENERS_{name}": "127.0.0.1:1"})
     assert settings == check("listeners.tcp.local = 127.0.0.1:1")[0]
+
+
+def test_a_misspelt_position_restricts_the_backend_that_is_set(check):
+    settings, _ = check("auth_backends.1 = ldap", *BACKENDS["ldap"], WARREN_AUTH_BACKENDS11_AUTHZ="internal")
+    assert "auth_backends.1.authz = internal" in settings
+
+
+def test_variables_may_swap_the_ports_of_two_listeners(check):
+    assert check(
+        "listeners.tcp.a = 1", "listeners.tcp.b = 2", WARREN_LISTENERS_TCP_A="127.0.0.1:2",
+        WARREN_LISTENERS_TCP_B="127.0.0.1:1") == check("listeners.tcp.a = 127.0.0.1:2", "listeners.tcp.b = 127.0.0.1:1")
+
+
+def test_the_ipv4_wildcard_leaves_its_port_to_an_ipv6_address(check):
+    settings, warnings = check("listeners.tcp.1 = 0.0.0.0:1", WARREN_LISTENERS_TCP_V6="[::1]:1")
+    assert settings and "is used by another listener" not in warnings
 
 
 def test_variables_configure_a_login_backend(check):

@@ -64,13 +64,8 @@ package struct CheckedConfiguration {
             correct(lines, on: machine, inspect: inspect)
         }
         configuration.report(unknownVariables: unknown, besides: self.settings)
-        for setting in written + logins {
-            guard let warning = LoginKey.surplusSeparator(in: setting), !configuration.warnings.contains(warning) else {
-                continue
-            }
-            // A fault would make `warren status` fail for a configuration that works.
-            configuration.warnings.append(warning)
-        }
+        // These are not faults, which would make `warren status` fail for a configuration that works.
+        configuration.warnings += written.compactMap(LoginKey.surplusDotWarning)
     }
 
     private mutating func correct(_ lines: [Line], on machine: Machine, inspect: Inspection) {
@@ -83,17 +78,26 @@ package struct CheckedConfiguration {
         let enabled = Set(configuration.clientListeners.map(\.kind))
         var applied: Set<Int> = []
         var failures: [Int: String] = [:]
-        // The second round is for a correction that depends on a later one.
-        for (position, correction) in corrections + corrections.reversed() where !applied.contains(position) {
+        func attempt(_ positions: Set<Int>) -> (result: CheckedConfiguration, problem: String?) {
             let settings = lines.enumerated().compactMap { index, line in
-                index == position || applied.contains(index) ? line.correction?.setting : line.written
+                positions.contains(index) ? line.correction?.setting : line.written
             }
             let trial = CheckedConfiguration(literal: settings, on: machine, inspect: inspect)
             let hosts = trial.configuration.requiredHosts.subtracting(configuration.requiredHosts)
             let foreign = hosts.first { !machine.isHere($0) }.map { "\($0) is not an address of this machine" }
             let ports = trial.configuration.clashingPorts.subtracting(configuration.clashingPorts)
             let clash = ports.min().map { "port \($0) is used by another listener" }
-            let problem = trial.problems.first?.description ?? foreign ?? clash
+            return (trial, trial.problems.first?.description ?? foreign ?? clash)
+        }
+        // Corrections may be valid only together, as when two listeners swap their ports.
+        let certain = Set(corrections.filter { !$0.1.isAmbiguous }.map(\.0))
+        if certain.count > 1, case (let trial, nil) = attempt(certain) {
+            applied = certain
+            self = trial
+        }
+        // The second round is for a correction that depends on a later one.
+        for (position, correction) in corrections + corrections.reversed() where !applied.contains(position) {
+            let (trial, problem) = attempt(applied.union([position]))
             failures[position] = correction.isAmbiguous ? "another key is as similar" : problem
             guard failures[position] == nil else { continue }
             applied.insert(position)

@@ -53,6 +53,8 @@ struct Correction {
         // The element of a list may have several parts, as in `auth_backends.1.authz`.
         if let key = LoginKey.key(ofVariable: setting.key, value: value) {
             setting.key = key
+            alternatives = alternatives.compactMap { LoginKey.key(ofVariable: $0, value: value) }
+            if variable.contains("__") { isMisspelt = true }
         } else if let key = Correction.authorizationKey(setting) {
             setting.key = key
             isMisspelt = true
@@ -70,7 +72,9 @@ struct Correction {
     func readings(among settings: [Setting]) -> [Correction] {
         var keys = [setting.key] + alternatives
         if !setting.key.hasPrefix("loopback_users.") {
-            keys = [keys.first(where: settings.map(\.key).contains) ?? setting.key]
+            func element(_ key: String) -> String { key.replacing(".authn", with: "").replacing(".authz", with: "") }
+            let configured = Set(settings.map { element($0.key) })
+            keys = [keys.first { configured.contains(element($0)) } ?? setting.key]
         }
         return keys.map { key in
             var reading = self

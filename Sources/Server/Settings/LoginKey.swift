@@ -23,11 +23,10 @@ enum LoginKey {
     /// Returns the setting that a `WARREN_` variable makes, if it has one of these keys.
     static func setting(variable: String, value: String) -> Setting? {
         guard !value.isEmpty, !RabbitMQEnvironment.describesService(variable, value) else { return nil }
-        guard let key = key(ofVariable: String(variable.dropFirst("WARREN_".count)), value: value) else { return nil }
-        let setting = Setting(key: key, value: value, origin: variable)
-        // A doubled underscore is a misspelling, which must not lift a restriction.
-        let lifts = AccessKey.all.contains { $0.name == key } && !AccessKey.restricts(setting)
-        return variable.contains("__") && lifts ? nil : setting
+        // A doubled underscore is a misspelling, which must not lift or replace a restriction.
+        guard !variable.contains("__") else { return nil }
+        return key(ofVariable: String(variable.dropFirst("WARREN_".count)), value: value)
+            .map { Setting(key: $0, value: value, origin: variable) }
     }
 
     /// Removes the surplus dots that a login backend skips, so that the key can be compared with others.
@@ -39,12 +38,11 @@ enum LoginKey {
         return written != .unknown && written == outcome(of: result.key, setting.value) ? result : setting
     }
 
-    /// Returns a warning if a setting is read although its key or variable has a separator too many.
-    static func surplusSeparator(in setting: Setting) -> String? {
+    /// Returns a warning if a setting applies although its key has a dot too many.
+    static func surplusDotWarning(for setting: Setting) -> String? {
         let key = withoutEmptyParts(setting).key
-        let isVariable = setting.origin.hasPrefix("WARREN_") && setting.origin.contains("__")
-        guard isVariable || key != setting.key, outcome(of: key, setting.value) == .applied else { return nil }
-        return "\(setting.origin)\(isVariable ? "" : ": \(setting.key)") is read as \(key); correct its spelling"
+        guard key != setting.key, outcome(of: key, setting.value) == .applied else { return nil }
+        return "\(setting.origin): \(setting.key) is read as \(key); correct its spelling"
     }
 
     /// Finds the key that has an effect and that equals `name` if its dots are written as underscores.

@@ -105,7 +105,11 @@ extension ListenAddress {
     var isWildcard: Bool { host == ListenAddress.everywhere || host == "0.0.0.0" }
 
     func clashes(with other: ListenAddress) -> Bool {
-        port != 0 && port == other.port && (host == other.host || isWildcard || other.isWildcard)
+        port != 0 && port == other.port && (covers(other) || other.covers(self))
+    }
+
+    private func covers(_ other: ListenAddress) -> Bool {
+        host == other.host || host == ListenAddress.everywhere || (host == "0.0.0.0" && !other.host.contains(":"))
     }
 
     /// Whether a listener at this address is reachable only locally. A host name other than `localhost`, even one that
