@@ -32,8 +32,12 @@ def await_spread_voters(asked, zones):
 
 def placement(asked):
     """The numbers of each queue's members."""
+    # A quick build needs seconds of CPU time to list thousands of queues, so one request could time out.
+    path = "queues?columns=name,members&page_size=500&page="
+    first = ask(f"{path}1", asked)
+    pages = [first, *(ask(f"{path}{number}", asked) for number in range(2, first["page_count"] + 1))]
     return {queue["name"]: sorted(int(re.match(r"warren-(\d+)", member)[1]) for member in queue["members"])
-            for queue in ask("queues?disable_stats=true&columns=name,members", asked)}
+            for page in pages for queue in page["items"]}
 
 
 def assert_one_replica_per_zone(placed):
