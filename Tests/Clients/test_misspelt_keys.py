@@ -39,7 +39,7 @@ WITH_VARIABLES = [
 BACKEND_KEYS = [
     "auth_backends.[1] = http", "auth_backends.[2].authz = internal", "http_dispatch.auth_backends.[1] = http",
     *each(["auth_http.ssl_options.", "auth_ldap.ssl_options.", "auth_oauth2.https."], "cacertfile = other.pem"),
-    *each(["auth_http.ssl_options.", "auth_ldap.ssl_options."], "sni = backend"),
+    *each(["auth_http.ssl_options.", "auth_ldap.ssl_options."], "sni = backend", "verify = verify_peer"),
     "auth_ldap.use_ssl = true", "auth_ldap.use_starttls = true", "auth_ldap.queries.vhost_access = {constant, false}",
     *each(["auth_ldap.groups."], "vhost = cn=a", "write = cn=a", "topic_read = cn=a"),
     "auth_oauth2.verify_aud = true", "auth_oauth2.require_exp = true", "auth_oauth2.algorithms.[1] = RS256"]
@@ -175,7 +175,7 @@ def test_a_variable_is_read_as_it_was_meant(check, variable, value, setting):
 
 @pytest.mark.parametrize("lines, variables", [
     (["auth_ldap..use_ssl = true"], {}), ([], {"WARREN_AUTH_LDAP_USE__SSL": "true"}),
-    ([], {"WARREN_AUTH__LDAP_USE_SSL": "true"})])
+    ([], {"WARREN_AUTH__LDAP__USE__SSL": "true"})])
 def test_a_doubled_separator_gets_one_warning(check, lines, variables):
     settings, warnings = check("auth_backends.1 = ldap", *BACKENDS["ldap"], *lines, **variables)
     assert "auth_ldap.use_ssl = true" in settings and warnings.count("is read as auth_ldap.use_ssl") == 1
@@ -193,7 +193,7 @@ def test_a_doubled_separator_loses_no_restriction(check):
         "auth_ldap.user_dn_pattern = cn=${username},ou=a"}
 
 
-@pytest.mark.parametrize("name", ["TC_PLOCAL", "TCPLOCAL", "TCPP_LOCAL"])
+@pytest.mark.parametrize("name", ["TC_PLOCAL", "TCPLOCAL", "TCPP_LOCAL", "TCP__LOCAL"])
 def test_a_misspelt_listener_overrides_the_one_that_was_meant(check, name):
     settings, _ = check("listeners.tcp.local = 1", **{f"WARREN_LISTENERS_{name}": "127.0.0.1:1"})
     assert settings == check("listeners.tcp.local = 127.0.0.1:1")[0]

@@ -79,6 +79,7 @@ struct AccessKey: Sendable {
 
     private static let certificates: [AccessKey] = [
         keys(each(serverTLSSections, "verify"), unless: "verify_none"),
+        keys(each(backendTLSSections, "verify") + ["auth_oauth2.https.peer_verification"]) { $0 == "verify_peer" },
         keys(each(serverTLSSections + ["prometheus.ssl"], "fail_if_no_peer_cert"), unless: "false"),
         keys(each(["amqp_client.ssl_options", "amqp10_client.ssl_options", "prometheus.ssl"], "cacertfile")),
         keys(each(serverTLSSections, "depth")) { UInt8($0) != nil },

@@ -49,7 +49,9 @@ struct Correction {
             isMisspelt = false
             return
         }
-        guard match(name) else { return nil }
+        // Doubled underscores in a login key do not count towards the limit of mistakes.
+        let words = name.split(separator: "_").joined(separator: "_")
+        guard match(LoginKey.key(ofVariable: words, value: value) ?? name) else { return nil }
         // The element of a list may have several parts, as in `auth_backends.1.authz`.
         if let key = LoginKey.key(ofVariable: setting.key, value: value) {
             setting.key = key
@@ -58,6 +60,9 @@ struct Correction {
         } else if let key = Correction.authorizationKey(setting) {
             setting.key = key
             isMisspelt = true
+        } else if !setting.key.hasPrefix("loopback_users.") {
+            // An underscore before an element is surplus, unless it begins the name of a user.
+            alternatives.append(setting.key.replacing("._", with: "."))
         }
     }
 
