@@ -68,10 +68,9 @@ extension ClusterReport {
     private var setAsideNotes: [String] {
         nodes.flatMap { node in
             (node["set_aside"]?.array ?? []).map { directory in
-                "\(view.names[node.nodeName]) moved its former data to \(directory.text). If that data was a "
-                    + "rolled-back copy, the cluster has all of it. If the cluster continued without it, confirmed "
-                    + "messages may exist only there. The node's log says which happened. Delete the directory once "
-                    + "you know that no message is missing."
+                "\(view.names[node.nodeName]) moved its former data to \(directory.text). If a restored node "
+                    + "has served clients while other nodes were down, confirmed messages may exist only there. "
+                    + "Before you delete the directory, see 'Backup and recovery' in the manual."
             }
         }
     }
