@@ -13,29 +13,36 @@ RUNBOOKS = {
     if title not in ("Take a backup", "Restore a backup")}
 CLUSTERING = {title: blocks(text, "sh") for title, text in sections("clustering").items()}
 FIRST, LATER = [b"first %d" % number for number in range(20)], [b"later %d" % number for number in range(20)]
-SAVE = (
-    "systemctl stop; cp -a /var/lib/warren/. /mnt/new/; systemctl start; until warren check ready; do sleep 0.1; done")
+READY = "until warren check ready; do sleep 0.1; done"
+SAVE = f"systemctl stop; cp -a /var/lib/warren/. /mnt/new/; systemctl start; {READY}"
 RESTORE = "systemctl stop; rm -r /var/lib/warren; cp -a /mnt/new /var/lib/warren"
 
 
 @pytest.fixture
-def site(tmp_path):
+def empty_site(tmp_path):
     site = Site(tmp_path)
-    try:
-        site.set_up()
-        publish(site, FIRST)
-        yield site
-    finally:
-        site.remove()
+    yield site
+    site.remove()
 
 
-def publish(site, bodies):
-    with site.connect(1) as connection:
+@pytest.fixture
+def site(empty_site):
+    empty_site.set_up()
+    publish(empty_site, FIRST)
+    return empty_site
+
+
+def confirm(site, node, bodies):
+    with site.connect(node) as connection:
         channel = connection.channel()
         channel.queue_declare("orders", durable=True)
         channel.confirm_delivery()
         for body in bodies:
             channel.basic_publish("", "orders", body)
+
+
+def publish(site, bodies):
+    confirm(site, 1, bodies)
     # Tests that keep only one disk need all messages to be on it.
     for node in site.nodes:
         site.shell(node, "until warren check quorum; do sleep 0.1; done")
@@ -143,6 +150,49 @@ def test_runbook_7_restores_a_backup(site):
 
 def test_runbook_8_adds_an_administrator(site):
     site.run(*RUNBOOKS[8])
-    site.shell(1, "systemctl restart; until warren check ready; do sleep 0.1; done")
+    site.shell(1, f"systemctl restart; {READY}")
     assert "rescue" in site.shell(2, "warren user list --user rescue --password choose-a-password")
     assert_healthy(site, FIRST)
+
+
+def await_set_aside(site):
+    wait_for(site.path(1, "var/lib/warren/set-aside-1").exists, what="the old data to be set aside")
+    site.shell(1, READY)
+
+
+def test_runbook_9_rescues_what_a_snapshot_lacked(site):
+    site.shell(3, "systemctl stop")
+    site.shell(2, SAVE)
+    confirm(site, 1, LATER)
+    site.shell(1, "systemctl stop")
+    # Like a snapshot, a directory without a stamp shows no trace of having been copied.
+    site.shell(2, f"{RESTORE}; rm /var/lib/warren/stamp; systemctl start")
+    site.shell(3, f"systemctl start; {READY}")
+    confirm(site, 3, [b"meanwhile"])
+    site.shell(1, "systemctl start")
+    await_set_aside(site)
+    site.run(*RUNBOOKS[9])
+    assert_healthy(site, [*FIRST, b"meanwhile", *FIRST, *LATER])
+
+
+@pytest.mark.long
+def test_runbook_9_rescues_what_a_copy_of_the_first_node_confirmed_alone(empty_site):
+    site = empty_site
+    site.install(1)
+    site.shell(1, SAVE)
+    site.set_up()
+    publish(site, FIRST)
+    for node in site.nodes:
+        site.shell(node, "systemctl stop")
+    # Neither the copy nor its configuration knows that the cluster has grown.
+    site.shell(1, RESTORE)
+    site.install(1)
+    site.shell(1, "warren vhost add shop; warren queue declare orders --vhost shop; "
+               "printf alone | warren exchange publish '' orders --vhost shop; systemctl stop")
+    site.configure(1, site.configuration)
+    for node in (2, 3, 1):
+        site.shell(node, "systemctl start")
+    await_set_aside(site)
+    copy, *rest = RUNBOOKS[9]
+    site.run(copy.replace("--lost 2 --lost 3", "--moved"), *rest)
+    assert_healthy(site, [*FIRST, b"alone"])
