@@ -13,6 +13,7 @@ RUNBOOKS = {
     if title not in ("Take a backup", "Restore a backup")}
 CLUSTERING = {title: blocks(text, "sh") for title, text in sections("clustering").items()}
 FIRST, LATER = [b"first %d" % number for number in range(20)], [b"later %d" % number for number in range(20)]
+LOST = "--lost 2 --lost 3"
 READY = "until warren check ready; do sleep 0.1; done"
 SAVE = f"systemctl stop; cp -a /var/lib/warren/. /mnt/new/; systemctl start; {READY}"
 RESTORE = "systemctl stop; rm -r /var/lib/warren; cp -a /mnt/new /var/lib/warren"
@@ -155,9 +156,13 @@ def test_runbook_8_adds_an_administrator(site):
     assert_healthy(site, FIRST)
 
 
-def await_set_aside(site):
+def rescue(site, options=LOST):
     wait_for(site.path(1, "var/lib/warren/set-aside-1").exists, what="the old data to be set aside")
     site.shell(1, READY)
+    copy, *isolated, load = RUNBOOKS[9]
+    site.run(copy.replace(LOST, options))
+    site.shell(1, "\n".join(["unshare --net sh -e <<'END'", *isolated, "END"]))
+    site.run(load)
 
 
 def test_runbook_9_rescues_what_a_snapshot_lacked(site):
@@ -170,8 +175,7 @@ def test_runbook_9_rescues_what_a_snapshot_lacked(site):
     site.shell(3, f"systemctl start; {READY}")
     confirm(site, 3, [b"meanwhile"])
     site.shell(1, "systemctl start")
-    await_set_aside(site)
-    site.run(*RUNBOOKS[9])
+    rescue(site)
     assert_healthy(site, [*FIRST, b"meanwhile", *FIRST, *LATER])
 
 
@@ -192,7 +196,5 @@ def test_runbook_9_rescues_what_a_copy_of_the_first_node_confirmed_alone(empty_s
     site.configure(1, site.configuration)
     for node in (2, 3, 1):
         site.shell(node, "systemctl start")
-    await_set_aside(site)
-    copy, *rest = RUNBOOKS[9]
-    site.run(copy.replace("--lost 2 --lost 3", "--moved"), *rest)
+    rescue(site, "--moved")
     assert_healthy(site, [*FIRST, b"alone"])
