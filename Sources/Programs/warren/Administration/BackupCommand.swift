@@ -27,8 +27,8 @@ struct RestoreCommand: NodeCommand {
         commandName: "restore",
         abstract: "Restores a backup: imports its definitions, then loads its messages into empty queues.",
         discussion: """
-            All messages become ready again, in the order in which they were published. This includes messages that \
-            were unacknowledged, delayed, parked or waiting to be dead-lettered. Message TTLs start again. Shovels \
+            Delayed messages keep their due time. All others become ready in their original order, including those \
+            that were unacknowledged, parked or waiting to be dead-lettered. Message TTLs start again. Shovels \
             and federation upstreams are restored paused. Exits with 1 if a queue is full and rejects messages.
             """)
 
