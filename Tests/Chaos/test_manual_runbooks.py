@@ -191,10 +191,16 @@ def test_runbook_9_rescues_what_a_copy_of_the_first_node_confirmed_alone(empty_s
     # Neither the copy nor its configuration knows that the cluster has grown.
     site.shell(1, RESTORE)
     site.install(1)
-    site.shell(1, "warren vhost add shop; warren queue declare orders --vhost shop; "
-               "printf alone | warren exchange publish '' orders --vhost shop; systemctl stop")
+    site.shell(1, """
+        warren vhost add shop
+        warren queue declare orders --vhost shop
+        warren exchange publish '' orders --vhost shop --payload alone
+        warren exchange publish '' orders --vhost shop --payload later --properties '{"headers": {"x-delay": 3600000}}'
+        systemctl stop""")
     site.configure(1, site.configuration)
     for node in (2, 3, 1):
         site.shell(node, "systemctl start")
     rescue(site, "--moved")
+    wait_for(lambda: site.shell(1, "warren queue show orders --vhost shop --field messages_delayed") == "1\n")
+    site.shell(1, "echo FAILED >>orders.jsonl; ! warren queue import orders orders.jsonl --vhost shop")
     assert_healthy(site, [*FIRST, b"alone"])
