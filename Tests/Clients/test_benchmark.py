@@ -1,8 +1,9 @@
 """Tests/benchmark: its plan, its results and tables, and a short real run."""
 import subprocess
 
+import local_cluster
 import pytest
-from Benchmark import tables
+from Benchmark import system, tables
 from Benchmark.plan import BROKERS, CASES, SECTIONS, select, turns
 from Benchmark.results import Results, Run
 from machine import needs_root
@@ -71,6 +72,17 @@ def test_only_measured_tables_are_rewritten(results):
 def test_every_section_is_published():
     pages = (ROOT / "README.md").read_text() + (ROOT / "docs/benchmarks.md").read_text()
     assert {match[2] for match in tables.MARKED.finditer(pages)} == {*SECTIONS, "behind"}
+
+
+def test_a_partition_finds_every_connection_between_nodes():
+    processes = [int(local_cluster.run("Cluster/node", node, "pid").stdout) for node in local_cluster.NODES]
+    port = 25674 + local_cluster.OFFSET
+
+    def are_all_found():
+        found = [here for process in processes for here, there in system.connections(process) if there == port]
+        return len(found) == len(system.run("ss", "-Htn", "state", "established", "dport", port).splitlines()) > 0
+
+    local_cluster.wait_for(are_all_found, what="the owners of all connections to node 3")
 
 
 @pytest.mark.long

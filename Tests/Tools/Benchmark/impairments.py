@@ -1,6 +1,5 @@
 """Slow and failing disks and networks. They act on processes and packets, so they are the same for every broker."""
 import contextlib
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,7 +7,7 @@ from peers import Broker, Cluster
 from waiting import wait_for
 
 from .clusters import group
-from .system import background, run
+from .system import background, connections, run
 
 
 @contextlib.contextmanager
@@ -46,8 +45,8 @@ def partition(cluster: Cluster, node: Broker) -> contextlib.AbstractContextManag
     """Drops packets where they arrive, because a sender notices those that its own filter drops."""
     rules = [f"-A OUTPUT {between_nodes(cluster)} --syn -m owner --gid-owner {group(node)} -j DROP",
              f"-A INPUT -p tcp -m multiport --ports {node.peer} -j DROP"]
-    for here, there in re.findall(rf":(\d+) +\S+:(\d+) .*pid={node.process.pid},", run("ss", "-Htnp")):
-        if any(int(there) == other.peer for other in cluster.nodes):
+    for here, there in connections(node.process.pid):
+        if any(there == other.peer for other in cluster.nodes):
             rules += [f"-A INPUT -p tcp --sport {a} --dport {b} -j DROP" for a, b in ((here, there), (there, here))]
     return filtered(rules)
 

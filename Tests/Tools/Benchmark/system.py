@@ -1,6 +1,7 @@
 """The machine, its processes and its mounts."""
 import contextlib
 import ctypes
+import glob
 import os
 import re
 import resource
@@ -49,6 +50,16 @@ def counter(processes: list[int], file: str, name: str) -> int:
 def cpu_seconds(processes: list[int]) -> float:
     fields = (Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split() for process in processes)
     return sum(int(one[11]) + int(one[12]) for one in fields) / os.sysconf("SC_CLK_TCK")
+
+
+def connections(process: int) -> list[tuple[int, int]]:
+    """Local and remote TCP ports. Warren's heartbeat thread has its own descriptor table, which `ss -p` misses."""
+    targets = set()
+    for descriptor in glob.glob(f"/proc/{process}/task/*/fd/*"):
+        with contextlib.suppress(FileNotFoundError):
+            targets.add(os.readlink(descriptor))
+    found = re.findall(r":(\d+) +\S+:(\d+) .*ino:(\d+)", run("ss", "-Htne"))
+    return [(int(here), int(there)) for here, there, inode in found if f"socket:[{inode}]" in targets]
 
 
 def await_rest(processes: list[int], directory: Path) -> None:
