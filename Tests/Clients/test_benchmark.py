@@ -1,11 +1,12 @@
 """Tests/benchmark: its plan, its results and tables, and a short real run."""
 import subprocess
 
-import local_cluster
 import pytest
 from Benchmark import system, tables
 from Benchmark.plan import BROKERS, CASES, SECTIONS, select, turns
 from Benchmark.results import Results, Run
+from leader_faults import pid_of
+from local_cluster import NODES, OFFSET, wait_for
 from machine import needs_root
 from single import BINARY, ROOT
 
@@ -75,14 +76,14 @@ def test_every_section_is_published():
 
 
 def test_a_partition_finds_every_connection_between_nodes():
-    processes = [int(local_cluster.run("Cluster/node", node, "pid").stdout) for node in local_cluster.NODES]
-    port = 25674 + local_cluster.OFFSET
+    processes = [pid_of(node) for node in NODES]
+    port = 25674 + OFFSET
 
     def are_all_found():
         found = [here for process in processes for here, there in system.connections(process) if there == port]
         return len(found) == len(system.run("ss", "-Htn", "state", "established", "dport", port).splitlines()) > 0
 
-    local_cluster.wait_for(are_all_found, what="the owners of all connections to node 3")
+    wait_for(are_all_found, what="the owners of all connections to node 3")
 
 
 @pytest.mark.long
