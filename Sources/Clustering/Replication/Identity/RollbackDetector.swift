@@ -41,6 +41,8 @@ package final class RollbackDetector {
 
     private unowned let shard: any RollbackDetectorHost
     private var marks = StoreHighWaterMarks()
+    /// Peers whose data looked rolled back in the handshake. They may connect only to compare lists of past starts.
+    private var suspectedProcesses: Set<PeerIdentity> = []
     private var nextReport: Instant
     /// Whether this node has stopped voting because its own data directory was rolled back.
     package private(set) var isVotingSuspended = false
@@ -79,9 +81,9 @@ package final class RollbackDetector {
 
     /// Handles a peer's announcement that an operator has allowed it to run on its data, even if that is outdated.
     package func accepted(_ identity: PeerIdentity) {
+        suspectedProcesses = suspectedProcesses.filter { $0.store != identity.store }
         // An operator approved the peer's shorter log. Update the log position in the cluster metadata soon, or the
         // peer's next start would look like another rollback.
-        shard.histories.clearSuspicion(of: identity.store)
         if marks.accept(identity) {
             nextReport = min(nextReport, shard.now + Self.acceptanceDelay)
         }
@@ -96,7 +98,7 @@ package final class RollbackDetector {
         let reports = shard.peerNodes.compactMap { peer -> StoreHighWaterMark? in
             // Skip a peer with a known or suspected rollback: its log position may be below the one already recorded.
             guard let store = shard.topology.store(of: peer), let (incarnation, frame) = marks.highWaterMark(of: store),
-                shard.peers[peer]?.process == incarnation, !shard.histories.hasSuspect(on: store),
+                shard.peers[peer]?.process == incarnation, !suspectedProcesses.contains(where: { $0.store == store }),
                 !marks.isMarkedRolledBack(PeerIdentity(node: peer, store: store, incarnation: incarnation))
             else { return nil }
             let highWaterMark = StoreHighWaterMark(node: peer, store: store, incarnation: incarnation, frame: frame)
@@ -127,11 +129,13 @@ package final class RollbackDetector {
         }
         shard.distrust(identity.node)
         if level >= ClusterFeature.storeHistories.level && !marks.isMarkedRolledBack(identity) {
-            shard.histories.suspect(identity)
+            suspectedProcesses = suspectedProcesses.filter { $0.node != identity.node }.union([identity])
             return .awaitsHistory
         }
         return canReplace(identity.node) ? .isReplaceable : .isOlder
     }
+
+    package func suspects(_ process: PeerIdentity) -> Bool { suspectedProcesses.contains(process) }
 
     /// Whether this node would detect a rollback if a peer's process started with its log ending at `mark`.
     package func wouldNotice(_ identity: PeerIdentity, finding mark: StoreMark) -> Bool {

@@ -43,8 +43,6 @@ package final class StartHistoryExchange {
     private var shared: [NodeID: StartHistories] = [:]
     /// Whether a stored or received list was too long for an older release, which proves that the cluster has none.
     private var hasSeenLongList = false
-    /// Peers whose data looked rolled back in the handshake. They may connect only to compare lists of past starts.
-    private var suspectedProcesses: Set<PeerIdentity> = []
     /// Whether the list of past node starts was found on disk, which implies that all nodes support that format.
     private(set) var isRecorded = false
     /// Whether the list of past node starts must be saved: it has changed, or no Raft entry has followed a start yet.
@@ -172,19 +170,6 @@ package final class StartHistoryExchange {
     func remember(_ frames: [StoreID: ProcessFrame]) {
         for (store, last) in frames { _ = known.raise(frame: last.frame, of: last.incarnation, on: store) }
     }
-
-    // MARK: Suspected rollbacks
-
-    /// Marks a peer's data as possibly rolled back. The peer may then connect only to compare lists of past starts.
-    func suspect(_ process: PeerIdentity) {
-        suspectedProcesses = suspectedProcesses.filter { $0.node != process.node }.union([process])
-    }
-
-    func clearSuspicion(of store: StoreID) { suspectedProcesses = suspectedProcesses.filter { $0.store != store } }
-
-    func hasSuspect(on store: StoreID) -> Bool { suspectedProcesses.contains { $0.store == store } }
-
-    package func suspects(_ process: PeerIdentity) -> Bool { suspectedProcesses.contains(process) }
 
     // MARK: Recording
 
@@ -341,7 +326,7 @@ package final class StartHistoryExchange {
         var message = StartHistoryMessage(takeNews(for: peer))
         message.isUnverified = verifiers != nil
         message.roster = roster(for: peer)
-        message.suspectsReceiver = process(on: peer).map(suspects) ?? false
+        message.suspectsReceiver = process(on: peer).map(shard.rollbacks.suspects) ?? false
         if shard.peers[peer]?.historyCheck == .diverged {
             message.replacesReceiver = shard.rollbacks.canReplace(peer)
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
@@ -373,7 +358,7 @@ package final class StartHistoryExchange {
         }
         let merged = message.suspectsReceiver ? nil : own.merged(with: theirs.followed)
         if merged == nil { isContradicted = true }
-        if suspects(process) || own.followed.merged(with: theirs) == nil {
+        if shard.rollbacks.suspects(process) || own.followed.merged(with: theirs) == nil {
             return refuseRollback(of: peer)
         }
         guard let merged else { return }

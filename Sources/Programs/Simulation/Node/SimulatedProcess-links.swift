@@ -90,7 +90,7 @@ extension SimulatedProcess {
 
     private func meet(_ far: SimulatedProcess) {
         // A node whose own disk was also rolled back cannot detect the peer's rollback.
-        if !simulation.strays.outdated.contains(node) && !shard.histories.suspects(far.identity) {
+        if !simulation.strays.outdated.contains(node) && !shard.rollbacks.suspects(far.identity) {
             simulation.checker.linked(far)
             // Once a peer is admitted, it is too late to detect its rollback.
             simulation.strays.outdated.remove(far.node)

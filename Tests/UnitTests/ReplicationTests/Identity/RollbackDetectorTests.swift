@@ -31,9 +31,9 @@ import Topology
         let toys = ToyNodes.registered()
         toys[1].rollbacks.heard(process(1), frame: 50)
         #expect(toys[1].rollbacks.verdict(on: process(2), found: mark(frame: 49), knowing: .newest) == .awaitsHistory)
-        #expect(toys[1].histories.suspects(process(2)))
+        #expect(toys[1].rollbacks.suspects(process(2)))
         toys[1].rollbacks.accepted(process(2))
-        #expect(!toys[1].histories.suspects(process(2)))
+        #expect(!toys[1].rollbacks.suspects(process(2)))
         #expect(toys[1].rollbacks.verdict(on: process(2), found: nil, knowing: .newest) == .welcome)
     }
 
