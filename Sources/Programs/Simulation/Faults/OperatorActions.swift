@@ -66,7 +66,7 @@ final class OperatorActions {
         let node = NodeID(UInt16(renewals % UInt64(simulation.size)) + 1)
         let previous = NodeID(UInt16((renewals + UInt64(simulation.size) - 1) % UInt64(simulation.size)) + 1)
         guard simulation.checker.topologyApplied > .zero, let process = simulation.process(node),
-            renewals == 0 || isReady(previous),
+            renewals == 0 || isReady(previous), !simulation.hasMissedDismissal(process),
             groupsThatNeed(process).isEmpty, isComplete(but: renewals == 0 ? [node] : [node, previous])
         else { return }
         renewals += 1

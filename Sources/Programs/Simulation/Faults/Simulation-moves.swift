@@ -30,8 +30,27 @@ extension Simulation {
 
     func dismiss(_ member: NodeID, from group: GroupID, at process: SimulatedProcess) {
         trace.note(process.node, "dismisses", group.rawValue, UInt64(member.rawValue))
-        process.shard.workers.run(for: group) { $0.inspector.dismiss(member, from: group) }
+        // All simulated shards run on one thread.
+        nonisolated(unsafe) unowned let simulation = self
+        process.shard.workers.run(for: group) { shard in
+            let before = shard.inspector.configurations(of: group).last
+            shard.inspector.dismiss(member, from: group)
+            let after = shard.inspector.configurations(of: group).last
+            if after != before { simulation.cluster.dismissals[group] = after }
+        }
         process.setNeedsFlush()
+    }
+
+    /// Whether a dismissal is in force that leaves the process's node in a group, but has not reached that node. Its
+    /// health checks then count on a voter that only the simulator would remove without adding a successor first.
+    func hasMissedDismissal(_ member: SimulatedProcess) -> Bool {
+        cluster.dismissals.contains { group, dismissal in
+            let isInForce = processes.contains {
+                $0.shard(of: group).inspector.configurations(of: group).last == dismissal
+            }
+            return isInForce && dismissal.descriptor.member(member.node) != nil
+                && member.shard(of: group).inspector.configurations(of: group).allSatisfy { $0.index < dismissal.index }
+        }
     }
 
     /// The groups that a process leads, and that have all their voters.

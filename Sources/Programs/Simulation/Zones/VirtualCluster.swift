@@ -10,6 +10,8 @@ final class VirtualCluster {
     private let layout: ClusterLayout
     private(set) var nodes: [NodeID]
     var healing = HealingCheck()
+    /// The configuration with which the simulator has most recently removed a healthy member from each group.
+    var dismissals: [GroupID: GroupConfiguration] = [:]
     /// When each node may next propose the admission of each peer.
     private var nextJoinRequests: [NodeID: [NodeID: Instant]] = [:]
 
