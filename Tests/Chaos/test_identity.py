@@ -229,7 +229,8 @@ def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake)
     assert count(2, "q") == 510
 
 
-def test_most_nodes_that_were_put_back_wait_for_an_operator(alone):
+@pytest.mark.parametrize("has_late_link", [False, True], ids=["together", "late-link"])
+def test_most_nodes_that_were_put_back_wait_for_an_operator(alone, has_late_link):
     known = pathlib.Path(directory(3)) / "known-stores"
 
     def heights():
@@ -272,8 +273,11 @@ def test_most_nodes_that_were_put_back_wait_for_an_operator(alone):
         run("Cluster/node", node, "start", "--no-wait")
     for node in (1, 2):
         after(node, offsets[node], "waits for all surviving nodes")
+    if has_late_link:
+        run("Chaos/partition", 2, "--from", 3)
     run("Cluster/node", 3, "start", "--no-wait")
     leader("q")
+    run("Chaos/heal")
     wait_for(lambda: count(1, "q") == stored, what="all messages")
     # From now on they are a majority like any other.
     run("Cluster/up")

@@ -32,6 +32,9 @@ final class ToyNodes {
     var cut: Set<NodeID> = []
     /// Pairs of nodes that cannot reach each other.
     private var cutLinks: Set<Set<NodeID>> = []
+    /// Payloads from the first node to the second wait for `deliverDelayed`.
+    var delayedLink: [NodeID] = []
+    private var delayed: [Bytes] = []
     /// The bytes of all payloads that each node was sent.
     var bytesReceived: [NodeID: Int] = [:]
     /// Entries that a node's disk cannot read.
@@ -291,6 +294,12 @@ final class ToyNodes {
         settle()
     }
 
+    func deliverDelayed() {
+        for payload in delayed { _ = self[delayedLink[1].rawValue].receive(payload, from: delayedLink[0], now: now) }
+        (delayed, delayedLink) = ([], [])
+        settle()
+    }
+
     /// Does what the shards ask for until they ask for nothing.
     func settle() {
         var isBusy = true
@@ -344,6 +353,10 @@ final class ToyNodes {
         }
         for (to, payload) in output.payloads where !cut.contains(to) && !cut.contains(shard.node) {
             guard !cutLinks.contains([to, shard.node]) else { continue }
+            guard delayedLink != [shard.node, to] else {
+                delayed.append(payload)
+                continue
+            }
             bytesReceived[to, default: 0] += payload.count
             _ = shards[Int(to.rawValue) - 1].receive(payload, from: shard.node, now: now)
         }

@@ -318,6 +318,13 @@ extension Shard {
             if replica.raft.configuration.voters.contains(node) { replica.leadership?.lastProgress = now }
             replica.followers.heard[node] = nil
             if replica.isReconciling { enqueue(replica) }
+        } else if let candidate = LogEnd(ofCandidate: message) {
+            guard lossRecovery.allowsVote(replica, for: candidate) else {
+                step(replica) { $0.refuse(message, from: node, into: &$1) }
+                if replica.knownLeader == nil { campaigns.received(message, from: node, replica) }
+                return
+            }
+            lossRecovery.skipForgottenTerms(replica)
         }
         let configurations = Shard.configurations(in: entries).map {
             IndexedConfiguration(index: $0.index, configuration: replica.configuration(of: $0.descriptor))

@@ -111,6 +111,8 @@ package enum ShardEvent: Equatable, Sendable {
     case healing(HealingEvent)
     /// The logs of this node and a peer have diverged after a data directory was restored from an older copy.
     case historiesDiverged(from: NodeID)
+    /// A peer seemed to have diverged only because it heard late of an accepted copy. Its link must be reset.
+    case historiesAgree(with: NodeID)
     /// This node has diverged from a peer that has a majority, so it must set its data aside and replicate it again.
     case historyAbandoned(for: NodeID)
     /// The metadata group rejects this process's requests, because it has recorded a higher start number for the node.

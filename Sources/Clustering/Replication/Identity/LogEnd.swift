@@ -1,4 +1,5 @@
 package import Primitives
+import Raft
 
 /// The term and index of the last entry in a replica's log.
 package struct LogEnd: Hashable, Comparable {
@@ -21,6 +22,17 @@ package struct LogEnd: Hashable, Comparable {
                     mayLead: try reader.read(UInt8.self) == 1)
             }
             return ends
+        }
+    }
+}
+
+extension LogEnd {
+    /// Returns nil unless the message asks for a vote or a pre-vote.
+    init?(ofCandidate message: RaftMessage) {
+        switch message {
+        case .preVote(let request): self.init(term: request.lastTerm, index: request.lastIndex, mayLead: true)
+        case .vote(let request): self.init(term: request.lastTerm, index: request.lastIndex, mayLead: true)
+        default: return nil
         }
     }
 }

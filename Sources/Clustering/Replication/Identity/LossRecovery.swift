@@ -7,7 +7,10 @@ protocol LossRecoveryHost: ShardContext {
     var clusterMembers: [NodeID] { get }
     var readiness: ReplicaReadiness { get }
     var histories: StartHistoryExchange { get }
+    var balancer: LeadershipBalancer { get }
+    var random: SeededRandom { get set }
 
+    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func clusterStore(of node: NodeID) -> StoreID?
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
@@ -24,7 +27,8 @@ package final class LossRecovery {
     private var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
     /// The nodes named in the last "waiting for surviving nodes" log message, kept to avoid repeating the message.
     private var awaited: [NodeID] = []
-    private var isOnAcceptedCopy = false
+    private(set) var isOnAcceptedCopy = false
+    private var groupsInNewTerms: Set<GroupID> = []
     /// Where the local metadata log ended when this process started.
     private var initialMetadataEnd: LogEnd?
 
@@ -93,11 +97,11 @@ package final class LossRecovery {
         isOnAcceptedCopy = true
         shard.workers.enqueue(.acceptedCopy)
         shard.histories.acceptOwnStart()
-        shard.readiness.markAllLate()
+        for replica in shard.allReplicas { shard.readiness.noteRestored(replica) }
     }
 
     /// Whether a replica was started from an outdated backup with an operator's approval, and has not caught up yet.
-    private func isAsAccepted(_ replica: Replica) -> Bool {
+    func isAsAccepted(_ replica: Replica) -> Bool {
         isOnAcceptedCopy && shard.readiness.isLate(replica.group)
     }
 
@@ -126,9 +130,33 @@ package final class LossRecovery {
             return hasBestMetadataLog && !canFormerVotersElect(replica)
         }
         let own = LogEnd(term: replica.raft.lastTerm, index: replica.raft.lastIndex, mayLead: true)
-        return logEnds.values.allSatisfy { ends in
-            ends[replica.group].map { !$0.mayLead || $0 <= own } ?? true
+        return isBestLog(own, of: replica.group)
+    }
+
+    /// Whether a replica may vote for a candidate whose log ends as given. An accepted copy has forgotten what it
+    /// acknowledged, so it judges by the logs of all running nodes instead. Nodes that are down are not awaited.
+    func allowsVote(_ replica: Replica, for candidate: LogEnd) -> Bool {
+        guard isAsAccepted(replica) else { return true }
+        let awaitsReport = unheardSurvivors(of: replica).contains { peer in
+            shard.peers[peer]?.historyCheck != .diverged
+                && (shard.isLinked(peer) || shard.balancer.isReachedByPeer(peer))
         }
+        return !awaitsReport && isBestLog(candidate, of: replica.group)
+    }
+
+    /// Raises an accepted copy's term before its first election. A second leader in a forgotten term would write
+    /// entries that Raft cannot tell from the first one's. The step is random, because a copy can be restored twice.
+    func skipForgottenTerms(_ replica: Replica) {
+        guard isAsAccepted(replica), replica.knownLeader == nil, groupsInNewTerms.insert(replica.group).inserted else {
+            return
+        }
+        let count = UInt32.random(in: 100_000..<200_000, using: &shard.random)
+        shard.step(replica) { $0.skipTerms(count, into: &$1) }
+    }
+
+    /// Whether no peer that could lead the group has reported a more up-to-date log.
+    private func isBestLog(_ end: LogEnd, of group: GroupID) -> Bool {
+        logEnds.values.allSatisfy { ends in ends[group].map { !$0.mayLead || $0 <= end } ?? true }
     }
 
     /// Whether a quorum of the previous configuration has survived without the last one. Those nodes need no recovery,

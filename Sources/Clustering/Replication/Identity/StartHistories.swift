@@ -54,6 +54,9 @@ package struct StartHistories: Hashable, Sendable {
 
     package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
 
+    /// Like `acceptances`, but including followed starts.
+    var acceptedStarts: [StoreID: Incarnation] { starts.compactMapValues { $0.last(where: \.isAccepted)?.incarnation } }
+
     /// Whether both values list the same node starts. Log positions and flags are ignored.
     func hasSameStarts(as other: StartHistories) -> Bool {
         starts.mapValues { $0.map(\.nonce) } == other.starts.mapValues { $0.map(\.nonce) }
@@ -71,6 +74,20 @@ package struct StartHistories: Hashable, Sendable {
     package func dropping(before acceptances: [StoreID: Incarnation]) -> StartHistories {
         guard !acceptances.isEmpty else { return self }
         return filter { store, start in acceptances[store].map { start.incarnation >= $0 } ?? true }
+    }
+
+    func isFollowed(_ incarnation: Incarnation, on store: StoreID) -> Bool {
+        self[store].contains { $0.incarnation == incarnation && $0.isFollowed }
+    }
+
+    /// Returns a copy in which the given starts are not followed.
+    func markingPending(_ pending: [StoreID: Incarnation]) -> StartHistories {
+        var result = self
+        for (store, incarnation) in pending {
+            guard let position = self[store].firstIndex(where: { $0.incarnation == incarnation }) else { continue }
+            result.starts[store]?[position].isFollowed = false
+        }
+        return result
     }
 
     /// The histories of the directories that have a pending start.

@@ -41,6 +41,7 @@ package final class StartHistoryExchange {
     private var offered: [NodeID: StartHistories] = [:]
     /// In a large cluster, the history of each directory as it last crossed the open link to each peer.
     private var shared: [NodeID: StartHistories] = [:]
+    private var links: [NodeID: LinkAcceptances] = [:]
     /// Whether a stored or received list was too long for an older release, which proves that the cluster has none.
     private var hasSeenLongList = false
     /// Whether the list of past node starts was found on disk, which implies that all nodes support that format.
@@ -248,7 +249,9 @@ package final class StartHistoryExchange {
             }
         }
         offered = [:]
+        let acceptances = known.acceptances
         known.followAll()
+        announce(acceptances)
         sendToAll()
     }
 
@@ -273,6 +276,7 @@ package final class StartHistoryExchange {
         }
         shard.peers[peer]?.historyCheck = .awaited
         shared[peer] = nil
+        links[peer] = LinkAcceptances()
         send(to: peer)
     }
 
@@ -299,6 +303,19 @@ package final class StartHistoryExchange {
     private func sendToAll() {
         nextMessage = .distantFuture
         for peer in shard.peerNodes where shard.peers[peer]?.historyCheck != .unchecked { send(to: peer) }
+    }
+
+    /// Sends accepted starts that were just followed as pending once more. A connected peer that first saw one as
+    /// followed would keep the starts before it, and so diverge from this node.
+    private func announce(_ acceptances: [StoreID: Incarnation]) {
+        guard !acceptances.isEmpty else { return }
+        let followed = known
+        known = followed.markingPending(acceptances)
+        for peer in shard.peerNodes where [.awaited, .compatible].contains(shard.peers[peer]?.historyCheck) {
+            send(to: peer)
+        }
+        known = followed
+        nextMessage = shard.now
     }
 
     /// Returns what to send to a peer. Lists are compared directory by directory, so a peer that has merged one list
@@ -332,6 +349,7 @@ package final class StartHistoryExchange {
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
         shard.peers[peer]?.reportedFrame = ownFrame
+        links[peer]?.noteSent(known)
         shard.peers.outboxes[peer]?.outbox.append(.storeHistories, group: .topology, sizeHint: 1_024) {
             message.encode(into: &$0)
         }
@@ -352,8 +370,13 @@ package final class StartHistoryExchange {
         let acceptances = ([known, message.histories] + offered.values)
             .reduce(into: [:]) { $0.merge($1.acceptances, uniquingKeysWith: max) }
         let own = known.dropping(before: acceptances)
-        let theirs = message.histories.dropping(before: acceptances)
-        guard shard.peers[peer]?.historyCheck != .diverged, own.followed.merged(with: theirs.followed) != nil else {
+        let theirs = message.histories.dropping(before: acceptances).dropping(before: links[peer]?.sent ?? [:])
+        let areCompatible = own.followed.merged(with: theirs.followed) != nil
+        guard shard.peers[peer]?.historyCheck != .diverged, areCompatible else {
+            if shard.peers[peer]?.historyCheck != .diverged { links[peer]?.noteDivergence(between: own, and: theirs) }
+            if areCompatible, links[peer]?.hasCaughtUp(theirs) ?? false {
+                return shard.output.events.append(.historiesAgree(with: peer))
+            }
             return diverge(from: peer, isReplaced: message.replacesReceiver)
         }
         let merged = message.suspectsReceiver ? nil : own.merged(with: theirs.followed)
@@ -366,16 +389,17 @@ package final class StartHistoryExchange {
         offered[peer] = theirs.hasPending && !message.isUnverified ? theirs.unsettled : nil
         if shard.peers.areMany { shared[peer, default: StartHistories()].overwrite(with: message.histories) }
         noteLength(of: message.histories)
-        adopt(bounded(merged))
+        adopt(bounded(merged), acceptances: acceptances)
         if verifiers != nil && (message.isUnverified || shard.clusterStore(of: peer) != process.store) {
             witnesses.forgetful.insert(peer)
         }
         verifyCopy(by: peer, naming: message.roster)
     }
 
-    private func adopt(_ merged: StartHistories) {
+    private func adopt(_ merged: StartHistories, acceptances: [StoreID: Incarnation]) {
         let previous = known
         known = merged
+        announce(acceptances.filter { merged.isFollowed($1, on: $0) && !previous.isFollowed($1, on: $0) })
         if merged != previous {
             needsRecord = true
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)

@@ -208,6 +208,7 @@ package final class CampaignScheduler {
             replica.election.roundBegan = nil
             return
         }
+        shard.lossRecovery.skipForgottenTerms(replica)
         replica.election.attempts += 1
         replica.election.roundBegan = shard.now
         shard.step(replica) { $0.campaign(into: &$1) }
@@ -219,7 +220,7 @@ package final class CampaignScheduler {
     /// Lets a new group's preferred leader campaign immediately, so that one fsync covers both the group's creation
     /// record and the node's vote for itself.
     func campaignAtOnce(_ replica: Replica) {
-        guard !shard.balancer.isDraining, shard.hearsMajority(replica),
+        guard !shard.balancer.isDraining, shard.hearsMajority(replica), !shard.lossRecovery.isAsAccepted(replica),
             !shard.histories.isIsolated || replica.peers.isEmpty
         else {
             return schedule(replica, campaignAfter: .zero)

@@ -103,10 +103,10 @@ package final class ReplicaReadiness {
 
     func isLate(_ group: GroupID) -> Bool { late.contains(group) }
 
-    /// Marks every durable replica as lagging after a restore from a backup. That includes a group's only member,
+    /// Marks a durable replica as lagging after a restore from a backup. That includes a group's only member,
     /// because the group may have gained members since the backup.
-    func markAllLate() {
-        for replica in shard.allReplicas where !replica.isVolatile { late.insert(replica.group) }
+    func noteRestored(_ replica: Replica) {
+        if !replica.isVolatile { late.insert(replica.group) }
     }
 
     /// Marks a replica as lagging, because its group may have committed entries while this node was down.

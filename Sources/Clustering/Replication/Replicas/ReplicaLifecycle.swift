@@ -193,6 +193,7 @@ package final class ReplicaLifecycle {
         let replica = makeReplica(group, founding, stateType, restored, known, losses: losses)
         shard.addReplica(replica)
         if !shard.isMetadataCurrent || known != nil { shard.readiness.noteMissed(replica) }
+        if !shard.isMetadataCurrent && shard.lossRecovery.isOnAcceptedCopy { shard.readiness.noteRestored(replica) }
         shard.write(.groupCreated(group: group, founding.encoded()), of: replica)
         shard.output.events.append(.replicaCreated(group))
         writeRestored(replica)

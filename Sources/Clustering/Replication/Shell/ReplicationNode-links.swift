@@ -207,6 +207,7 @@ extension ReplicationNode: PeerLinksDelegate {
         switch event {
         // Disconnect a peer on a replaced or rolled-back disk. The next handshake tells it to exit or to resync.
         case .foreignStore(let node, _), .wentBack(let node, _): peerLinks?.reset(node, .closed)
+        case .historiesAgree(let node): peerLinks?.reset(node, .closed)
         case .outrun(let known): outrun(by: known)
         case .copyVerified: rollbackFiles.renewStamp()
         case .historyAbandoned:

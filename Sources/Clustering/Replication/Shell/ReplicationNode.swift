@@ -240,7 +240,10 @@ package final class ReplicationNode {
         receiveDigests()
         admitUnknownPeers()
         if nextKnownStores <= .now { noteKnownStores() }
-        if rollbackFiles.isAccepted, shard.isMetadataCurrent { rollbackFiles.endAcceptance() }
+        // After a restart, replicas that have not caught up must still know that they are on an older copy.
+        if rollbackFiles.isAccepted, shard.isMetadataCurrent, shard.readiness.lateReplicas == 0 {
+            rollbackFiles.endAcceptance()
+        }
         setNeedsFlush()
     }
 

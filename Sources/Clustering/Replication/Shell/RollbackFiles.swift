@@ -12,7 +12,7 @@ struct RollbackFiles {
     let logger: Logger
     /// The peers' log positions as last read from or submitted to the file `known-stores`.
     var knownStores: [StoreID: ProcessFrame]
-    /// Whether an operator has approved starting from a restored backup, and the cluster has yet to record this start.
+    /// Whether an operator has approved starting from a restored backup, and the node has yet to catch up.
     var isAccepted: Bool
 
     /// Clears the operator's approval of a restored backup, so that peers check the next start for a rollback again.

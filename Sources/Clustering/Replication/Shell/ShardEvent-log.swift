@@ -51,6 +51,8 @@ extension ShardEvent {
                 older copy while the nodes with newer data were down. They do not replicate to each other; the side \
                 without a majority will set its data aside
                 """, metadata: ["node": "\(node)"])
+        case .historiesAgree(let node):
+            logger.notice("the histories of this node and \(name(of: node)) agree again", metadata: ["node": "\(node)"])
         // Events that make the node restart are not logged here, because the restart is.
         case .outrun, .historyAbandoned: break
         case .storeReplaced(let node, let store) where store.isAwaited:

@@ -160,6 +160,134 @@ import Topology
         #expect(nodes.messages(in: queue, on: 2) == 20 && nodes[2].histories.obstacle == nil)
     }
 
+    private func hasDiverged(_ nodes: ToyNodes) -> Bool {
+        nodes.events.values.joined().contains { if case .historiesDiverged = $0 { true } else { false } }
+    }
+
+    /// All nodes store ten messages. Then all restart without links, `restored` on accepted copies from before.
+    private func accepting(_ restored: [NodeID]) throws -> (ToyNodes, QueueRecord) {
+        let nodes = ToyNodes.withHost()
+        let queue = try nodes.queue()
+        let copies = nodes.records
+        nodes.fill(queue, messages: 5)
+        nodes.advance(milliseconds: 1_100)
+        nodes.fill(queue, messages: 5, generation: 2)
+        for node in ToyNodes.nodes { nodes.cut(node) }
+        for node in restored { nodes.records[node] = copies[node] }
+        for node in ToyNodes.nodes { nodes.restart(node) }
+        for node in restored { nodes[node.rawValue].lossRecovery.startsOnAcceptedCopy() }
+        return (nodes, queue)
+    }
+
+    @Test(arguments: [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]], [0, 1_500])
+    func twoAcceptedCopiesJoinTheirWitnessInAnyOrder(linksWithout: [Int], pause: Int) throws {
+        let (nodes, queue) = try accepting([one, two])
+        for third in linksWithout {
+            let pair = ToyNodes.nodes.filter { $0.rawValue != third }
+            nodes.link(pair[0], pair[1])
+            nodes.advance(milliseconds: pause)
+        }
+        nodes.advance(milliseconds: 1_500)
+        #expect(!hasDiverged(nodes))
+        #expect(ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) } == [10, 10, 10])
+    }
+
+    @Test(arguments: [1, 3] as [UInt16]) func anAcceptedCopyDoesNotSplitTheRunningNodes(first: UInt16) throws {
+        let (nodes, queue) = try accepting([two])
+        nodes.link(one, three)
+        nodes.advance(milliseconds: 1_500)
+        nodes.link(two, NodeID(first))
+        nodes[try #require(nodes.server(of: queue))].propose(QueueMachine.tick, to: queue.group)
+        nodes.advance(milliseconds: 1_500)
+        nodes.link(two, NodeID(4 - first))
+        nodes.advance(milliseconds: 1_500)
+        #expect(!hasDiverged(nodes) && nodes.messages(in: queue, on: 2) == 10)
+    }
+
+    /// The witness's disk stalls, so that only node 3, which lacks the messages, can complete a campaign.
+    @Test(arguments: [false, true]) func anAcceptedCopyElectsNobodyBehindARunningWitness(isDirect: Bool) throws {
+        let (nodes, queue) = try restoredWithoutWitness(elections: 0)
+        nodes[2].lossRecovery.startsOnAcceptedCopy()
+        nodes.stalled = [one]
+        nodes.link(one, isDirect ? two : three)
+        nodes.link(two, three)
+        nodes.advance(milliseconds: 2_000)
+        #expect(nodes.server(of: queue) == nil)
+        nodes.release(one)
+        nodes.link(one, isDirect ? three : two)
+        nodes.advance(milliseconds: 2_000)
+        #expect(ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) } == [20, 20, 20])
+    }
+
+    @Test(arguments: [false, true]) func listsThatCrossAnAcceptanceDoNotDivergeForGood(isNewsLate: Bool) throws {
+        let (nodes, queue) = try accepting([two])
+        nodes.link(one, three)
+        nodes.advance(milliseconds: 1_500)
+        let leader = try #require(nodes.server(of: queue))
+        let follower = NodeID(4 - leader)
+        nodes.delayedLink = isNewsLate ? [NodeID(leader), follower] : [follower, NodeID(leader)]
+        // A closed link makes a node send its list at once.
+        nodes.cutLink(two, follower)
+        nodes.advance(milliseconds: 2)
+        nodes.link(two, NodeID(leader))
+        nodes[leader].propose(QueueMachine.tick, to: queue.group)
+        nodes.advance(milliseconds: 5)
+        nodes.link(two, follower)
+        nodes.deliverDelayed()
+        nodes.advance(milliseconds: 5)
+        #expect(hasDiverged(nodes) == isNewsLate)
+        #expect(has(.historiesAgree(with: follower), on: two, in: nodes) == isNewsLate)
+    }
+
+    @Test func aLaterAcceptanceEndsNoDivergence() throws {
+        let (nodes, _) = try restoredWithoutWitness(elections: 1)
+        nodes.link(two, three)
+        nodes.advance(milliseconds: 500)
+        nodes.cut(two)
+        nodes.link(one, three)
+        nodes.restart(two)
+        nodes[2].lossRecovery.startsOnAcceptedCopy()
+        nodes.heal(two)
+        nodes.advance(milliseconds: 2_500)
+        #expect(hasDiverged(nodes))
+        #expect(!nodes.events.values.joined().contains { if case .historiesAgree = $0 { true } else { false } })
+    }
+
+    @Test func anAcceptedCopyElectsNobodyInATermThatItHasForgotten() throws {
+        let (nodes, queue) = try restoredWithoutWitness(elections: 1)
+        let forgotten = try #require(nodes[1].replicaState(of: queue.group)?.term)
+        nodes[2].lossRecovery.startsOnAcceptedCopy()
+        nodes.link(two, three)
+        nodes.advance(milliseconds: 1_500)
+        #expect(nodes.server(of: queue) == 3)
+        #expect(try #require(nodes[3].replicaState(of: queue.group)?.term) > forgotten)
+    }
+
+    @Test func anAcceptedCopyDoesNotFoundAQueueAgain() throws {
+        let nodes = ToyNodes.withHost()
+        nodes.cut(three)
+        let copy = nodes.records[one]
+        let queue = try nodes.queue()
+        nodes.fill(queue, messages: 5)
+        for node in [one, two] { nodes.cut(node) }
+        nodes.records[one] = copy
+        for node in ToyNodes.nodes { nodes.restart(node) }
+        nodes[1].lossRecovery.startsOnAcceptedCopy()
+        nodes.link(two, three)
+        nodes.heal(one)
+        nodes.advance(milliseconds: 3_000)
+        #expect(ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) } == [5, 5, 5])
+    }
+
+    @Test func aWitnessThatMissesAnAcceptanceStillDiverges() throws {
+        let (nodes, _) = try restoredWithoutWitness(elections: 0)
+        nodes[2].lossRecovery.startsOnAcceptedCopy()
+        nodes.link(two, three)
+        nodes.advance(milliseconds: 1_500)
+        nodes.heal(one)
+        #expect([two, three].allSatisfy { has(.historiesDiverged(from: $0), on: one, in: nodes) })
+    }
+
     @Test func aSecondNodeIsNotEmptiedWhileTheFirstIsRefilled() throws {
         let nodes = ToyNodes.withHost()
         try #require(nodes.declareQueue() != nil)
