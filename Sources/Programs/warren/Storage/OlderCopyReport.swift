@@ -35,8 +35,9 @@ struct OlderCopyReport {
         return entries + [
             "\(plural(entries.count, "queue")) in this data directory, \(written): "
                 + "messages confirmed later by this node and the other rolled-back nodes will be lost",
-            "If a node was not rolled back, recover from that node instead: start the other nodes with empty "
-                + "data directories, and pass their numbers to 'warren recover --lost' on that node",
+            "If most nodes were not rolled back, no recovery is needed: start them first, and then this node",
+            "If only a minority was not rolled back, recover from it instead: start the other nodes with empty "
+                + "data directories, and pass their numbers to 'warren recover --lost' on each intact node",
         ]
     }
 }

@@ -18,8 +18,8 @@ struct RecoverCommand: StoreUsing {
             If a majority of the nodes is lost: stop all surviving nodes, run this command with the same --lost \
             options on each of them, and then start them all. Data that only the lost nodes had is lost.
 
-            If a majority of the nodes was restored from disk snapshots: run it with --older-copy on each restored \
-            node.
+            If all nodes were restored from disk snapshots: run it with --older-copy on each of them. An intact node \
+            that is down when such a copy resumes later sets all its data aside, including queues that only it has.
 
             If a data directory was moved to another disk while another node cannot be started: run it with --moved.
 
