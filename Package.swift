@@ -123,6 +123,7 @@ add(
         module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),
         module("MQTTStore", ["MQTT", "Primitives", heap]),
         module("Topology", ["CCrypto", "CPCRE2", "Primitives", hashTrees]),
+        module("NodeTypes", ["Primitives", "StreamLog", "Topology"]),
     ])
 
 add(
@@ -133,15 +134,16 @@ add(
         module(
             "Replication",
             [
-                "LogStore", "PeerLink", "Primitives", "Raft", "Topology", heap, nioCore, nioLocks, nioPosix, logging,
+                "LogStore", "NodeTypes", "PeerLink", "Primitives", "Raft", "Topology", heap, nioCore, nioLocks,
+                nioPosix, logging,
             ]),
         module(
             "QueueHost",
             [
-                "LogStore", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Replication", "StreamLog",
-                "Topology",
+                "LogStore", "Messages", "NodeTypes", "Primitives", "QueueClient", "QuorumQueue", "Replication",
+                "StreamLog", "Topology",
             ]),
-        module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "Primitives", "Replication", "Topology"]),
+        module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "NodeTypes", "Primitives", "Replication", "Topology"]),
         module("Discovery", ["CCrypto", "CResolver", "PeerLink", logging], offMessagePath),
     ])
 
@@ -151,9 +153,12 @@ add(
         module(
             "Gateway",
             [
-                "AMQP", "AMQP10", "CCrypto", "CRelease", "LogStore", "Messages", "Primitives", "QueueClient",
-                "QueueHost", "QuorumQueue", "Replication", "StreamLog", "StreamProtocol", "Topology", logging,
+                "AMQP", "AMQP10", "CCrypto", "CRelease", "Messages", "NodeTypes", "Primitives", "QueueClient",
+                "QuorumQueue", "StreamLog", "StreamProtocol", "Topology", logging,
             ]),
+        module(
+            "GatewayHost",
+            ["Gateway", "NodeTypes", "Primitives", "QueueClient", "QueueHost", "Replication", "Topology", logging]),
         module(
             "Links",
             ["AMQP", "AMQP10", "Gateway", "Messages", "Primitives", "StreamProtocol", "Topology", logging]),
@@ -179,8 +184,8 @@ add(
         module(
             "MQTTServer",
             [
-                "AMQP", "Gateway", "MQTT", "MQTTStore", "Messages", "Primitives", "QueueHost", "QuorumQueue",
-                "Replication", "Topology", logging,
+                "AMQP", "Gateway", "MQTT", "MQTTStore", "Messages", "NodeTypes", "Primitives", "QuorumQueue",
+                "Topology", logging,
             ]),
         module(
             "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
@@ -199,19 +204,20 @@ add(
         module(
             "NodeRuntime",
             [
-                "CCrypto", "CPlatform", "Gateway", "Links", "LogStore", "Networking", "PeerLink", "Primitives",
-                "QueueHost", "Replication", "StreamLog", "Topology", logging, nioCore, nioPosix, nioSSL, nioHTTP1,
-                nioWebSocket,
+                "CCrypto", "CPlatform", "Gateway", "GatewayHost", "Links", "LogStore", "Networking", "NodeTypes",
+                "PeerLink", "Primitives", "QueueHost", "Replication", "StreamLog", "Topology", logging, nioCore,
+                nioPosix, nioSSL, nioHTTP1, nioWebSocket,
             ]),
         module("History", ["Primitives"]),
         .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
         module(
             "Management",
             [
-                "AMQP", "Authentication", "CConsoleFiles", "CHeap", "Gateway", "History", "Links", "LogStore", "MQTT",
-                "MQTTHost", "MQTTServer", "MQTTStore", "ManagementFormat", "Messages", "NodeRuntime", "PeerLink",
-                "Primitives", "QueueHost", "QuorumQueue", "Raft", "Replication", "StreamLog", "StreamProtocol",
-                "Topology", logging, nioCore, nioPosix, nioHTTP1, hummingbird, hummingbirdCore,
+                "AMQP", "Authentication", "CConsoleFiles", "CHeap", "Gateway", "GatewayHost", "History", "Links",
+                "LogStore", "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "ManagementFormat", "Messages",
+                "NodeRuntime", "NodeTypes", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Raft", "Replication",
+                "StreamLog", "StreamProtocol", "Topology", logging, nioCore, nioPosix, nioHTTP1, hummingbird,
+                hummingbirdCore,
             ], offMessagePath),
     ])
 
@@ -250,20 +256,19 @@ add(
             name: "warren",
             dependencies: [
                 "AMQP10Server", "AMQPClient", "AMQPServer", "Authentication", "Bench", "CPlatform", "Discovery",
-                "FaultProbes", "Gateway", "Links", "LocalCluster", "LogStore", "MQTTHost", "MQTTServer", "MQTTStore",
-                "Management", "ManagementClient", "ManagementFormat", "Migration", "NodeRuntime", "PeerLink",
-                "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer", "Settings",
+                "FaultProbes", "Gateway", "GatewayHost", "Links", "LocalCluster", "LogStore", "MQTTHost", "MQTTServer",
+                "MQTTStore", "Management", "ManagementClient", "ManagementFormat", "Migration", "NodeRuntime",
+                "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer", "Settings",
                 "SimulatorArguments", "StreamLog", "StreamServer", "Topology", logging, nioCore, nioPosix, hummingbird,
                 hummingbirdCore, argumentParser, lifecycle, signals,
             ], swiftSettings: settings + offMessagePath),
         module(
             "Simulation",
             [
-                "AMQP", "AMQP10", "AMQP10Server",
-                "AMQPServer", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives",
-                "QueueClient",
-                "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "StreamLog",
-                "StreamProtocol", "StreamServer", "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "Topology", logging,
+                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "GatewayHost", "Links", "LogStore",
+                "Messages", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft",
+                "Replication", "STOMP", "STOMPServer", "StreamLog", "StreamProtocol", "StreamServer", "MQTT",
+                "MQTTHost", "MQTTServer", "MQTTStore", "Topology", logging,
             ]),
         .executableTarget(
             name: "Simulator",
@@ -282,9 +287,9 @@ package.targets += [
     .executableTarget(
         name: "cost",
         dependencies: [
-            "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "LogStore", "NodeRuntime", "PeerLink",
-            "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication", "Topology", logging, nioCore,
-            nioEmbedded,
+            "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "GatewayHost", "LogStore",
+            "NodeRuntime", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication",
+            "Topology", logging, nioCore, nioEmbedded,
         ], path: "Tests/Tools/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
     // It sees what another package would.
     .executableTarget(
@@ -318,7 +323,8 @@ add(
             "ManagementTests",
             [
                 "AMQP", "Gateway", "History", "LogStore", "Management", "ManagementClient", "ManagementFormat",
-                "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioPosix, nioEmbedded, nioHTTP1,
+                "NodeTypes", "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioPosix, nioEmbedded,
+                nioHTTP1,
             ]),
         tests("MessagesTests", ["AMQP", "AMQP10", "MQTT", "Messages", "Primitives"]),
         tests("MigrationTests", ["ManagementClient", "ManagementFormat", "Migration", "Primitives", "StreamLog"]),
@@ -332,9 +338,8 @@ add(
         tests(
             "ReplicationTests",
             [
-                "LogStore", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft", "Replication",
-                "Topology",
-                nioCore, nioPosix, logging,
+                "LogStore", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft",
+                "Replication", "Topology", nioCore, nioPosix, logging,
             ]),
         tests("SimulationTests", ["Simulation", "SimulatorArguments", "Primitives"]),
         tests("STOMPTests", ["STOMP", "Primitives"]),

@@ -1,6 +1,6 @@
+package import NodeTypes
 package import Primitives
 package import QueueClient
-package import Replication
 package import Topology
 
 /// Why a metadata change failed, or why its outcome is unknown.

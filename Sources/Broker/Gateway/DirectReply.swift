@@ -104,7 +104,7 @@ extension GatewayLoop {
         if address.gateway == gateway {
             channels[address.channel]?.receiveReply(message)
         } else {
-            post(.directReply(.deliver(channel: address.channel, message: message)), to: address.gateway)
+            messaging.post(.directReply(.deliver(channel: address.channel, message: message)), to: address.gateway)
         }
     }
 
@@ -116,7 +116,7 @@ extension GatewayLoop {
         guard address.gateway != gateway else { return answer(hasRequester(address.channel, name)) }
         let request = nextSerial()
         messaging.requesterQueries[request] = RequesterQuery(node: address.node, answer: answer)
-        post(.directReply(.find(request: request, channel: address.channel, name: name)), to: address.gateway)
+        messaging.post(.directReply(.find(request: request, channel: address.channel, name: name)), to: address.gateway)
     }
 
     private func hasRequester(_ channel: UInt64, _ name: String) -> Bool {
@@ -130,7 +130,7 @@ extension GatewayLoop {
         switch message {
         case .deliver(let channel, let message): channels[channel]?.receiveReply(message)
         case .find(let request, let channel, let name):
-            post(
+            messaging.post(
                 .directReply(.found(request: request, hasRequester(channel, name))),
                 to: GatewayID(of: request, on: sender))
         case .found(let request, let isThere):

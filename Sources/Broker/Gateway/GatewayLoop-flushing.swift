@@ -89,7 +89,7 @@ extension GatewayLoop {
         if flushing.dirtyConnections.isEmpty { swap(&connections, &flushing.dirtyConnections) }
         if !handles.isEmpty { handles.removeAll(keepingCapacity: true) }
         if flushing.dirtyQueues.isEmpty { swap(&handles, &flushing.dirtyQueues) }
-        flushGateways()
+        messaging.flush()
     }
 
     /// Sends a queue client's pending commands, up to the capacity of the peer link to the leader. The limit matters

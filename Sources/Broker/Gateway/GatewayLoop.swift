@@ -1,7 +1,6 @@
 package import Logging
 package import Primitives
 import QueueClient
-package import QueueHost
 import Topology
 
 /// The gateway of one event loop: its client connections of all protocols, and the queue clients that serve them.
@@ -14,6 +13,8 @@ package final class GatewayLoop {
     package let logger: Logger
     /// The ID by which queues address this event loop.
     package let gateway: GatewayID
+    /// Whether this is the main event loop, which monitors the node's resources.
+    package var isMainLoop: Bool { gateway.loop == 0 }
 
     /// The time of the last timer tick; see `receive` for the interval.
     package private(set) var now: Instant
@@ -25,7 +26,12 @@ package final class GatewayLoop {
     /// Whether all nodes are known to accept keys and properties that are not text; see `TextCheck`.
     var allowsNonUTF8 = false
 
-    var alarms: Alarms
+    package let alarms: Alarms
+    package var queueAlarms: QueueAlarms { QueueAlarms(broker: self) }
+    package var clientBudget: ClientBudget { alarms.clientBudget }
+    var clientMemory: ClientMemory { connectionCount.memory }
+    /// Whether this node's own memory alarm is raised.
+    package var isShortOfMemory: Bool { clientMemory.isShort }
     /// The memory budget for large message bodies.
     var largeBodies: LargeBodies
 
@@ -49,7 +55,7 @@ package final class GatewayLoop {
     #if TEST_HOOKS
         let sabotage: Sabotage?
     #endif
-    package var messaging = GatewayMessaging()
+    package private(set) lazy var messaging = GatewayMessaging(self)
     package var metadataWork = MetadataWork()
 
     var flushing = Flushing()
@@ -72,9 +78,7 @@ package final class GatewayLoop {
         self.configuration = configuration
         self.logger = logger
         gateway = GatewayID(node: node.nodeID, loop: loop)
-        alarms = Alarms(
-            monitor: ResourceMonitor(configuration.resourceLimits),
-            clientBudget: ClientBudget(connectionCount.memory, configuration))
+        alarms = Alarms(configuration, clientMemory: connectionCount.memory)
         largeBodies = LargeBodies(memory: configuration.resourceLimits.memory, loops: configuration.eventLoops)
         self.connectionCount = connectionCount
         #if TEST_HOOKS
@@ -83,6 +87,7 @@ package final class GatewayLoop {
         identifiers = IdentifierSource(seed: seed)
         schedule = ConnectionSchedule(now: now)
         self.now = now
+        alarms.broker = self
     }
 
     // MARK: Events from the node
@@ -96,7 +101,7 @@ package final class GatewayLoop {
         case .leaderMessage(let message, let group, let sender, _): received(message, group: group, from: sender)
         case .topologyApplied(let applied):
             for one in applied where !one.changes.isEmpty { topologyChanged(one.changes) }
-        case .gatewayMessage(let payload, let sender, _): receiveGatewayPayload(payload, from: sender)
+        case .gatewayMessage(let payload, let sender, _): messaging.receive(payload, from: sender)
         case .deadLettersWait(let group): deadLetters.serve(group)
         case .nodeUp(let node): nodeUp(node)
         case .nodeDown(let node):
@@ -104,7 +109,7 @@ package final class GatewayLoop {
             peerLinkReset(node)
         case .peerLinkReset(let node): peerLinkReset(node)
         case .peerLinkDrained: peerLinkDrained()
-        case .logSpaceChanged(let space): observe(logSpace: space)
+        case .logSpaceChanged(let space): alarms.observe(logSpace: space)
         case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataSyncRequest: break
         }
         switch event {
@@ -139,7 +144,7 @@ package final class GatewayLoop {
             redirectIfLeaderIsDown(handle)
             handle.markDirty()
         }
-        if isMainLoop && node != self.node.nodeID { reportResources(to: node) }
+        if isMainLoop && node != self.node.nodeID { alarms.reportResources(to: node) }
     }
 
     /// The queue handles, sorted so that iteration is deterministic.
@@ -152,10 +157,11 @@ package final class GatewayLoop {
             handle.markDirty()
         }
         streams.peerLinkReset(node)
-        gatewayLost(node)
+        messaging.discardMessages(for: node)
         forgetRequesterQueries(at: node)
-        failRequests(of: node)
-        forgetResources(of: node)
+        messaging.requests.fail(sentTo: node)
+        if isMainLoop { usage.learn(nil, of: node) }
+        alarms.forgetResources(of: node)
     }
 
     /// A longer gap between two ticks means that the event loop was stalled.
@@ -171,7 +177,7 @@ package final class GatewayLoop {
         let isHalfSecond = now.nanoseconds / 500_000_000 != lastSweep.nanoseconds / 500_000_000
         lastSweep = now
         if isMainLoop { reportUsage() }
-        failRequests()
+        messaging.requests.fail()
         lease.answerDeclarations()
         takeSample()
         admitBodies()
@@ -205,7 +211,7 @@ package final class GatewayLoop {
         for id in schedule.takeDue(now: now) {
             if let connection = connections[id] { reschedule(connection, at: connection.tick(now: now)) }
         }
-        relieveMemoryAlarm()
+        alarms.relieveMemoryAlarm(now: now)
         queueAlarms.releaseConnections()
         retryCleanups()
     }

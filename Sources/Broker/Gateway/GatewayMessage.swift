@@ -1,5 +1,5 @@
+import NodeTypes
 package import Primitives
-import Replication
 import Topology
 
 /// A message that gateways exchange directly instead of through a queue, such as a resource report or a direct reply.

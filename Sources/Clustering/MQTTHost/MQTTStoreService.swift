@@ -1,4 +1,5 @@
 package import MQTTStore
+import NodeTypes
 package import Primitives
 package import Replication
 

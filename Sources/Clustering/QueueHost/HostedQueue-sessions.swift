@@ -1,3 +1,4 @@
+import NodeTypes
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -52,12 +53,12 @@ extension HostedQueue {
         // An earlier leader may have waited already.
         let isOverdue =
             !replica.hasUnapplied && machine.suspendedNodes.contains(gateway)
-            && host.downSince(gateway).map { host.now - $0 >= ShardConfiguration.takeoverDelay } ?? true
+            && host.downSince(gateway).map { host.now - $0 >= Takeover.delay } ?? true
         // Gateways below level 12 would refuse a client that has reconnected, instead of waiting for the takeover.
         if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpening(gateway), !isOverdue,
             !host.hasEnded(gateway), host.topology.isEnabled(.fencedDeletions)
         {
-            let time = host.now + ShardConfiguration.takeoverDelay
+            let time = host.now + Takeover.delay
             leadership.takeovers[gateway] = time
             service.timers.sessions.insert((replica.group, gateway), at: time)
         }

@@ -1,4 +1,5 @@
 import LogStore
+import NodeTypes
 import Primitives
 import QueueClient
 import QuorumQueue

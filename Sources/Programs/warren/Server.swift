@@ -109,7 +109,7 @@ struct Server: Service {
         let resources = ResourceWatch(
             directory: configuration.dataDirectory, memoryLimit: limits.memory,
             loops: Array(group.makeIterator()) + workerLoops
-        ) { reading in loop.execute { node.value.broker.loop?.observe(reading) } }
+        ) { reading in loop.execute { node.value.broker.loop?.alarms.observe(reading) } }
         try await withThrowingTaskGroup(of: Void.self) { tasks in
             tasks.addTask {
                 do {
@@ -242,7 +242,7 @@ final class RunningNode {
         }
         try replication.start()
         // Resources are measured now, so that the alarms already apply to the first client.
-        broker.loop?.observe(ResourceReading(measuring: configuration.dataDirectory))
+        broker.loop?.alarms.observe(ResourceReading(measuring: configuration.dataDirectory))
     }
 
     func stopLinks(on loop: any EventLoop) -> EventLoopFuture<Void> {

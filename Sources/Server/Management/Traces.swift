@@ -1,9 +1,11 @@
 import AMQP
 import Gateway
+import GatewayHost
 import Hummingbird
 import NodeRuntime
+package import NodeTypes
 package import Primitives
-package import Replication
+import Replication
 import Topology
 
 /// `/api/warren/traces`: where traced messages have been, and when, on all nodes. `name=TRACE` asks for one.

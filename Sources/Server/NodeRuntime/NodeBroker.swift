@@ -1,12 +1,14 @@
 package import Gateway
+package import GatewayHost
 package import Logging
 package import NIOCore
+package import NodeTypes
 package import Primitives
 package import QueueHost
 package import Replication
 package import Topology
 
-/// Runs ``Gateway/NodeWiring`` on `ReplicationNode`, NIO's event loops and the system's clocks.
+/// Runs ``GatewayHost/NodeWiring`` on `ReplicationNode`, NIO's event loops and the system's clocks.
 ///
 /// Confined to the node's main event loop.
 package final class NodeBroker {

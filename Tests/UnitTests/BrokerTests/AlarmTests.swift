@@ -155,7 +155,7 @@ import Topology
 
     /// A node measures, and what it has to tell arrives.
     private func observe(_ cluster: FakeCluster, _ node: Int, _ reading: ResourceReading) {
-        cluster[node].broker.observe(reading)
+        cluster[node].broker.alarms.observe(reading)
         cluster.run()
     }
 
@@ -190,11 +190,11 @@ import Topology
             client.publish("a", key: "nowhere")
             #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         }
-        for node in 1...3 { #expect(cluster[node].broker.alarmedNodes == [NodeID(2)]) }
-        #expect(cluster[3].broker.resources(of: NodeID(2))?.reading == AlarmTests.low)
+        for node in 1...3 { #expect(cluster[node].broker.alarms.alarmedNodes == [NodeID(2)]) }
+        #expect(cluster[3].broker.alarms.resources(of: NodeID(2))?.reading == AlarmTests.low)
         observe(cluster, 2, AlarmTests.fine)
         for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
-        #expect(cluster[3].broker.alarmedNodes == [])
+        #expect(cluster[3].broker.alarms.alarmedNodes == [])
     }
 
     @Test func aLogWithoutSpaceHoldsPublishersBackAtOnce() {
@@ -232,7 +232,7 @@ import Topology
         #expect(client.hear() == ["connection.blocked"])
         cluster.reset(1, 2)
         #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
-        #expect(cluster[1].broker.resources(of: NodeID(2)) == nil)
+        #expect(cluster[1].broker.alarms.resources(of: NodeID(2)) == nil)
         cluster[2].broker.receive(.nodeUp(NodeID(1)))
         cluster.run()
         client.publish("a", key: "nowhere")
@@ -243,20 +243,20 @@ import Topology
         let cluster = cluster(3)
         cluster.lose(2, at: 1)
         observe(cluster, 2, AlarmTests.low)
-        #expect(cluster[1].broker.alarmedNodes == [] && cluster[3].broker.alarmedNodes == [NodeID(2)])
+        #expect(cluster[1].broker.alarms.alarmedNodes == [] && cluster[3].broker.alarms.alarmedNodes == [NodeID(2)])
     }
 
     @Test func whatWasLostIsToldAgain() {
         let cluster = cluster(2)
         observe(cluster, 2, AlarmTests.low)
         cluster.reset(1, 2)
-        #expect(cluster[1].broker.alarmedNodes == [])
+        #expect(cluster[1].broker.alarms.alarmedNodes == [])
         // Not with every measurement.
         observe(cluster, 2, AlarmTests.low)
-        #expect(cluster[1].broker.alarmedNodes == [])
+        #expect(cluster[1].broker.alarms.alarmedNodes == [])
         cluster.tick(1_000)
         observe(cluster, 2, AlarmTests.low)
-        #expect(cluster[1].broker.alarmedNodes == [NodeID(2)])
+        #expect(cluster[1].broker.alarms.alarmedNodes == [NodeID(2)])
     }
 
     @Test func whoeverIsHeardFirstIsAnswered() {
@@ -265,7 +265,7 @@ import Topology
         cluster.reset(1, 2)
         cluster[1].broker.receive(.nodeUp(NodeID(2)))
         cluster.run()
-        #expect(cluster[1].broker.alarmedNodes == [NodeID(2)])
+        #expect(cluster[1].broker.alarms.alarmedNodes == [NodeID(2)])
     }
 
     @Test func everythingButPublishingGoesOn() {

@@ -211,6 +211,6 @@ import Topology
             cluster[1].broker.receive(.gatewayMessage(Bytes(bytes), from: NodeID(2), loop: 0))
         }
         cluster.run()
-        #expect(cluster[1].broker.resources(of: NodeID(2)) == nil)
+        #expect(cluster[1].broker.alarms.resources(of: NodeID(2)) == nil)
     }
 }

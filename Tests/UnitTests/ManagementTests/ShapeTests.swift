@@ -3,6 +3,7 @@ import Foundation
 import Gateway
 import LogStore
 import Management
+import NodeTypes
 import PeerLink
 import Primitives
 import Replication

@@ -1,3 +1,4 @@
+import NodeTypes
 import Primitives
 import Replication
 import Testing

@@ -9,10 +9,12 @@ enum Layer: Comparable, CaseIterable {
         self = layer
     }
 
-    /// No adapter imports another, and clients see a broker only from the outside.
+    /// No adapter imports another, and clients see a broker only from the outside. The broker and the adapters do not
+    /// import `Clustering`, so that they compile beside it; `GatewayHost` is the exception.
     func mayImport(_ other: Layer) -> Bool {
         switch self {
-        case .adapters: other < self
+        case .broker: other <= self && other != .clustering
+        case .adapters: other < self && other != .clustering
         case .clients: other == self || other < .clustering
         default: other <= self
         }
@@ -47,6 +49,7 @@ enum Arrows {
         "Raft": ["QuorumQueue", "QueueClient", "MQTTStore", "StreamLog", "Topology"],
         "Replication": ["QuorumQueue", "QueueClient"],
         "QuorumQueue": ["QueueClient"],
+        "NodeTypes": ["QuorumQueue", "QueueClient"],
     ]
 
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
@@ -54,7 +57,7 @@ enum Arrows {
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
         "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
         "AMQPServer", "AMQP10Server", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
-        "StreamServer", "Links",
+        "StreamServer", "Links", "NodeTypes", "GatewayHost",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = [
@@ -68,6 +71,7 @@ enum Arrows {
         "QuorumQueue": ["HeapModule"],
         "Replication": ["HeapModule"],
         "Gateway": ["Logging"],
+        "GatewayHost": ["Logging"],
         "AMQPServer": ["Logging"],
         "AMQP10Server": ["Logging"],
         "STOMPServer": ["Logging"],
@@ -120,6 +124,8 @@ enum Arrows {
             // Both depend on BoringSSL, which the broker's core and the adapters build without.
             let bringsTLS = ["Networking", "Authentication"].contains(imported)
             if bringsTLS, layer <= .adapters, file.module != "Authentication" { return false }
+            if file.module == "GatewayHost" { return other <= layer }
+            if imported == "GatewayHost", layer <= .adapters { return false }
             return restricted[file.module]?.contains(imported) ?? layer.mayImport(other)
         }
         if libraries[file.module]?.contains(imported) ?? false { return true }

@@ -25,6 +25,10 @@ import Testing
         ("Sources/Broker/Links/X.swift", "import Networking"),
         ("Sources/Formats/StreamProtocol/X.swift", "import StreamLog"),
         ("Sources/Clients/Bench/X.swift", "import QuorumQueue"),
+        ("Sources/Broker/Gateway/X.swift", "import Replication"),
+        ("Sources/Broker/Links/X.swift", "import LogStore"),
+        ("Sources/Adapters/MQTTServer/X.swift", "import QueueHost"),
+        ("Sources/Adapters/AMQPServer/X.swift", "import GatewayHost"),
         ("Sources/Unknown/Unknown/X.swift", "import Primitives"),
     ])
     func forbiddenImports(_ path: String, _ text: String) {
@@ -38,6 +42,7 @@ import Testing
         ("Sources/Clustering/Replication/X.swift", "import HeapModule\nimport class Raft.RaftCore"),
         ("Sources/Machines/Raft/X.swift", "// import NIOCore\nlet text = \"what to import Foundation for\""),
         ("Sources/Programs/warren/X.swift", "import ArgumentParser\nimport Gateway"),
+        ("Sources/Broker/GatewayHost/X.swift", "import Gateway\nimport Replication"),
     ])
     func allowedImports(_ path: String, _ text: String) {
         #expect(Rules.arrows(file(path, text)) == [])

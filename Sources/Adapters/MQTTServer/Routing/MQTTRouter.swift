@@ -4,9 +4,8 @@ import Logging
 import MQTT
 package import MQTTStore
 package import Messages
+import NodeTypes
 package import Primitives
-package import QueueHost
-import Replication
 package import Topology
 
 /// Everything that the MQTT clients of one event loop share: their virtual hosts' routers, and the mesh of gateways.

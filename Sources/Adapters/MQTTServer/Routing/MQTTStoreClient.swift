@@ -2,8 +2,8 @@ import Gateway
 import Logging
 import MQTT
 import MQTTStore
+import NodeTypes
 import Primitives
-import Replication
 import Topology
 
 /// One gateway's side of a virtual host's MQTT store. Each command takes effect once and in order, across peer link

@@ -1,8 +1,8 @@
 import Gateway
 import MQTT
 import MQTTStore
+import NodeTypes
 import Primitives
-import Replication
 
 /// Connects this gateway to all others of the cluster, for everything about MQTT clients that needs no disk: their
 /// filters, their client identifiers, and the messages for them.

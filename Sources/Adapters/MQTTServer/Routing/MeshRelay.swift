@@ -1,7 +1,7 @@
 import Gateway
 import MQTTStore
+import NodeTypes
 import Primitives
-import Replication
 import Topology
 
 /// Carries the mesh's frames through a third node while the peer link of two nodes is cut. Two nodes that each reach a

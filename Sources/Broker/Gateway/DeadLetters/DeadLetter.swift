@@ -1,7 +1,6 @@
 import AMQP
 import Messages
 import Primitives
-import QueueHost
 import QuorumQueue
 
 /// A message that is sent to a dead-letter exchange, with the same death headers as in RabbitMQ.

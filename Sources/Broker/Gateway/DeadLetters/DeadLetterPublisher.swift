@@ -1,10 +1,10 @@
 import AMQP
 import Logging
 import Messages
+import NodeTypes
 import Primitives
 import QueueClient
 import QuorumQueue
-import Replication
 import Topology
 
 /// Publishes the dead letters of the queues that this node leads. It receives them as a special consumer, and settles

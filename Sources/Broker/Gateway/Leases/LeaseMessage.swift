@@ -1,5 +1,5 @@
+import NodeTypes
 package import Primitives
-import Replication
 
 /// A message of the ``MetadataLease`` protocol.
 ///

@@ -1,16 +1,16 @@
 import Logging
 import Messages
 package import Primitives
-import Topology
+package import Topology
 
 /// What the event loops know of their node's ``MetadataLease``. The defaults restrict nothing.
 package struct LeaseStatus: Equatable, Sendable {
-    var expiry: Instant
-    var fencedThrough: LogIndex
+    package var expiry: Instant
+    package var fencedThrough: LogIndex
     /// Whether the node has been without a majority for so long that its clients should use another one.
     var isInMinority: Bool
     /// The nodes that vote on the metadata; nil if all are meant to.
-    var voters: [NodeID]?
+    package var voters: [NodeID]?
 
     package init(
         expiry: Instant = .distantFuture, fencedThrough: LogIndex = LogIndex(.max), isInMinority: Bool = false
@@ -24,7 +24,7 @@ package struct LeaseStatus: Equatable, Sendable {
 /// Enforces the node's lease on one event loop. Commands wait while the lease has expired, and a declaration waits
 /// while another node may still use a deleted queue of the same name.
 package final class LoopLease {
-    static let fenceTimeout = Interval.seconds(10)
+    package static let fenceTimeout = Interval.seconds(10)
 
     private struct QueueName: Hashable {
         let vhost: Bytes
@@ -83,7 +83,7 @@ package final class LoopLease {
     }
 
     /// Answers true when no node can use an earlier queue of this name any more, or false after a timeout.
-    func whenFenced(_ record: QueueRecord, _ answer: @escaping (Bool) -> Void) {
+    package func whenFenced(_ record: QueueRecord, _ answer: @escaping (Bool) -> Void) {
         let barrier = max(deletions[QueueName(record)] ?? .zero, record.isTransient ? .zero : snapshotIndex)
         guard barrier > status.fencedThrough, !broker.planted(.declaresUnfenced) else { return answer(true) }
         declarations.append(

@@ -143,7 +143,7 @@ package struct MetadataLease {
     }
 
     /// Every node that holds a grant of this node has applied all barriers up to this index.
-    var cleared: LogIndex {
+    package var cleared: LogIndex {
         barrier == nil ? .zero : min(openBarriers.first?.previous ?? applied, appliedByAllLoops)
     }
 
@@ -155,7 +155,7 @@ package struct MetadataLease {
     /// A majority has cleared all barriers up to this index.
     package var fencedThrough: LogIndex { reachedByMajority(own: cleared, \.cleared) ?? .zero }
 
-    func isSuspected(by other: NodeID) -> Bool { peers[other]?.suspectsThisNode ?? false }
+    package func isSuspected(by other: NodeID) -> Bool { peers[other]?.suspectsThisNode ?? false }
 
     private func reachedByMajority<Value: Comparable>(own: Value, _ value: (Peer) -> Value) -> Value? {
         let values = grantors.map { $0 == node ? own : value(peers[$0] ?? unheardPeer) }.sorted(by: >)

@@ -1,13 +1,13 @@
-import Topology
+package import Topology
 
 /// Where a metadata change may have added a route to a replicated queue. Such a change is a barrier (<doc:Leases>).
-struct NewRoute {
+package struct NewRoute {
     /// Nil if any virtual host may be affected.
     private(set) var vhost: String?
     /// The exchange at which the route starts; nil if it may be any.
     private(set) var exchange: String?
 
-    init?(_ change: TopologyChange, in topology: Topology) {
+    package init?(_ change: TopologyChange, in topology: Topology) {
         switch change {
         case .bindingCreated(let binding):
             // If a replicated queue has been deleted since, its deletion is the barrier.
@@ -31,7 +31,7 @@ struct NewRoute {
     }
 
     /// Whether a command asks for such a route. It may exist already, without being in effect on all nodes.
-    static func isRequested(by command: TopologyCommand, in topology: Topology) -> Bool {
+    package static func isRequested(by command: TopologyCommand, in topology: Topology) -> Bool {
         switch command {
         case .bind(let binding): NewRoute(.bindingCreated(binding), in: topology) != nil
         case .declareExchange(let record): NewRoute(.exchangeCreated(record), in: topology) != nil

@@ -1,8 +1,6 @@
 import Logging
 import Primitives
 import QueueClient
-import QueueHost
-import Replication
 import Topology
 
 /// An event loop that serves clients and hosts no replicas. It owns a gateway, and acts as its proxy for the node.
@@ -106,7 +104,7 @@ final class ClientLoop {
             let before = waiting[node, default: 0]
             waiting[node] = before - bytes
             if before >= ClientLoop.window { broker.receive(.peerLinkDrained(node)) }
-        case .alarms(let active): broker.setAlarms(active)
+        case .alarms(let active): broker.alarms.setActive(active)
         case .lease(let status): broker.lease.update(status)
         case .nodeEnded(let node): endedNodes.insert(node)
         }

@@ -1,6 +1,5 @@
 package import Logging
 package import Primitives
-package import QueueHost
 
 /// Distributes a node's events to the gateways of all its event loops. The main loop's gateway receives each event
 /// immediately. The others receive them at the end of the tick, in the same order.

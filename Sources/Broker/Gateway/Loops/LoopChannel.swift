@@ -1,6 +1,5 @@
 import Logging
 import Primitives
-import QueueHost
 
 /// The main loop's end of the channel to a client loop. It executes that loop's requests and sends it node events.
 final class LoopChannel {

@@ -1,8 +1,6 @@
 import Primitives
 import QueueClient
-import QueueHost
 import QuorumQueue
-import Replication
 import Topology
 
 /// An event from the main loop to a client loop. Events arrive in the order in which the node saw them.

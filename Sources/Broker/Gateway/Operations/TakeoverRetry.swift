@@ -1,5 +1,5 @@
+import NodeTypes
 import Primitives
-import Replication
 
 /// Repeats a request for something that a client of an unreachable node holds, until the cluster has released it.
 ///
@@ -7,7 +7,7 @@ import Replication
 /// old connection.
 struct TakeoverRetry {
     /// The margin leaves time for an election, and for asking the other nodes whether they can reach that node.
-    static let limit = ShardConfiguration.takeoverDelay + Interval.seconds(2)
+    static let limit = Takeover.delay + Interval.seconds(2)
 
     private var waited = Interval.zero
 

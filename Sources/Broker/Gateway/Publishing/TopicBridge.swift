@@ -1,7 +1,6 @@
 package import AMQP
 package import Messages
 import Primitives
-package import QueueHost
 package import Topology
 
 /// Whether a routing key has subscribers behind the bridge.

@@ -1,5 +1,4 @@
 import Primitives
-import Replication
 package import Topology
 
 extension GatewayLoop {

@@ -63,7 +63,7 @@ extension GatewayLoop {
         messaging.usageReport.reported = current
         messaging.usageReport.reportedAt = now
         for other in topology.nodes.map(\.id).sorted() where other != node.nodeID {
-            post(.usage(current), to: GatewayID(node: other, loop: 0))
+            messaging.post(.usage(current), to: GatewayID(node: other, loop: 0))
         }
     }
 }

@@ -1,5 +1,5 @@
-package import LogStore
-package import Replication
+package import NodeTypes
+package import Primitives
 
 package struct ResourceAlarms: OptionSet, Hashable, Sendable {
     package let rawValue: UInt8

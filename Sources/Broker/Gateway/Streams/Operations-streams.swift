@@ -1,6 +1,6 @@
+import NodeTypes
 package import Primitives
 import QueueClient
-import QueueHost
 import QuorumQueue
 package import StreamLog
 package import Topology

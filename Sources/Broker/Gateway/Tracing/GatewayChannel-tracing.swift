@@ -1,5 +1,5 @@
 package import Messages
-import Replication
+import NodeTypes
 import Topology
 
 /// A channel's traced messages whose confirm or settlement has yet to be recorded.

@@ -6,7 +6,7 @@ import Topology
 /// names the event, the headers hold the details, and the body is empty. The metadata leader publishes metadata changes
 /// (`MetadataEvent`). Other events are published by the node where they occur.
 extension GatewayLoop {
-    static let eventExchange = "amq.rabbitmq.event"
+    package static let eventExchange = "amq.rabbitmq.event"
 
     /// This node's name in the cluster metadata.
     var nodeName: String { node.topology.nodes.first { $0.id == node.nodeID }?.name ?? "" }

@@ -27,7 +27,7 @@ extension QueueHandle {
         guard let leader = client.leader else { return }
         for index in pendingTraces.indices
         where pendingTraces[index].epoch != client.epoch && client.isSent(batch: pendingTraces[index].batch) {
-            broker.post(.trace(pendingTraces[index].trace, in: group), to: GatewayID(node: leader, loop: 0))
+            broker.messaging.post(.trace(pendingTraces[index].trace, in: group), to: GatewayID(node: leader, loop: 0))
             pendingTraces[index].epoch = client.epoch
         }
     }

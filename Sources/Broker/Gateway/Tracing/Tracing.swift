@@ -1,7 +1,7 @@
 import AMQP
 import Messages
+package import NodeTypes
 import Primitives
-package import Replication
 package import Topology
 
 /// The message tracing state of one event loop. Two global parameters control it. `trace_every` traces one in N

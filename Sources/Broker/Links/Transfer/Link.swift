@@ -125,7 +125,7 @@ package final class Link {
     }
 
     /// An alarm stops a link with a local target before it has published. Any other link may be what ends the alarm.
-    private var alarm: String? { target.uri.host == nil ? context.broker.alarmReason : nil }
+    private var alarm: String? { target.uri.host == nil ? context.broker.alarms.reason : nil }
     private var blockedReason: String? { target.connection?.blockedReason ?? alarm }
     private var shortage: String? {
         intake.isStarved(at: context.now) ? "the large messages of other links fill the node's memory for links" : nil

@@ -55,8 +55,6 @@ package struct ShardConfiguration: Sendable {
     /// A silent node's MQTT clients count as disconnected after this time. A node that has closed its connections also
     /// counts as gone after this time, if there is no third node to confirm that its process has ended.
     package var lossDelay = Interval.seconds(3)
-    /// How long a node must be silent before other clients can take over its clients' exclusive resources.
-    package static let takeoverDelay = Interval.seconds(5)
     /// The timeout of a leadership transfer, after which the old leader continues.
     package var transferLimit = Interval.milliseconds(500)
     /// The delay before leaderships return, in batches, to a preferred leader that is back. The preferred leader is set

@@ -1,4 +1,5 @@
 package import LogStore
+package import NodeTypes
 package import Primitives
 package import Raft
 package import Topology
@@ -70,14 +71,6 @@ package struct ShardOutput: Sendable {
             && snapshotWork.isEmpty && releases.isEmpty && events.isEmpty
             && metadataAnswers.isEmpty && metadataSyncRequests.isEmpty && serviceOutputs.isEmpty
     }
-}
-
-/// An update that advances another thread's view of the cluster's metadata.
-package enum TopologyStep: Sendable {
-    /// The main shard has applied an entry of the metadata group.
-    case applied(TopologyVersion)
-    /// A snapshot replaced the whole metadata.
-    case replaced(by: Topology)
 }
 
 /// The previous leader of a group.

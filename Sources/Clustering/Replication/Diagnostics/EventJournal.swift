@@ -1,3 +1,4 @@
+package import NodeTypes
 package import PeerLink
 package import Primitives
 
@@ -27,11 +28,6 @@ package enum JournalEvent: Hashable, Sendable {
     /// This node raised a resource alarm, which blocks publishers.
     case alarmRaised(NodeAlarm)
     case alarmCleared(NodeAlarm)
-}
-
-package enum NodeAlarm: String, Hashable, Sendable {
-    case memory
-    case disk
 }
 
 /// A bounded history of a node's peer and leadership events. When it is full, the oldest event is dropped. An election

@@ -1,3 +1,4 @@
+package import NodeTypes
 package import Primitives
 import Raft
 import Topology

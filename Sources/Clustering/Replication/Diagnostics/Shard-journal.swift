@@ -1,3 +1,4 @@
+package import NodeTypes
 import Primitives
 
 /// What a shard records for operators. None of its decisions depends on it.

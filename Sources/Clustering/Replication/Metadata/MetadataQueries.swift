@@ -1,3 +1,4 @@
+package import NodeTypes
 package import Primitives
 import Topology
 
@@ -6,13 +7,6 @@ protocol MetadataQueriesHost: ShardContext {
     var linearizableReads: LinearizableReads { get }
 
     func nextRequestID() -> UInt64
-}
-
-/// Another node's request to be told when this node has applied the metadata up to an index.
-package struct MetadataSyncRequest: Sendable {
-    let requester: NodeID
-    let requestID: UInt64
-    let index: LogIndex
 }
 
 /// Finds out how current the nodes' replicas of the metadata are.

@@ -1,3 +1,4 @@
+import NodeTypes
 package import Primitives
 import Topology
 
@@ -14,7 +15,7 @@ protocol AbsenceDetectorHost: ShardContext {
 /// when they reconnect.
 ///
 /// A silent node may only be paused, so its queues stay for `sessionExpiry`. But its clients may also have lost it and
-/// reconnected elsewhere, so a queue that a client declares again is deleted after `takeoverDelay`.
+/// reconnected elsewhere, so a queue that a client declares again is deleted after `Takeover.delay`.
 package final class AbsenceDetector {
     /// A request to the other nodes to report whether they receive an absent node's heartbeats.
     private struct Probe {
@@ -95,7 +96,7 @@ package final class AbsenceDetector {
         let mayBePaused = state.isLinked || shard.topology.isEnabled(.fencedDeletions)
         let limit = max(mayBePaused ? shard.configuration.sessionExpiry : .zero, shard.configuration.lossDelay)
         let isLost = state.end != .open && !state.isLinked || silence >= limit
-        let isClaimed = claims[peer]?.lostAt == state.lostAt && silence >= ShardConfiguration.takeoverDelay
+        let isClaimed = claims[peer]?.lostAt == state.lostAt && silence >= Takeover.delay
         guard isLost || isClaimed else { return watch(peer) }
         if state.end != .certain {
             guard let probe = probes[peer] else { return startProbe(about: peer) }

@@ -1,6 +1,7 @@
 import LogStore
 import Logging
 import NIOCore
+import Primitives
 import Synchronization
 
 /// Forwards completions and other callbacks from the log writer's thread to the shards that they concern.

@@ -1,4 +1,3 @@
-package import LogStore
 package import Primitives
 
 /// Receives the output and events of a `ReplicationNode`. Every call is made on the node's event loop.

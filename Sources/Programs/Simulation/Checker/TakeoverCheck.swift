@@ -1,3 +1,4 @@
+import NodeTypes
 import PeerLink
 import Primitives
 import QuorumQueue
@@ -25,7 +26,7 @@ struct TakeoverCheck {
         guard !peers.isEmpty else { return }
         unheard[process.node] = peers.filter { !process.shard.isUp($0) }
         // The margin covers the time that a worker needs to learn what the main shard knows.
-        let limit = min(ShardConfiguration.takeoverDelay, process.simulation.plan.shard.sessionExpiry).nanoseconds / 2
+        let limit = min(Takeover.delay, process.simulation.plan.shard.sessionExpiry).nanoseconds / 2
         for peer in peers {
             let isUp = process.shard.isUp(peer)
             if isUp && silentSince.isEmpty { continue }

@@ -2,6 +2,7 @@ import AMQP
 import AMQP10Server
 import AMQPServer
 import Gateway
+import GatewayHost
 import Links
 import Primitives
 import Replication

@@ -1,3 +1,4 @@
+import Gateway
 import PeerLink
 import Primitives
 import QueueHost

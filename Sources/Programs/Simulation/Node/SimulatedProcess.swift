@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import LogStore
 import MQTTHost
 import PeerLink

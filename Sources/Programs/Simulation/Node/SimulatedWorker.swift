@@ -1,3 +1,4 @@
+import Gateway
 import LogStore
 import PeerLink
 import Primitives

@@ -1,3 +1,4 @@
+import NodeTypes
 import Primitives
 import QueueHost
 import QuorumQueue

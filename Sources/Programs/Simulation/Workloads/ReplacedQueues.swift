@@ -1,5 +1,6 @@
 import AMQP
 import Gateway
+import GatewayHost
 import Primitives
 import QuorumQueue
 import Topology

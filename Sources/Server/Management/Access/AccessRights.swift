@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import Hummingbird
 import ManagementFormat
 package import Topology

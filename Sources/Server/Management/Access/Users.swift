@@ -1,5 +1,6 @@
 import Authentication
 import Gateway
+import GatewayHost
 import Hummingbird
 package import ManagementFormat
 package import Topology

@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import Hummingbird
 import MQTT
 import MQTTStore
@@ -57,7 +58,7 @@ struct MQTTBackupRoutes {
         try await view.read { broker in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             let group = broker.topology.mqttStore(vhost: store.vhost)?.group
-            guard (group.flatMap(loop.queueAlarms.reason) ?? loop.alarmReason) == nil else {
+            guard (group.flatMap(loop.queueAlarms.reason) ?? loop.alarms.reason) == nil else {
                 throw HTTPError(.serviceUnavailable, message: "publishers are blocked by a memory or disk alarm")
             }
             let limit = loop.configuration.maxMessageSize

@@ -1,8 +1,10 @@
 import Gateway
+import GatewayHost
 import Hummingbird
 import ManagementFormat
 import NIOCore
 import NodeRuntime
+import NodeTypes
 import Primitives
 import QueueHost
 import StreamLog

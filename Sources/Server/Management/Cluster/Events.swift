@@ -1,7 +1,9 @@
 import Foundation
 import Gateway
+import GatewayHost
 import Hummingbird
 import NodeRuntime
+import NodeTypes
 import PeerLink
 package import Primitives
 package import Replication

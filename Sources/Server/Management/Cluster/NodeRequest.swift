@@ -1,5 +1,6 @@
 import Foundation
 import Gateway
+import GatewayHost
 import NIOCore
 import NodeRuntime
 import Primitives
@@ -65,7 +66,7 @@ extension NodeView {
         let view = self
         try await read { broker in
             let eventLoop = broker.replication.eventLoop
-            broker.loop?.messaging.onRequest = { text, answer in
+            broker.loop?.messaging.requests.handler = { text, answer in
                 let answer = NIOLoopBound(answer, eventLoop: eventLoop)
                 Task {
                     let text = Data(text.toArray())
@@ -110,7 +111,7 @@ extension NodeView {
         let answer: Bytes? = try await ask(within: .seconds(1) + .nanoseconds(Int64(limit.nanoseconds))) {
             broker, done in
             guard let loop = broker.loop else { return done(.success(nil)) }
-            loop.ask(node, text, within: limit) { done(.success($0)) }
+            loop.messaging.requests.ask(node, text, within: limit) { done(.success($0)) }
         }
         // An answer from another release may lack required fields, and then counts as no answer.
         return answer.flatMap { try? JSONDecoder().decode(Request.Answer.self, from: Data($0.toArray())) }

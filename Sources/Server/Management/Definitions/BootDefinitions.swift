@@ -1,5 +1,6 @@
 import Foundation
 package import Gateway
+import GatewayHost
 import Hummingbird
 package import Logging
 import NodeRuntime

@@ -1,6 +1,7 @@
 import Authentication
 import Foundation
 import Gateway
+import GatewayHost
 import Hummingbird
 import ManagementFormat
 import NIOCore

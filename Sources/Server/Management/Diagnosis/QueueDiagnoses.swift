@@ -1,8 +1,10 @@
 import Gateway
+import GatewayHost
 import History
 import Hummingbird
 import ManagementFormat
 import NodeRuntime
+import NodeTypes
 import Primitives
 import Replication
 import Topology
@@ -51,9 +53,11 @@ struct QueueDiagnoses {
             node = broker.nodeID
             isInMajority = broker.isInMajority
             now = Int(broker.commonMilliseconds(at: .now, WallClock()) / 1_000)
-            blocksAllPublishers = broker.loop?.alarmReason != nil
-            alarms = (broker.loop?.alarmedNodes ?? []).flatMap { node in
-                (broker.loop?.resources(of: node)?.alarms.resources ?? []).map { (node: node, resource: $0.rawValue) }
+            blocksAllPublishers = broker.loop?.alarms.reason != nil
+            alarms = (broker.loop?.alarms.alarmedNodes ?? []).flatMap { node in
+                (broker.loop?.alarms.resources(of: node)?.alarms.resources ?? []).map {
+                    (node: node, resource: $0.rawValue)
+                }
             }
             for peer in topology.nodes where !broker.isUp(peer.id) {
                 down.updateValue(broker.lastLoss(of: peer.id), forKey: peer.id)

@@ -1,6 +1,8 @@
 import Gateway
+import GatewayHost
 import Hummingbird
 import ManagementFormat
+import NodeTypes
 import Primitives
 import QueueHost
 import StreamLog

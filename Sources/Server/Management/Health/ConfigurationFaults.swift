@@ -1,4 +1,5 @@
 package import Gateway
+import GatewayHost
 import Hummingbird
 import NodeRuntime
 

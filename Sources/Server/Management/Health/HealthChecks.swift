@@ -1,8 +1,10 @@
 import Foundation
 package import Gateway
+import GatewayHost
 package import Hummingbird
 package import ManagementFormat
 import NodeRuntime
+import NodeTypes
 import Primitives
 import Replication
 package import Topology
@@ -144,9 +146,9 @@ struct HealthChecks {
     /// The alarms of all nodes that can be reached.
     private static func alarms(_ broker: NodeBroker) -> [HealthVerdict.Alarm] {
         guard let loop = broker.loop else { return [] }
-        return loop.alarmedNodes.flatMap { node in
+        return loop.alarms.alarmedNodes.flatMap { node in
             HealthVerdict.Alarm.list(
-                loop.resources(of: node)?.alarms ?? [], node: Nodes.name(of: node, in: broker.topology))
+                loop.alarms.resources(of: node)?.alarms ?? [], node: Nodes.name(of: node, in: broker.topology))
         }
     }
 

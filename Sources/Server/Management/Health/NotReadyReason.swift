@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import NodeRuntime
 import Primitives
 package import Replication

@@ -1,5 +1,6 @@
 import Foundation
 import Gateway
+import GatewayHost
 import History
 import NodeRuntime
 import Primitives

@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import History
 import Hummingbird
 import Topology

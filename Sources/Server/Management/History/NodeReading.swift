@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import NodeRuntime
 import Primitives
 import QueueHost
@@ -53,7 +54,7 @@ extension NodeView {
                 node: broker.nodeID, at: .now, startedAt: broker.replication.startedAt, topology: broker.topology,
                 isMetadataCurrent: shard.isMetadataCurrent, isInMajority: broker.isInMajority,
                 initialPolicies: broker.initialPolicies, events: shard.journal.records(after: sequence),
-                resources: broker.loop?.resources(of: broker.nodeID)?.reading,
+                resources: broker.loop?.alarms.resources(of: broker.nodeID)?.reading,
                 bytesWritten: broker.replication.logTotals.bytes, commitTimes: shard.times.commits, loops: loops)
         }
         reading.descriptors = DescriptorCount().open ?? 0

@@ -1,5 +1,6 @@
 import Gateway
 import History
+import NodeTypes
 import PeerLink
 import Primitives
 import QueueHost

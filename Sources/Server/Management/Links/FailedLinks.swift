@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import Links
 import Primitives
 import Topology

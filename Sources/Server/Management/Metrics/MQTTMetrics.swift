@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import MQTTHost
 import MQTTStore
 import NodeRuntime

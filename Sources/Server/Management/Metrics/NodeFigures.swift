@@ -1,5 +1,6 @@
 import Foundation
 import Gateway
+import GatewayHost
 import NodeRuntime
 import PeerLink
 import Primitives
@@ -69,7 +70,7 @@ struct NodeFigures: Sendable {
         cluster = broker.clusterName
         clusterID = shard.founders.first.map { "\($0.store)" } ?? ""
         uptime = .now - replication.startedAt
-        resources = broker.loop?.resources(of: broker.nodeID)
+        resources = broker.loop?.alarms.resources(of: broker.nodeID)
         times = shard.times
         let log = replication.logTotals
         syncs = log.syncs

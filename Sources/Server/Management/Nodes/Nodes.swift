@@ -1,5 +1,6 @@
 import Foundation
 package import Gateway
+import GatewayHost
 import Hummingbird
 import NodeRuntime
 import PeerLink
@@ -89,7 +90,7 @@ struct Nodes {
             status.id = id.rawValue
             status.metadata_voter = voters.contains(id)
             status.zone = topology.zone(of: id)
-            if let resources = broker.loop?.resources(of: id) { status.show(resources) }
+            if let resources = broker.loop?.alarms.resources(of: id) { status.show(resources) }
             return status
         }
     }

@@ -58,7 +58,7 @@ struct MessageRoutes {
         let payload = try MessageRoutes.payload(body)
         let properties = try BasicProperties(body["properties"] ?? .null).encoded()
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
-            let isAlarmed = try await view.read { $0.loop?.alarmReason != nil }
+            let isAlarmed = try await view.read { $0.loop?.alarms.reason != nil }
             if isAlarmed {
                 throw HTTPError(
                     .serviceUnavailable, message: "publishers are blocked: a memory or disk alarm is in effect")

@@ -1,6 +1,7 @@
 import AMQP
 import Foundation
 import Gateway
+import GatewayHost
 import ManagementFormat
 import Messages
 import NodeRuntime

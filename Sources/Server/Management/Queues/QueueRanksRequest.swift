@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import ManagementFormat
 import NodeRuntime
 import Primitives

@@ -1,5 +1,6 @@
 import Foundation
 import Gateway
+import GatewayHost
 import Hummingbird
 import ManagementFormat
 import NIOCore

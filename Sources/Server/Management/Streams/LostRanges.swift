@@ -1,5 +1,7 @@
 import Gateway
+import GatewayHost
 import Hummingbird
+import NodeTypes
 import Primitives
 import QueueHost
 import StreamLog

@@ -1,5 +1,5 @@
+package import Gateway
 import Primitives
-package import QueueHost
 import Replication
 package import Topology
 

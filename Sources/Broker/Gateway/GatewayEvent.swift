@@ -1,7 +1,6 @@
-package import LogStore
+package import NodeTypes
 package import Primitives
 package import QueueClient
-package import Replication
 package import Topology
 
 /// An event from a node to its event loops. Events arrive in the order in which the node saw them.
@@ -33,34 +32,4 @@ package enum GatewayEvent: Sendable {
     case peerLinkDrained(NodeID)
     /// The node log has run out of disk space, or has recovered.
     case logSpaceChanged(LogSpace)
-
-    package init(_ event: NodeEvent) {
-        switch event {
-        case .tick(let now): self = .tick(now)
-        case .nodeUp(let node): self = .nodeUp(node)
-        case .nodeDown(let node): self = .nodeDown(node)
-        case .peerLinkReset(let node): self = .peerLinkReset(node)
-        case .peerLinkDrained(let node): self = .peerLinkDrained(node)
-        case .logSpaceChanged(let space): self = .logSpaceChanged(space)
-        }
-    }
-}
-
-extension ShardOutput {
-    /// Passes what a tick of the shard and its queues has produced to the event loops.
-    package func forEachEvent(with queues: QueueOutput, _ emit: (GatewayEvent) -> Void) {
-        for (group, leader, term) in leaderChanges { emit(.leaderChanged(group, leader, term)) }
-        if !topologySteps.isEmpty { emit(.topologyStepped(topologySteps)) }
-        if !topologyApplied.isEmpty { emit(.topologyApplied(topologyApplied)) }
-        for counter in topologyExpired { emit(.topologyExpired(counter)) }
-        for (requestID, isConfirmed) in metadataAnswers {
-            emit(.metadataAnswer(requestID: requestID, isConfirmed: isConfirmed))
-        }
-        for request in metadataSyncRequests { emit(.metadataSyncRequest(request)) }
-        for (group, node, loop, message) in queues.leaderMessages {
-            emit(.leaderMessage(message, group: group, from: node, loop: loop))
-        }
-        for (node, loop, payload) in gatewayMessages { emit(.gatewayMessage(payload, from: node, loop: loop)) }
-        for group in queues.deadLettersWaiting { emit(.deadLettersWait(group)) }
-    }
 }

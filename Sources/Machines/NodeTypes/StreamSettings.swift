@@ -1,4 +1,3 @@
-package import Primitives
 package import StreamLog
 package import Topology
 
@@ -13,7 +12,7 @@ package struct StreamSettings: Sendable {
     private var requestedSegment = StreamSettings.largestSegment
 
     /// The settings while the metadata does not have the stream's record.
-    init() {}
+    package init() {}
 
     package init(of record: QueueRecord, in topology: Topology) {
         let isStream = record.type == .stream
@@ -33,34 +32,10 @@ package struct StreamSettings: Sendable {
     /// Files are deleted whole, so each holds at most an eighth of what is retained, unless that is below `least`.
     ///
     /// - Parameter least: the smallest size, because every file costs memory and a sync.
-    func segmentLimits(least: Int) -> SegmentLimits {
+    package func segmentLimits(least: Int) -> SegmentLimits {
         let wanted = min(requestedSegment, (retention.maxBytes ?? .max) / 8)
         return SegmentLimits(
             bytes: Int(min(max(wanted, UInt64(least)), StreamSettings.largestSegment)),
             duration: retention.maxAge.map { max($0 / 8, 1_000) })
     }
-}
-
-/// What monitors are told about one replica of a stream, or of a queue's history.
-package struct StreamSummary: Sendable {
-    package let isHistory: Bool
-    package let status: StreamStatus
-    /// The bytes of the messages before compression, without the last second's.
-    package let dataBytes: UInt64
-    package let diskBytes: UInt64
-    package let segmentCount: Int
-    /// The time of the oldest message; nil if there is none.
-    package let firstTime: WallTime?
-    /// Records that this replica has lost, and is trying to fetch from the others.
-    package let missing: OffsetRanges
-    /// Messages that were dropped as duplicates since this node started.
-    package let duplicateCount: UInt64
-}
-
-/// The records that one replica has in its files or its log, as far as damage has been found.
-package struct StreamHoldings: Sendable {
-    /// From the first record that is retained to the end of what the replica has applied.
-    package let offsets: Range<UInt64>
-    /// Those of them that it can get only from another replica.
-    package let lacking: OffsetRanges
 }

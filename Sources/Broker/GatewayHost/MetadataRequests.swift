@@ -1,5 +1,6 @@
+package import Gateway
+import NodeTypes
 package import Primitives
-package import QueueHost
 import Replication
 package import Topology
 
@@ -35,7 +36,7 @@ package final class MetadataRequests {
         self.whenAllApplied = whenAllApplied
     }
 
-    /// See ``BrokerNode/propose(_:completion:)``.
+    /// See ``Gateway/BrokerNode/propose(_:completion:)``.
     package func propose(
         _ command: TopologyCommand, _ completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
@@ -44,7 +45,7 @@ package final class MetadataRequests {
         node.setNeedsFlush()
     }
 
-    /// See ``BrokerNode/confirmMetadata(_:)``.
+    /// See ``Gateway/BrokerNode/confirmMetadata(_:)``.
     package func confirm(_ completion: @escaping (Bool) -> Void) {
         pendingChecks.append(completion)
         node.setNeedsFlush()

@@ -1,11 +1,12 @@
+package import Gateway
 package import Primitives
 package import QueueClient
 package import QueueHost
 package import Replication
 package import Topology
 
-/// A ``BrokerNode`` that runs on a real shard. A conforming type adds only the clocks, the timers, the entropy, the
-/// alarms and the scheduling of flushes, so the server and the simulator share everything else.
+/// A ``Gateway/BrokerNode`` that runs on a real shard. A conforming type adds only the clocks, the timers, the
+/// entropy, the alarms and the scheduling of flushes, so the server and the simulator share everything else.
 package protocol WiredNode: BrokerNode {
     /// The node's main shard.
     var shard: Shard { get }

@@ -1,5 +1,3 @@
-package import QuorumQueue
-
 extension DeathReason {
     /// RabbitMQ's name for the reason.
     package var name: String {

@@ -1,3 +1,4 @@
+package import Gateway
 package import Primitives
 package import Topology
 

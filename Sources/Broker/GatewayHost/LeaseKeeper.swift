@@ -1,10 +1,11 @@
+import Gateway
 import Logging
 import Primitives
-import QueueHost
 import Replication
 import Topology
 
-/// Runs a node's ``MetadataLease`` on its shard, decides whether the node is in a minority, and tells the event loops.
+/// Runs a node's ``Gateway/MetadataLease`` on its shard, decides whether the node is in a minority, and tells the
+/// event loops.
 final class LeaseKeeper {
     private static let renewalInterval = Interval.milliseconds(250)
     /// How long a node has to be without a majority before its clients are told. Elections end much sooner.

@@ -1,0 +1,63 @@
+package import Primitives
+import Topology
+
+/// A management request from one node to another, or its response.
+package enum NodeRPC: Sendable {
+    case request(UInt64, Bytes)
+    case answer(UInt64, Bytes)
+
+    /// The maximum size of a response, in bytes.
+    static let limit = 64 << 20
+}
+
+/// The management requests between this node and others. Only a node's main event loop sends and receives them.
+package final class NodeRequests {
+    private struct Request {
+        let node: NodeID
+        let deadline: Instant
+        let answer: (Bytes?) -> Void
+    }
+
+    private unowned let broker: GatewayLoop
+    /// The unanswered requests to other nodes, by request number.
+    private var pending: [UInt64: Request] = [:]
+    /// Handles a request from another node. It may call `answer` later, on the event loop.
+    package var handler: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?
+
+    init(_ broker: GatewayLoop) { self.broker = broker }
+
+    /// Sends a request to the `handler` of another node.
+    ///
+    /// - Parameters:
+    ///   - limit: the timeout, which is checked about every 100 ms.
+    ///   - answer: gets nil when the other node cannot be reached, runs an older release or does not answer in time.
+    package func ask(_ other: NodeID, _ request: Bytes, within limit: Interval, _ answer: @escaping (Bytes?) -> Void) {
+        guard broker.node.topology.isEnabled(.nodeQuestions), broker.node.isUp(other) else { return answer(nil) }
+        let number = broker.nextNumber()
+        pending[number] = Request(node: other, deadline: broker.now + limit, answer: answer)
+        broker.messaging.post(.rpc(.request(number, request)), to: GatewayID(node: other, loop: 0))
+    }
+
+    func receive(_ rpc: NodeRPC, from sender: NodeID) {
+        switch rpc {
+        case .request(let number, let text):
+            handler?(text) { [weak broker] answer in
+                guard answer.count <= NodeRPC.limit else { return }
+                broker?.messaging.post(.rpc(.answer(number, answer)), to: GatewayID(node: sender, loop: 0))
+            }
+        case .answer(let number, let answer):
+            guard pending[number]?.node == sender else { return }
+            pending.removeValue(forKey: number)?.answer(answer)
+        }
+    }
+
+    /// Fails the requests that have timed out or were sent to the node `lost`.
+    func fail(sentTo lost: NodeID? = nil) {
+        guard !pending.isEmpty else { return }
+        for (number, request) in pending.sorted(by: { $0.key < $1.key })
+        where request.node == lost || request.deadline <= broker.now {
+            pending[number] = nil
+            request.answer(nil)
+        }
+    }
+}

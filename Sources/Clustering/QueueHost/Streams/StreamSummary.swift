@@ -1,0 +1,26 @@
+package import Primitives
+package import StreamLog
+
+/// What monitors are told about one replica of a stream, or of a queue's history.
+package struct StreamSummary: Sendable {
+    package let isHistory: Bool
+    package let status: StreamStatus
+    /// The bytes of the messages before compression, without the last second's.
+    package let dataBytes: UInt64
+    package let diskBytes: UInt64
+    package let segmentCount: Int
+    /// The time of the oldest message; nil if there is none.
+    package let firstTime: WallTime?
+    /// Records that this replica has lost, and is trying to fetch from the others.
+    package let missing: OffsetRanges
+    /// Messages that were dropped as duplicates since this node started.
+    package let duplicateCount: UInt64
+}
+
+/// The records that one replica has in its files or its log, as far as damage has been found.
+package struct StreamHoldings: Sendable {
+    /// From the first record that is retained to the end of what the replica has applied.
+    package let offsets: Range<UInt64>
+    /// Those of them that it can get only from another replica.
+    package let lacking: OffsetRanges
+}

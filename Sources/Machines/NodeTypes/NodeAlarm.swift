@@ -1,0 +1,5 @@
+/// The resource that a node is short of.
+package enum NodeAlarm: String, Hashable, Sendable {
+    case memory
+    case disk
+}
