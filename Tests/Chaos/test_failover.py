@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 
+from builds import names_the_build
 from cluster_state import leader
 from leader_faults import kill, make_leader
 from local_cluster import CLUSTER, NODES, OFFSET, ask, exchange, is_healthy, run, wait_for, warren
@@ -83,7 +84,7 @@ def test_heartbeat_connections_close_with_their_thread_and_the_lock_with_the_pro
 def test_each_fault_is_measured_and_healed(cluster, tmp_path, fault):
     picture = tmp_path / "report.svg"
     done, report = measure(tmp_path, "--fault", fault, "--trials", 2, "--svg", picture)
-    assert "lost 0, duplicates 0, reordered 0" in done.stdout
+    assert "lost 0, duplicates 0, reordered 0" in done.stdout and names_the_build(done.stdout)
     assert report["fault"] == fault and report["summary"]["ok"] and len(report["trials"]) == 2
     for trial in report["trials"]:
         stages = trial["stages"]
@@ -124,7 +125,7 @@ def test_the_failovers_of_a_queue_are_listed(queue):
     finally:
         run("Cluster/node", old, "start")
     assert f"term {timeline['term']}: the leader changed from warren-{old} to " in text
-    assert "Clock uncertainty" in text and "asks for votes" in text
+    assert "Clock uncertainty" in text and "asks for votes" in text and names_the_build(text)
     missing = warren("queue", "failovers", "no such", node=survivor, check=False)
     assert missing.returncode == 1 and "there is no queue 'no such'" in missing.stderr
 

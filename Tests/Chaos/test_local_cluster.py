@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
+from builds import names_the_build
 from local_cluster import wait_for
 from machine import mounted, needs_root
 from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
@@ -41,17 +42,18 @@ def has_relay(user):
 
 def test_the_demo_leaves_a_load_on_which_its_hints_have_an_effect(user):
     output = user.warren("demo")
-    assert "no confirmed message was lost in 3 trials" in " ".join(output.split())
+    assert "no confirmed message was lost in 3 trials" in " ".join(output.split()) and names_the_build(output)
     assert "<svg" in (user.cluster / "failover-report.html").read_text()
     assert "relay" not in output.partition("== Starting the live view")[0] and has_relay(user)
     address = f"http://127.0.0.1:{15670 + OWN_OFFSET}/"
     assert address in output and address in user.warren("local", "ui", "status")
     hints = re.findall(r"^   warren (.*?)   ", output, re.MULTILINE)
     assert hints == ["chaos kill-leader warren.load", "chaos heal", "local status", "local load", "local down"]
-    assert re.search(r"The load waited at most .* for a confirm.* 0 lost", user.warren(*hints[0].split()))
+    effect = user.warren(*hints[0].split())
+    assert re.search(r"The load waited at most .* for a confirm.* 0 lost", effect) and names_the_build(effect)
     assert "Restarted node" in user.warren(*hints[1].split())
     wait_for(lambda: is_healthy(user))
-    user.warren("local", "load", "off")
+    assert names_the_build(user.warren("local", "load", "off"))
     totals = user.load()
     assert not totals["running"] and totals["delivered"] >= totals["confirmed"] > 0 == totals["lost"]
     assert "The load is on" in user.warren("local", "load", "on")

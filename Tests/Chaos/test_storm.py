@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from builds import names_the_build
 from fault_scripts import KINDS
 from local_cluster import OFFSET, ask, exchange, run, wait_for
 from single import ROOT
@@ -20,6 +21,7 @@ def test_a_storm_passes(cluster, tmp_path):
         "Chaos/storm", "--for", 20, "--seed", 1, "--json", report, "--report", page, *kinds, check=False, timeout=300)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "lost 0, unexplained duplicates 0, order violations 0, acks undone 0" in done.stdout
+    assert names_the_build(done.stdout)
     counts = json.loads(report.read_text())
     assert counts["ok"] and counts["faults"] >= 3 and counts["confirmed"] > 1000
     assert counts["delivered"] >= counts["confirmed"]

@@ -51,6 +51,8 @@ extension ComparisonReport {
     }
 
     private var servers: [String] { rows.first?.reports.map { $0.last?.server.text ?? "" } ?? [] }
+    /// About the broker under test. `servers` names the other's kind of build.
+    private var buildRemarks: [String] { rows.first?.reports.first?.last?.server.benchmarkRemarks ?? [] }
 
     package var text: String {
         var parts = [TerminalText.wrap(result)]
@@ -60,6 +62,7 @@ extension ComparisonReport {
             )
         }
         parts.append(TerminalText.wrap("Measured \(servers.listed()). \(basis)"))
+        parts += buildRemarks.map { TerminalText.wrap($0) }
         return parts.joined(separator: "\n\n")
     }
 
@@ -85,7 +88,7 @@ extension ComparisonReport {
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
         page.heading("Summary")
-        page.paragraph(basis)
+        for text in [basis] + buildRemarks { page.paragraph(text) }
         page.charts(throughput)
         page.charts(chart("Median confirm latency", .medianLatency, unit: "ms"))
         for row in rows {

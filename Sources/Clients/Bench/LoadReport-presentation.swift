@@ -33,7 +33,7 @@ extension LoadReport {
     /// The report for a terminal: the broker and the load, the result, the figures, and the verdict last.
     package var text: String {
         var lines = [TerminalText.wrap("Broker: \(server.text)"), TerminalText.wrap("Load: \(options.summary)")]
-        if BuildKind.current != .full { lines.append("The load generator is a \(BuildKind.current) build.") }
+        lines += server.benchmarkRemarks.map { TerminalText.wrap($0) }
         lines += ["", TerminalText.wrap(result), "", TerminalText.table(figures, labels: 2)]
         guard !options.declaresOnly else { return lines.joined(separator: "\n") }
         if latencyRows.count > 1 { lines += ["", TerminalText.table(latencyRows)] }
@@ -89,6 +89,7 @@ extension LoadReport {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
         page.heading("Figures")
         page.table([["figure", "value"]] + figures)
+        for remark in server.benchmarkRemarks { page.paragraph(remark) }
         if !confirmedPerSecond.isEmpty {
             func line(_ name: String, _ colour: Chart.Colour, _ counts: [UInt64]) -> Chart.Line {
                 Chart.Line(name, colour, counts.enumerated().map { (Double($0.offset + 1), Double($0.element)) })

@@ -1,12 +1,13 @@
-import AMQP
+package import AMQP
 package import AMQPClient
 package import NIOCore
+import Primitives
 
 /// What a broker says about itself in its server properties.
 package struct ServerIdentity: Sendable {
     /// The product and its version.
     package var name: String
-    /// Warren's kind of build: `full`, `quick` or `debug`. Nil for other brokers and for older releases.
+    /// Warren's kind of build: the name of a `BuildKind`. Nil for other brokers and for older releases.
     package var build: String?
 
     package init(name: String = "", build: String? = nil) {
@@ -14,7 +15,7 @@ package struct ServerIdentity: Sendable {
         self.build = build
     }
 
-    init(_ properties: FieldTable) {
+    package init(_ properties: FieldTable) {
         let product = properties["product"]?.text
         // Warren's `version` is the RabbitMQ version that it is compatible with, not its own.
         let version = properties[product == "Warren" ? "warren_version" : "version"]?.text
@@ -26,6 +27,17 @@ package struct ServerIdentity: Sendable {
 
     /// The name with the kind of build, such as `Warren 0.2.0 (quick build)`.
     package var text: String { build.map { "\(name) (\($0) build)" } ?? name }
+
+    /// Says what kind of build Warren is, and how to make a faster one.
+    package var buildRemark: String? { build.flatMap(BuildKind.init)?.remark() }
+
+    /// The same, followed by the kind of this program as a load generator, unless that is fully optimized.
+    var benchmarkRemarks: [String] {
+        let own = BuildKind.current
+        let generator =
+            build == own.rawValue ? "The load generator is a \(own) build." : own.remark(on: "The load generator")
+        return [buildRemark, own == .full ? nil : generator].compactMap(\.self)
+    }
 }
 
 extension ServerIdentity {

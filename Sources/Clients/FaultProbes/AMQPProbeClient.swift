@@ -22,6 +22,8 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     var onTick: (() -> Void)?
 
     var isClosed: Bool { connection.isClosed }
+    /// The broker of the present connection.
+    var server: ServerIdentity? { connection.current.map { ServerIdentity($0.serverProperties) } }
 
     init(addresses: [ClientSettings], retryMilliseconds delay: Int64, eventLoop: any EventLoop) {
         connection = RecoveringConnection(addresses: addresses, retryMilliseconds: delay...delay, eventLoop: eventLoop)

@@ -32,7 +32,9 @@ package struct QueueFailovers: Sendable {
 
     package func text(clock: LocalClock = LocalClock()) -> String {
         guard !all.isEmpty else { return "The running nodes have recorded no failover of this queue." }
-        return all.map { Self.summary($0.timeline, clock) + "\n\n" + Self.lanes($0.timeline) }.joined(separator: "\n\n")
+        let timelines = all.map { Self.summary($0.timeline, clock) + "\n\n" + Self.lanes($0.timeline) }
+        let remark = all[0].timeline.build.flatMap(BuildKind.init)?.remark()
+        return (timelines + [remark].compactMap(\.self)).joined(separator: "\n\n")
     }
 
     private static func withShortNames(_ timeline: FailoverTimeline) -> FailoverTimeline {

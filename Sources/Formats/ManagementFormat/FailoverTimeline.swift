@@ -39,6 +39,8 @@ package struct FailoverTimeline: Codable, Hashable, Sendable {
     /// Each stage begins where the previous one ends. A stage that did not take place is omitted.
     package var stages: [Stage]
     package var lanes: [Lane]
+    /// The kind of build of the node that answered. Releases up to 0.3.0 omit it.
+    package var build: String?
 
     package init(
         term: UInt64, oldLeader: String, newLeader: String, reason: String, began: Int, clockUncertainty: Int,

@@ -9,6 +9,7 @@ extension FailoverSuiteReport {
     /// The report as a self-contained HTML page. Its size does not grow beyond the first 50 trials of each run.
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Failover report", result: result, isClean: isClean)
+        if let buildRemark { page.paragraph(buildRemark) }
         if let overloadWarning { page.warning(overloadWarning) }
         addSummary(to: &page)
         let accounts = runs.map { run in

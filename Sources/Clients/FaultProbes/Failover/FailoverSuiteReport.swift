@@ -116,6 +116,9 @@ package struct FailoverSuiteReport: Sendable {
             """
     }
 
+    /// The kind of build of the cluster under test.
+    var buildRemark: String? { runs.first { !$0.options.isCompared }?.server.buildRemark }
+
     /// A sentence about the failure timeout of the cluster under test, if its nodes report it.
     var timeoutRemark: String? {
         let values = runs.flatMap(\.failureTimeouts)
@@ -150,7 +153,7 @@ package struct FailoverSuiteReport: Sendable {
     /// The summary for a terminal: the result, the figures, the message accounts, and the verdict last.
     package var text: String {
         var lines = [TerminalText.wrap(result), ""]
-        if let overloadWarning { lines += [TerminalText.wrap(overloadWarning), ""] }
+        for case let remark? in [buildRemark, overloadWarning] { lines += [TerminalText.wrap(remark), ""] }
         let hasStages = runs.contains { $0.medianStages != nil }
         lines.append("Time unavailable in ms" + (hasStages ? "; the three stages add up to the median:" : ":"))
         lines.append(TerminalText.table(summaryRows, labels: 2))

@@ -28,6 +28,7 @@ package final class CheckedLoad: @unchecked Sendable {
     private let consumer: AMQPProbeClient
     private var ledger: LoadLedger
     private var gaps = ConfirmGaps()
+    private var serverBuild: String?
     private var confirmsSinceDelivery = 0
     /// The unconfirmed messages of the present channel, by their publish numbers.
     private var unconfirmed: [UInt64: UInt64] = [:]
@@ -47,6 +48,7 @@ package final class CheckedLoad: @unchecked Sendable {
         publisher = AMQPProbeClient(storm: queue.addresses, first: 1, name: "load publisher", eventLoop: eventLoop)
         consumer = AMQPProbeClient(storm: queue.addresses, first: 2, name: "load consumer", eventLoop: eventLoop)
         publisher.onOpen = { [self] channel in
+            serverBuild = publisher.server?.build
             channel.onConfirm = { [self] in if channel === publisher.channel { confirmed($0, isPositive: $1) } }
             channel.confirmSelect(publisher.then { [self] in lastProgress = .now() })
         }
@@ -103,12 +105,15 @@ package final class CheckedLoad: @unchecked Sendable {
         gaps.measuredAt = now.nanoseconds / 1_000
         var totals = ledger.totals(at: now)
         totals.gaps = gaps
+        totals.serverBuild = serverBuild
         return totals
     }
 
     private func finish() -> (LoadTotals, Checkpoint) {
         isFinished = true
-        return (ledger.totals(at: .now()), Checkpoint(prefix: prefix, ledger: ledger.checkpoint))
+        var totals = totals()
+        totals.gaps = nil
+        return (totals, Checkpoint(prefix: prefix, ledger: ledger.checkpoint))
     }
 
     private func close() async {

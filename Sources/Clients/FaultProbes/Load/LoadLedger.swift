@@ -16,6 +16,8 @@ package struct LoadTotals: Codable, Equatable, Sendable {
     package var recentWait: UInt64 = 0
     /// Nil once the load has stopped, and for the load of an earlier release.
     package var gaps: ConfirmGaps?
+    /// The kind of build of the node that the publisher used last.
+    package var serverBuild: String?
 
     package init() {}
 }

@@ -5,6 +5,7 @@ import Primitives
 extension LoadTotals {
     package var longestWaitText: String { Interval.microseconds(longestWait).phrase }
     package var recentWaitText: String { Interval.microseconds(recentWait).phrase }
+    package var buildRemark: String? { ServerIdentity(build: serverBuild).buildRemark }
 
     /// One sentence.
     package func account(isRunning: Bool) -> String {
@@ -20,6 +21,7 @@ extension LoadTotals {
             "pending": .count(pending), "lost": .count(lost), "repeated": .count(repeated),
             "longest_wait_ms": Interval.microseconds(longestWait).json,
             "recent_wait_ms": Interval.microseconds(recentWait).json,
+            "server_build": serverBuild.map { .string($0) } ?? .null,
         ]
         return document.description
     }

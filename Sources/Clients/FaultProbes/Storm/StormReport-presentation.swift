@@ -66,6 +66,7 @@ extension StormReport {
             s. Clients lost \(connectionsLost.counted("connection")).
             """,
         ]
+        if let remark = server.buildRemark { lines.append(remark) }
         if let remark = options.network?.remark(hasCuts: options.hasCuts) { lines.append(remark) }
         if !options.features.isEmpty {
             let reasons = letters.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(separator: ", ")

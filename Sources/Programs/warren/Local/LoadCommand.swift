@@ -46,6 +46,7 @@ struct LoadCommand: LocalSubcommand {
             Output.say("The load is \(isOn ? "on" : "off"). \(totals.account(isRunning: isOn))")
             let recent = isOn ? ", and \(totals.recentWaitText) in the last two seconds" : ""
             Output.say("The longest wait for a confirm was \(totals.longestWaitText)\(recent).")
+            if let remark = totals.buildRemark { Output.say(remark) }
         }
         if action != .on && totals.lost + (isOn ? 0 : totals.pending) > 0 { throw ExitCode.failure }
     }

@@ -95,6 +95,7 @@ struct LocalLoad {
         let enough = before.confirmed + UInt64(CheckedLoad.rate / 2)
         let isServed = Interruption.poll(for: .seconds(5)) { totals?.confirmed ?? 0 >= enough }
         guard isServed, let after = totals else { return "The load has had no confirms for 5 s." }
-        return "The load waited at most \(after.recentWaitText) for a confirm. \(after.account(isRunning: true))"
+        let wait = "The load waited at most \(after.recentWaitText) for a confirm. \(after.account(isRunning: true))"
+        return [wait, after.buildRemark].compactMap(\.self).joined(separator: "\n")
     }
 }

@@ -32,7 +32,7 @@ export function account({ load, microseconds }) {
 }
 
 /** @param {State} state */
-export function faultList({ faults, load }) {
+export function faultList({ faults, load, build }) {
   const rows = [...faults].sort((a, b) => b.microseconds - a.microseconds).map(fault => h("tr", { key: fault.id },
     h("td", { class: "faint" }, clock(fault.microseconds / 1000, "seconds")),
     h("td", { class: fault.repair && "faint" }, fault.text),
@@ -45,6 +45,7 @@ export function faultList({ faults, load }) {
       h("table", null, h("thead", null, titles), h("tbody", null, rows))),
     h("p", { class: "faint" },
       !rows.length && "None yet. Press a node's button, or click a connection to cut it. ",
-      load.running ? "Outage: the longest gap between confirms." : "Switch the load on to measure outages."),
+      load.running ? "Outage: the longest gap between confirms." : "Switch the load on to measure outages.",
+      rows.length > 0 && build && ` ${build}`),
   ]
 }

@@ -8,6 +8,7 @@
  * @property {{a: string, b: string, cut: boolean, delay_ms: number}[]} connections
  * @property {Record<string, string>} consoles
  * @property {{running: boolean} & Record<"confirmed" | "delivered" | "pending" | "lost" | "redelivered", number>} load
+ * @property {string | null} build - A remark on the kind of build that the load has measured.
  * @property {Fault[]} faults
  * @property {any[]} failovers
  */

@@ -64,8 +64,10 @@ struct RaftRoutes {
             let question = RaftStateRequest(group: target.group, steps: RaftStateRequest.stepLimit)
             let histories = try await ask(question, target.peers, clockProbes: Self.clockProbes).map(\.history)
             let members = target.state.members
-            return TimelineBuilder(members: members, histories: histories.filter { members.contains($0.node) })
-                .timelines
+            var timelines =
+                TimelineBuilder(members: members, histories: histories.filter { members.contains($0.node) }).timelines
+            for index in timelines.indices { timelines[index].build = BuildKind.current.rawValue }
+            return timelines
         }
     }
 

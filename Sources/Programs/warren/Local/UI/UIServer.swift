@@ -78,17 +78,17 @@ struct UIServer: Sendable {
         let connections = condition.connections.map { link -> JSON in
             ["a": .string(link.a), "b": .string(link.b), "cut": .bool(link.isCut), "delay_ms": .count(link.delay)]
         }
+        let totals = LocalLoad(cluster).totals ?? LoadTotals()
         return [
             "microseconds": .count(WallClock().microseconds(at: .now())), "raft": readings,
             "processes": byNode { $1.rawValue }, "consoles": byNode { node, _ in node.httpURL },
-            "connections": .array(connections), "load": load, "faults": .array(log.entries.map(UIServer.json)),
-            "failovers": .array(failovers),
+            "connections": .array(connections), "load": load(totals), "faults": .array(log.entries.map(UIServer.json)),
+            "failovers": .array(failovers), "build": totals.buildRemark.map { .string($0) } ?? .null,
         ]
     }
 
-    private var load: JSON {
+    private func load(_ totals: LoadTotals) -> JSON {
         let isRunning = cluster.load.isRunning
-        let totals = LocalLoad(cluster).totals ?? LoadTotals()
         return [
             "running": .bool(isRunning), "confirmed": .count(totals.confirmed), "delivered": .count(totals.delivered),
             "pending": .count(totals.pending), "lost": .count(totals.lost), "redelivered": .count(totals.repeated),
