@@ -284,6 +284,8 @@ package.targets += [
             "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
             "Authentication", "MQTT", "MQTTServer", "MQTTStore", "ManagementFormat", "Networking",
         ], path: "Tests/Tools/FuzzTargets", swiftSettings: settings),
+    .target(
+        name: "TestSeeds", dependencies: ["Primitives"], path: "Tests/Tools/TestSeeds", swiftSettings: settings),
     .executableTarget(
         name: "cost",
         dependencies: [
@@ -318,7 +320,7 @@ add(
         tests("HistoryTests", ["History", "Primitives"]),
         tests("LinksTests", ["AMQP", "AMQP10", "Links", "Networking", "Primitives", "Topology"]),
         tests("LocalClusterTests", ["FaultProbes", "LocalCluster", "Primitives"]),
-        tests("LogStoreTests", ["LogStore", "Primitives"], optimized),
+        tests("LogStoreTests", ["LogStore", "Primitives", "TestSeeds"], optimized),
         tests(
             "ManagementTests",
             [
@@ -333,15 +335,15 @@ add(
         tests("PeerLinkTests", ["PeerLink", "Primitives", logging, nioCore, nioPosix]),
         tests("PrimitivesTests", ["Primitives"]),
         tests("QueueClientTests", ["QueueClient", "QuorumQueue", "Primitives"]),
-        tests("QuorumQueueTests", ["QuorumQueue", "Primitives", "StreamLog"], optimized),
-        tests("RaftTests", ["Raft", "Primitives"], exclude: ["Scripts"], optimized),
+        tests("QuorumQueueTests", ["QuorumQueue", "Primitives", "StreamLog", "TestSeeds"], optimized),
+        tests("RaftTests", ["Raft", "Primitives", "TestSeeds"], exclude: ["Scripts"], optimized),
         tests(
             "ReplicationTests",
             [
                 "LogStore", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft",
                 "Replication", "Topology", nioCore, nioPosix, logging,
             ]),
-        tests("SimulationTests", ["Simulation", "SimulatorArguments", "Primitives"]),
+        tests("SimulationTests", ["Simulation", "SimulatorArguments", "Primitives", "TestSeeds"]),
         tests("STOMPTests", ["STOMP", "Primitives"]),
         tests("StreamLogTests", ["StreamLog", "Primitives"]),
         tests("StreamProtocolTests", ["StreamProtocol", "Primitives"]),

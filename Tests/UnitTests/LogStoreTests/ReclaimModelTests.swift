@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import TestSeeds
 import Testing
 
 /// Random work with reclamation between its steps, on disks that stop at any operation and then lose power: what was
@@ -166,7 +167,7 @@ import Testing
         }
     }
 
-    @Test(arguments: 0..<20 as Range<UInt64>)
+    @Test(arguments: TestSeeds.sample(0..<20))
     func whatIsLiveSurvivesReclamationAndCrashes(block: UInt64) throws {
         var retired = 0
         for seed in 50 * block..<50 * (block + 1) {

@@ -1,9 +1,7 @@
-import Foundation
+import TestSeeds
 
 /// The seeds with which every version of the machine is compared with the model.
 enum ModelSeeds {
-    /// `Tests/run --long` sets the variable. Both ranges have seeds without rules, which are those below 10.
-    static var selected: Range<UInt64> {
-        ProcessInfo.processInfo.environment["LONG_TESTS"] == "1" ? 0..<40 : 7..<17
-    }
+    /// Each choice has seeds without rules, which are those below 10.
+    static var selected: [UInt64] { TestSeeds.isSampled ? [8, 12] : Array(TestSeeds.isLong ? 0..<40 : 7..<17) }
 }

@@ -1,5 +1,6 @@
 import Primitives
 import QuorumQueue
+import TestSeeds
 import Testing
 
 struct ModelTests {
@@ -24,7 +25,8 @@ struct ModelTests {
         try compareWithModel(seed: seed, version: version, hasRules: seed >= 10, hasCredit: false)
     }
 
-    @Test(arguments: 0..<UInt64(16)) func creditAndAnnotationsFollowTheModel(seed: UInt64) throws {
+    @Test(arguments: TestSeeds.sample(0..<16))
+    func creditAndAnnotationsFollowTheModel(seed: UInt64) throws {
         try compareWithModel(
             seed: seed, version: QueueMachine.versions.upperBound, hasRules: seed >= 4, hasCredit: true)
     }
@@ -121,7 +123,8 @@ struct ModelTests {
         }
     }
 
-    @Test(arguments: 100..<UInt64(103)) func replicasAgree(seed: UInt64) throws {
+    @Test(arguments: TestSeeds.sample(100..<103))
+    func replicasAgree(seed: UInt64) throws {
         var streams = [CommandStream(seed: seed), CommandStream(seed: seed)]
         var machines = [QueueMachine(), QueueMachine()]
         for step in 1...UInt64(300) {
@@ -144,7 +147,8 @@ struct ModelTests {
         #expect(machine.stateHash() == 884_550_499_621_778_341)
     }
 
-    @Test(arguments: 0..<UInt64(100)) func damagedEntriesAreIgnoredAlikeAndNeverTrap(seed: UInt64) throws {
+    @Test(arguments: TestSeeds.sample(0..<100))
+    func damagedEntriesAreIgnoredAlikeAndNeverTrap(seed: UInt64) throws {
         var stream = CommandStream(seed: seed, hasRules: seed % 2 == 1, hasCredit: seed >= 60, hasGroups: seed >= 80)
         var random = SeededRandom(seed: seed ^ 0xdada)
         var machines = [QueueMachine(), QueueMachine()]

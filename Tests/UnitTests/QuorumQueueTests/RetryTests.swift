@@ -1,5 +1,6 @@
 import Primitives
 import QuorumQueue
+import TestSeeds
 import Testing
 
 /// A queue with one session. It is restored from its snapshot after every entry, so the tests also cover the format.
@@ -53,7 +54,8 @@ private struct Workbench {
 }
 
 struct RetryTests {
-    @Test(arguments: 0..<UInt64(12)) func aConsumerWithAPrefetchOfOneSeesTheQueuesOrder(seed: UInt64) throws {
+    @Test(arguments: TestSeeds.sample(0..<12))
+    func aConsumerWithAPrefetchOfOneSeesTheQueuesOrder(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         var queue = try Workbench(messages: 6) { $0.singleActiveConsumer = seed % 2 == 0 }
         try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))

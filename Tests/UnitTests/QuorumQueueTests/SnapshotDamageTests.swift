@@ -1,5 +1,6 @@
 import Primitives
 import QuorumQueue
+import TestSeeds
 import Testing
 
 /// Bytes that are no snapshot are refused, or are a machine that works; they never end the process.
@@ -42,7 +43,8 @@ struct SnapshotDamageTests {
         }
     }
 
-    @Test(arguments: 0..<UInt64(20)) func damagedSnapshotsNeverTrap(seed: UInt64) throws {
+    @Test(arguments: TestSeeds.sample(0..<20))
+    func damagedSnapshotsNeverTrap(seed: UInt64) throws {
         let whole = machine(seed: seed, entries: 40 + seed * 12).snapshot.toArray()
         var random = SeededRandom(seed: seed ^ 0xdead)
         var accepted = 0

@@ -1,5 +1,6 @@
 import Primitives
 import QuorumQueue
+import TestSeeds
 import Testing
 
 extension QueueMachine {
@@ -15,16 +16,19 @@ struct SnapshotTests {
     /// A snapshot at random points, of the machine that read the log or of one that began with a snapshot itself; from
     /// then on both have the same entries. What a snapshot forgets shows at once, as other bytes, or later, as other
     /// effects.
-    @Test(arguments: 1_000..<UInt64(1_120)) func aRestoredMachineGoesOnAlike(seed: UInt64) throws {
+    @Test(arguments: TestSeeds.sample(1_000..<1_120))
+    func aRestoredMachineGoesOnAlike(seed: UInt64) throws {
         let version: UInt32 = seed >= 1_100 ? 3 : seed >= 1_080 ? 2 : 1
         try compareRestored(seed: seed, version: version, hasRules: seed >= 1_040, hasCredit: false)
     }
 
-    @Test(arguments: 0..<UInt64(12)) func creditAndAnnotationsSurviveSnapshots(seed: UInt64) throws {
+    @Test(arguments: TestSeeds.sample(0..<12))
+    func creditAndAnnotationsSurviveSnapshots(seed: UInt64) throws {
         try compareRestored(seed: seed, version: QueueMachine.versions.upperBound, hasRules: seed >= 2, hasCredit: true)
     }
 
-    @Test(arguments: 0..<UInt64(16)) func groupsLimitsAndPausesSurviveSnapshots(seed: UInt64) throws {
+    @Test(arguments: TestSeeds.sample(0..<16))
+    func groupsLimitsAndPausesSurviveSnapshots(seed: UInt64) throws {
         try compareRestored(
             seed: seed, version: QueueMachine.versions.upperBound, hasRules: true, hasCredit: seed >= 12,
             hasGroups: true)

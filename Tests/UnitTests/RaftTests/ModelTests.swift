@@ -1,5 +1,6 @@
 import Primitives
 import Raft
+import TestSeeds
 import Testing
 
 @Suite struct ModelTests {
@@ -8,7 +9,8 @@ import Testing
         var commits = 0
         var truncations = 0
         var reads = 0
-        for seed in UInt64(1)...60 {
+        let seeds = TestSeeds.isSampled ? 6 : 60
+        for seed in 1...UInt64(seeds) {
             var run = ModelRun(seed: seed &* 1_000 &+ UInt64(nodes), nodes: nodes)
             for _ in 0..<1_500 {
                 run.step()
@@ -25,28 +27,28 @@ import Testing
             reads += run.cluster.answeredReads.count
         }
         // The faults must not be so many that nothing is tested.
-        #expect(commits > 60 * 50)
-        #expect(reads > 200)
-        #expect(nodes < 3 || truncations > 15)
+        #expect(commits > seeds * 50)
+        #expect(reads > 200 * seeds / 60)
+        #expect(nodes < 3 || truncations > 15 * seeds / 60)
     }
 
     /// Compaction at random points; snapshots that arrive at once, late, twice, out of date or never.
     @Test(arguments: [UInt16(3), 4, 5])
     func snapshotsKeepTheInvariantsAndEverythingHeals(nodes: UInt16) {
-        let totals = explore(seeds: 800, nodes: nodes, losses: 0)
-        #expect(totals.commits > 800 * 30)
-        #expect(totals.compactions > 800 * 5)
-        #expect(totals.installs > 500)
-        #expect(totals.droppedSuffixes > 5)
+        let totals = explore(seeds: TestSeeds.scaled(800), nodes: nodes, losses: 0)
+        #expect(totals.commits > TestSeeds.scaled(800 * 30))
+        #expect(totals.compactions > TestSeeds.scaled(800 * 5))
+        #expect(totals.installs > TestSeeds.scaled(500))
+        #expect(totals.droppedSuffixes > TestSeeds.scaled(5))
     }
 
     /// A minority of the disks loses records: what is committed stays, and the nodes that lost them catch up.
     @Test(arguments: [(UInt16(3), 1), (4, 1), (5, 2)])
     func lostRecordsOfAMinorityLoseNoCommit(nodes: UInt16, losses: Int) {
-        let totals = explore(seeds: 500, nodes: nodes, losses: losses)
-        #expect(totals.commits > 500 * 30)
-        #expect(totals.losses > 500 * losses / 3)
-        #expect(totals.installs > 150)
+        let totals = explore(seeds: TestSeeds.scaled(500), nodes: nodes, losses: losses)
+        #expect(totals.commits > TestSeeds.scaled(500 * 30))
+        #expect(totals.losses > TestSeeds.scaled(500 * losses / 3))
+        #expect(totals.installs > TestSeeds.scaled(150))
     }
 
     /// Voters come, go and come back, some of them on empty disks.
@@ -73,14 +75,15 @@ import Testing
             totals.installs += run.cluster.installs
             if !run.cluster.failures.isEmpty || !hasHealed { break }
             // More seeds only while what is rare has not happened often enough.
-            if seed >= 500 && totals.promotions > 500 && totals.truncated > 10 { break }
+            let isEnough = totals.promotions > TestSeeds.scaled(500) && totals.truncated > TestSeeds.scaled(10)
+            if seed >= TestSeeds.scaled(500) && isEnough { break }
         }
-        #expect(totals.commits > 500 * 30)
-        #expect(totals.changes > 500 * 3)
-        #expect(totals.promotions > 500)
-        #expect(totals.truncated > 10)
-        #expect(totals.replaced > 20)
-        #expect(totals.installs > 100)
+        #expect(totals.commits > TestSeeds.scaled(500 * 30))
+        #expect(totals.changes > TestSeeds.scaled(500 * 3))
+        #expect(totals.promotions > TestSeeds.scaled(500))
+        #expect(totals.truncated > TestSeeds.scaled(10))
+        #expect(totals.replaced > TestSeeds.scaled(20))
+        #expect(totals.installs > TestSeeds.scaled(100))
     }
 
     private struct Totals {

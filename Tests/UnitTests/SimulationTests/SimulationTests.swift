@@ -1,10 +1,25 @@
 import Primitives
 import Simulation
 import SimulatorArguments
+import TestSeeds
 import Testing
 
 @Suite struct SimulationTests {
-    @Test(arguments: 1...6 as ClosedRange<UInt64>)
+    /// Runs seeds until they have reached all the points. A sample is only the first seed, which just has to pass.
+    private func expectToReach(
+        _ points: [CoveragePoint], with seeds: some Sequence<UInt64>, _ options: (UInt64) -> SimulationOptions
+    ) {
+        var coverage = Coverage()
+        for seed in seeds {
+            let result = Simulation(options(seed)).run()
+            #expect(result.failure == nil)
+            coverage.add(result.coverage)
+            if TestSeeds.isSampled || points.allSatisfy({ coverage[$0] > 0 }) { return }
+        }
+        Issue.record("the seeds have not reached \(points.filter { coverage[$0] == 0 })")
+    }
+
+    @Test(arguments: TestSeeds.sample(1...6))
     func aSeedBreaksNothingAndRepeatsItself(seed: UInt64) {
         let options = SimulationOptions(seed: seed, duration: .seconds(5))
         let first = Simulation(options).run()
@@ -49,6 +64,7 @@ import Testing
             retired += result.segmentsRetired
             repairs += result.repairs
             confirmed += UInt64(result.confirmed)
+            if TestSeeds.isSampled { return }
             if confirmed > 1_000 && snapshots > 0 && installed > 0 && retired > 0 && repairs > 0 { return }
         }
         Issue.record(
@@ -74,21 +90,16 @@ import Testing
             let result = simulation.run()
             #expect(result.failure == nil)
             coverage.add(result.coverage)
-            if points.allSatisfy({ coverage[$0] > 0 }) { return }
+            if TestSeeds.isSampled || points.allSatisfy({ coverage[$0] > 0 }) { return }
         }
         Issue.record("120 seeds have not reached \(points.filter { coverage[$0] == 0 })")
     }
 
     @Test func stompClientsPublishConsumeAndReconnect() {
         let points: [CoveragePoint] = [.stompConfirm, .stompDelivery, .reconnection]
-        var coverage = Coverage()
-        for seed in stride(from: 4 as UInt64, through: 120, by: 4) {
-            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10))).run()
-            #expect(result.failure == nil)
-            coverage.add(result.coverage)
-            if points.allSatisfy({ coverage[$0] > 0 }) { return }
+        expectToReach(points, with: stride(from: 4, through: 120, by: 4)) {
+            SimulationOptions(seed: $0, duration: .seconds(10))
         }
-        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
     }
 
     @Test func streamsAreReadTrimmedTransferredAndDamaged() {
@@ -96,26 +107,12 @@ import Testing
             .streamConfirm, .streamDelivery, .streamTrim, .streamTransfer, .streamDamage, .streamRemoval,
             .historyRecord, .sharedBlock, .sharedSegmentCopy,
         ]
-        var coverage = Coverage()
-        for seed in 1...30 as ClosedRange<UInt64> {
-            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasStreams: true)).run()
-            #expect(result.failure == nil)
-            coverage.add(result.coverage)
-            if points.allSatisfy({ coverage[$0] > 0 }) { return }
-        }
-        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
+        expectToReach(points, with: 1...30) { SimulationOptions(seed: $0, duration: .seconds(10), hasStreams: true) }
     }
 
     @Test func shovelsAreCutAndRepeatMessages() {
         let points: [CoveragePoint] = [.linkMessage, .linkRepeat, .linkCut, .linkStreamRecord, .linkFederated]
-        var coverage = Coverage()
-        for seed in 1...30 as ClosedRange<UInt64> {
-            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasShovels: true)).run()
-            #expect(result.failure == nil)
-            coverage.add(result.coverage)
-            if points.allSatisfy({ coverage[$0] > 0 }) { return }
-        }
-        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
+        expectToReach(points, with: 1...30) { SimulationOptions(seed: $0, duration: .seconds(10), hasShovels: true) }
     }
 
     @Test func mqttClientsLoseTheirConnectionsAndResume() {
@@ -123,15 +120,10 @@ import Testing
             .mqttDelivery, .mqttResent, .mqttTakeover, .mqttWill, .mqttRetained, .mqttExpiry, .mqttResumedInTime,
             .mqttKeptUntilExpiry, .mqttRetainedReplaced,
         ]
-        var coverage = Coverage()
         // Seed 10 is known to reach a takeover, which is rare.
-        for seed in [10] + Array(UInt64(1)...30) {
-            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasMQTT: true)).run()
-            #expect(result.failure == nil)
-            coverage.add(result.coverage)
-            if points.allSatisfy({ coverage[$0] > 0 }) { return }
+        expectToReach(points, with: [10] + Array(1...30)) {
+            SimulationOptions(seed: $0, duration: .seconds(10), hasMQTT: true)
         }
-        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
     }
 
     @Test func amqp10ClientsChangeTheirCreditAndUseEveryFeature() {
@@ -139,40 +131,21 @@ import Testing
             .amqp10Confirm, .amqp10Delivery, .amqp10Drain, .amqp10LoweredCredit, .amqp10ClosedWindow, .amqp10Annotation,
             .amqp10Transaction,
         ]
-        var coverage = Coverage()
-        for seed in 1...30 as ClosedRange<UInt64> {
-            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasAMQP10: true)).run()
-            #expect(result.failure == nil)
-            coverage.add(result.coverage)
-            if points.allSatisfy({ coverage[$0] > 0 }) { return }
-        }
-        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
+        expectToReach(points, with: 1...30) { SimulationOptions(seed: $0, duration: .seconds(10), hasAMQP10: true) }
     }
 
     @Test func moversCommitInEveryProtocolAndMeetEveryFault() {
         let points: [CoveragePoint] = [
             .moveInOneSession, .moveAcrossSessions, .moveOverSTOMP, .moveFlaw, .moveRefusedByQueue, .moveTimeout,
         ]
-        var coverage = Coverage()
-        for seed in 1...30 as ClosedRange<UInt64> {
-            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasTransactions: true)).run()
-            #expect(result.failure == nil)
-            coverage.add(result.coverage)
-            if points.allSatisfy({ coverage[$0] > 0 }) { return }
+        expectToReach(points, with: 1...30) {
+            SimulationOptions(seed: $0, duration: .seconds(10), hasTransactions: true)
         }
-        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
     }
 
     @Test func workQueuesAreGroupedPausedAndFreed() {
         let points: [CoveragePoint] = [.groupedMessage, .limitPolicy, .queuePause, .parkedGroup, .takenMessage]
-        var coverage = Coverage()
-        for seed in 1...30 as ClosedRange<UInt64> {
-            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasWorkQueues: true)).run()
-            #expect(result.failure == nil)
-            coverage.add(result.coverage)
-            if points.allSatisfy({ coverage[$0] > 0 }) { return }
-        }
-        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
+        expectToReach(points, with: 1...30) { SimulationOptions(seed: $0, duration: .seconds(10), hasWorkQueues: true) }
     }
 
     @Test func amqp10LinksSurviveTwentyLeaderKills() {
