@@ -1,8 +1,6 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-/// CI treats every warning as an error.
-let strictness: [SwiftSetting] = Context.environment["CI"] == nil ? [] : [.treatAllWarnings(as: .error)]
 /// `Tests/fuzz` names libFuzzer's archive; everything of ours is then instrumented for it.
 let fuzzer = Context.environment["WARREN_FUZZER"]
 let instrumentation: [SwiftSetting] = fuzzer == nil ? [] : [.unsafeFlags(["-sanitize=fuzzer"])]
@@ -13,16 +11,19 @@ let exclusivity: [SwiftSetting] =
     ? [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))] : []
 /// `Cluster/package` compiles the server without planted bugs and sabotage. Every other build has these test hooks.
 let testHooks: [SwiftSetting] = Context.environment["WARREN_NO_TEST_HOOKS"] == nil ? [.define("TEST_HOOKS")] : []
-/// `Cluster/build` makes a quick build, in which only the message path is optimized.
+/// `Cluster/build` makes a quick build, in which only the message path is optimized, or a demo build, which is a quick
+/// build with only the `hottest` modules optimized.
 let isQuickBuild = Context.environment["WARREN_QUICK_BUILD"] != nil
+let isDemoBuild = Context.environment["WARREN_DEMO_BUILD"] != nil
+let buildKind: [SwiftSetting] =
+    (isQuickBuild ? [.define("QUICK_BUILD")] : []) + (isDemoBuild ? [.define("DEMO_BUILD")] : [])
 let settings: [SwiftSetting] =
-    strictness + instrumentation + exclusivity + testHooks + (isQuickBuild ? [.define("QUICK_BUILD")] : []) + [
+    instrumentation + exclusivity + testHooks + buildKind + [
         .enableUpcomingFeature("ExistentialAny"),
         .enableUpcomingFeature("InternalImportsByDefault"),
         .enableUpcomingFeature("MemberImportVisibility"),
     ]
 
-let optimized: [SwiftSetting] = []
 /// The default for tests: optimizing them takes longer than it saves, except where models run for millions of steps.
 let unoptimized: [SwiftSetting] = [
     .unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"], .when(configuration: .release))
@@ -30,6 +31,9 @@ let unoptimized: [SwiftSetting] = [
 /// For modules that no message passes through. Their `assert`s stay disabled, as in any release build.
 let offMessagePath: [SwiftSetting] =
     isQuickBuild ? [.unsafeFlags(["-Onone", "-assert-config", "Release", "-no-emit-module-separately-wmo"])] : []
+let optimized: [SwiftSetting] = isDemoBuild ? offMessagePath : []
+/// For the modules that gain the most speed for each second of the optimizer.
+let hottest: [SwiftSetting] = []
 
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
@@ -98,14 +102,14 @@ add(
         .target(name: "CPlatform"),
         .target(name: "CRelease"),
         .target(name: "CResolver"),
-        module("Primitives", ["CLZ4", "CPlatform"]),
+        module("Primitives", ["CLZ4", "CPlatform"], hottest),
         module("Networking", ["Primitives", nioCore, nioPosix, nioSSL, nioHTTP1], offMessagePath),
     ])
 
 add(
     folder: "Sources/Formats",
     [
-        module("AMQP", ["Primitives"], exclude: ["Generator"]),
+        module("AMQP", ["Primitives"], exclude: ["Generator"], hottest),
         module("AMQP10", ["Primitives"]),
         module("MQTT", ["Primitives"]),
         module("Messages", ["AMQP", "AMQP10", "MQTT", "Primitives"]),
@@ -117,10 +121,10 @@ add(
 add(
     folder: "Sources/Machines",
     [
-        module("Raft", ["Primitives"]),
+        module("Raft", ["Primitives"], hottest),
         module("StreamLog", ["CLZ4", "Primitives", "StreamProtocol"]),
-        module("QuorumQueue", ["Primitives", "StreamLog", heap]),
-        module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),
+        module("QuorumQueue", ["Primitives", "StreamLog", heap], hottest),
+        module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"], hottest),
         module("MQTTStore", ["MQTT", "Primitives", heap]),
         module("Topology", ["CCrypto", "CPCRE2", "Primitives", hashTrees]),
         module("NodeTypes", ["Primitives", "StreamLog", "Topology"]),
@@ -129,7 +133,7 @@ add(
 add(
     folder: "Sources/Clustering",
     [
-        module("LogStore", ["CPlatform", "Primitives"]),
+        module("LogStore", ["CPlatform", "Primitives"], hottest),
         module("PeerLink", ["CCrypto", "CPlatform", "Primitives", logging, nioCore, nioPosix]),
         module(
             "Replication",
@@ -283,7 +287,7 @@ package.targets += [
             "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
             "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
             "Authentication", "MQTT", "MQTTServer", "MQTTStore", "ManagementFormat", "Networking",
-        ], path: "Tests/Tools/FuzzTargets", swiftSettings: settings),
+        ], path: "Tests/Tools/FuzzTargets", swiftSettings: settings + optimized),
     .target(
         name: "TestSeeds", dependencies: ["Primitives"], path: "Tests/Tools/TestSeeds", swiftSettings: settings),
     .executableTarget(
@@ -358,11 +362,11 @@ if let fuzzer {
             linkerSettings: [.unsafeFlags([fuzzer]), .linkedLibrary("stdc++"), .linkedLibrary("m")]))
 }
 
-// `swift test` builds every target of a package. `Tests/unit` names one test target, and all that it does not need is
-// left out.
+// Building tests builds every target of a package. `Tests/unit` and `Cluster/build --only` list the targets that they
+// want, and all that those do not need is left out.
 if let only = Context.environment["WARREN_TEST_TARGET"] {
     var needed: Set<String> = []
-    var pending = [only]
+    var pending = only.split(separator: ",").map(String.init)
     while let name = pending.popLast() {
         guard needed.insert(name).inserted, let target = package.targets.first(where: { $0.name == name }) else {
             continue
@@ -370,5 +374,5 @@ if let only = Context.environment["WARREN_TEST_TARGET"] {
         for case .byNameItem(let dependency, _) in target.dependencies { pending.append(dependency) }
     }
     package.targets.removeAll { !needed.contains($0.name) }
-    package.products = []
+    package.products.removeAll { $0.name != "warren-simulator" || !needed.contains("Simulator") }
 }

@@ -37,20 +37,45 @@ warren_binary() {
     echo "$ROOT/.build/release/warren"
 }
 
-# is_up_to_date EXECUTABLE: it exists, and nothing has changed since its last build began. The scripts record that moment
-# in EXECUTABLE.checked: the executable's own time would hide an edit made during the build.
+# built_kind [SCRATCH]: prints the kind of the build in .build/release, finished or not, and nothing if there is none.
+built_kind() {
+    local scratch=${1:-$ROOT/.build}
+    [ -f "$scratch/release.yaml" ] || return 0
+    if grep -q DEMO_BUILD "$scratch/release.yaml"; then
+        echo demo
+    elif grep -q QUICK_BUILD "$scratch/release.yaml"; then
+        echo quick
+    elif [ -x "$scratch/release/warren" ]; then
+        echo full
+    fi
+}
+
+# Prints the option of Cluster/build for work that needs no speed. It keeps whichever build there is.
+any_kind() { [ -n "$(built_kind)" ] && echo "--$(built_kind)" || echo --demo; }
+
+# Prints the option of Cluster/build for work that needs an optimized message path.
+fast_kind() { [ "$(built_kind)" = full ] && echo --full || echo --quick; }
+
+# is_up_to_date EXECUTABLE [FOLDER...]: it exists, and neither the sources nor the folders have changed since its last
+# build began. The scripts record that moment in EXECUTABLE.checked: the executable's own time would hide an edit made
+# during the build.
 is_up_to_date() {
     local since=$1
     [ -x "$1" ] || return 1
     [ ! -e "$1.checked" ] || since=$1.checked
     # A first build writes Package.resolved itself.
     [[ ! $ROOT/Package.resolved -nt $1 || ! $ROOT/Package.resolved -nt $since ]] || return 1
-    [ -z "$(find "$ROOT/Package.swift" "$ROOT/Sources" -name '*.docc' -prune -o -newer "$since" -print -quit)" ]
+    [ -z "$(find "$ROOT/Package.swift" "$ROOT/Sources" "${@:2}" -name '*.docc' -prune -o -newer "$since" -print -quit)" ]
 }
 
-# Builds the executable unless one was given or nothing has changed since.
+# build_warren [KIND]: builds the executable, unless one was given or nothing has changed. KIND is an option of
+# Cluster/build.
 build_warren() {
-    [ -n "${WARREN_BINARY:-}" ] || is_up_to_date "$ROOT/.build/release/warren" || "$ROOT/Cluster/build"
+    [ -z "${WARREN_BINARY:-}" ] || return 0
+    if [ $# -eq 0 ] || [ "$1" = "--$(built_kind)" ]; then
+        ! is_up_to_date "$ROOT/.build/release/warren" || return 0
+    fi
+    "$ROOT/Cluster/build" "$@"
 }
 
 warren() { "$(warren_binary)" "$@"; }
@@ -98,4 +123,19 @@ install_packages() {
         ! await_apt "${quietly[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}"; then
         die "cannot install the missing packages; run: apt-get install -y ${missing[*]}"
     fi
+}
+
+# prepare_python [PACKAGE...]: installs these of the tests' Python packages, or all, into .build/venv.
+prepare_python() {
+    local venv=$ROOT/.build/venv python=/usr/bin/python3 names=${*:-[^>=]+} missing
+    # A distribution's Python is built with profile-guided optimization, which one from a version manager often lacks.
+    if [ ! -x "$venv/bin/pip" ]; then
+        $python -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || python=python3
+        $python -m venv "$venv"
+    fi
+    touch "$venv/requirements.txt"
+    missing=$(grep -E "^(${names// /|})[>=]" "$ROOT/Tests/Clients/requirements.txt" |
+        grep -vxFf "$venv/requirements.txt") || return 0
+    "$venv/bin/pip" install -q --disable-pip-version-check -r <(echo "$missing") &&
+        echo "$missing" >>"$venv/requirements.txt"
 }

@@ -8,11 +8,11 @@ export WARREN_CLUSTER_DIR=${WARREN_CLUSTER_DIR:-$ROOT/.cluster}
 # Prints the executable that controls the cluster; fails if there is none. WARREN_BINARY may be a release without
 # 'warren local'. The nodes then run that release, and the checkout's own build controls them.
 find_controller() {
-    local candidate own=$ROOT/.build/release/warren
-    for candidate in "${WARREN_BINARY:-}" "$own"; do
+    local candidate
+    for candidate in "${WARREN_BINARY:-}" "$ROOT/.build/release/warren"; do
         [ -x "$candidate" ] || continue
         # Asking takes as long as most commands. A build that is newer than this script has the command.
-        if [[ $candidate -ef $own && $own.checked -nt ${BASH_SOURCE[0]} ]] ||
+        if [[ $candidate == "$ROOT"/.build/* && $candidate.checked -nt ${BASH_SOURCE[0]} ]] ||
             [[ $("$candidate" local --help 2>&1) == *"USAGE: warren local "* ]]; then
             echo "$candidate"
             return
@@ -42,6 +42,7 @@ become() {
 
 # For the scripts that start the cluster, which also bring an outdated build up to date.
 build_and_become() {
+    # shellcheck disable=SC2119 # It keeps the kind of build.
     build_warren
     starts_cluster=yes become "$@"
 }

@@ -6,16 +6,23 @@
 
 minutes_and_seconds() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
 
-# expected_work PRODUCT KIND PREVIOUS_KIND: prints "MODULE SECONDS" for each module that has yet to be compiled.
+# expected_work TARGETS KIND PREVIOUS_KIND: prints "MODULE SECONDS" for each module that has yet to be compiled.
 expected_work() {
-    local module quick full users
-    while read -r module quick full users; do
-        [[ $module != \#* && ($1 == tests || " $users " == *" $1 "*) ]] || continue
-        if [ "$2" = "$3" ]; then
-            [ ! -e ".build/release/Modules/$module.swiftmodule" ] || continue
-            [ "$module" != CNIOBoringSSL ] || [ ! -e .build/release/Modules/NIOSSL.swiftmodule ] || continue
+    local module demo quick full debug owner users modules=.build/release/Modules seconds
+    [ "$2" != debug ] || modules=.build/debug/Modules
+    while read -r module demo quick full debug owner users; do
+        [[ $module != \#* && ($1 == all || ,$1, =~ ,(${users// /|}),) ]] || continue
+        # Demo and quick builds compile the libraries alike.
+        if [[ $2 == debug || $2 == "$3" || ($owner == library && $2/$3 == @(demo/quick|quick/demo)) ]]; then
+            [ ! -e "$modules/${module/CNIOBoringSSL/NIOSSL}.swiftmodule" ] || continue
         fi
-        if [ "$2" = quick ]; then echo "$module $quick"; else echo "$module $full"; fi
+        case $2 in
+        demo) seconds=$demo ;;
+        quick) seconds=$quick ;;
+        full) seconds=$full ;;
+        debug) seconds=$debug ;;
+        esac
+        echo "$module $seconds"
     done <Cluster/building/module-times
 }
 
@@ -40,17 +47,15 @@ estimate() {
         }' <(echo "$1") "$2"
 }
 
-# start_progress PRODUCT KIND PREVIOUS_KIND LOG: rewrites one line on a terminal, and prints a line a minute elsewhere.
+# start_progress NAME KIND WORK LOG: rewrites one line on a terminal, and prints a line a minute elsewhere.
 start_progress() {
-    local work
-    work=$(expected_work "$1" "$2" "$3")
     (
         while kill -0 $$ 2>/dev/null; do
             line="building $1 ($2 build): $(minutes_and_seconds $SECONDS)"
             if [ -t 2 ]; then
-                printf '\r%s\033[K' "$line$(estimate "$work" "$4" $SECONDS)"
+                printf '\r%s\033[K' "$line$(estimate "$3" "$4" $SECONDS)"
             elif [ $SECONDS -ge "${next:-0}" ]; then
-                echo "$line$(estimate "$work" "$4" $SECONDS)"
+                echo "$line$(estimate "$3" "$4" $SECONDS)"
                 next=$((SECONDS + 60))
             fi
             sleep 1 >/dev/null 2>&1

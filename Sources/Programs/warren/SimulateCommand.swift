@@ -12,7 +12,7 @@ struct SimulateCommand: ParsableCommand {
 
     func run() throws {
         let location = SimulatorLocation()
-        guard let program = location.findProgram() else {
+        guard let command = location.findCommand(), let program = command.first else {
             StandardError.write(
                 """
                 warren: the simulator is missing: copy warren-simulator from the same package or build to \
@@ -21,7 +21,7 @@ struct SimulateCommand: ParsableCommand {
             throw ExitCode.failure
         }
         let options = CommandLine.arguments.dropFirst().drop { $0 != "simulate" }.dropFirst()
-        var words: [UnsafeMutablePointer<CChar>?] = ([program] + options).map { strdup($0) } + [nil]
+        var words: [UnsafeMutablePointer<CChar>?] = (command + options).map { strdup($0) } + [nil]
         let error = warren_execute(program, &words)
         StandardError.write("warren: cannot run \(program): \(String(cString: warren_error_text(error)))")
         throw ExitCode.failure

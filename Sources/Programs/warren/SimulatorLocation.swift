@@ -1,4 +1,5 @@
 import Foundation
+import Primitives
 
 /// Finds the program that `warren simulate` runs.
 ///
@@ -10,20 +11,24 @@ struct SimulatorLocation {
     /// The path at which an installed simulator is expected.
     var besideServer: String { server.deletingLastPathComponent().appending(path: "warren-simulator").path }
 
-    /// Returns the simulator, or the checkout's script that builds it and then runs it. Nil if there is neither.
-    func findProgram() -> String? {
-        let installed = FileManager.default.isExecutableFile(atPath: besideServer) ? besideServer : nil
+    /// Returns the command that runs the simulator, or the checkout's script that builds it first. Nil if there is
+    /// neither.
+    func findCommand() -> [String]? {
+        let installed = FileManager.default.isExecutableFile(atPath: besideServer) ? [besideServer] : nil
         // The packaged server must not depend on the directory in which it was compiled.
         #if TEST_HOOKS
             let checkout = URL(filePath: #filePath).deletingLastPathComponent()
                 .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
             let script = checkout.appending(path: "Cluster/building/run-simulator").path
             guard let scriptOwner = owner(of: script) else { return installed }
-            if checkout.appending(path: ".build/release/warren").resolvingSymlinksInPath() == server { return script }
+            let isDebug = BuildKind.current == .debug
+            let command = isDebug ? [script, "--debug"] : [script]
+            let built = checkout.appending(path: isDebug ? ".build/debug/warren" : ".build/release/warren")
+            if built.resolvingSymlinksInPath() == server { return command }
             // This executable may have been copied to another machine, where any user might own the checkout's path.
             if installed == nil, scriptOwner == geteuid() || scriptOwner == owner(of: server.path) {
                 StandardError.write("warren: \(besideServer) is missing; using the sources in \(checkout.path) instead")
-                return script
+                return command
             }
         #endif
         return installed
