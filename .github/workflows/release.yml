@@ -48,6 +48,21 @@ jobs:
           path: .build/test-logs
           include-hidden-files: true
 
+  # Only a debug build checks the assertions of Warren and of SwiftNIO.
+  debug:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: swift:6.3.1-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: Cluster/building/resolve
+      - run: Cluster/build --debug --tests
+      - run: swift test
+      - run: PIP_CONSTRAINT=$PWD/Tests/Clients/constraints.txt Tests/run --debug conformance Tests/Chaos/test_chaos.py
+
   package:
     strategy:
       matrix:
@@ -115,7 +130,7 @@ jobs:
 
   publish:
     if: github.ref_type == 'tag'
-    needs: [test, package, image]
+    needs: [test, debug, package, image]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

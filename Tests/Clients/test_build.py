@@ -1,6 +1,7 @@
 """The scripts that build Warren and schedule its tests, and the way from `warren simulate` to the simulator."""
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -12,9 +13,11 @@ from single import BINARY, ROOT
 
 # Records how it was called, plans the kind of build that the manifest would, and fails on request.
 SWIFT = """#!/bin/sh
-echo "$* quick=${WARREN_QUICK_BUILD:-0}" >>calls
-mkdir -p .build/release
-echo "${WARREN_QUICK_BUILD:+-DQUICK_BUILD}" >.build/release.yaml
+kind=${WARREN_DEMO_BUILD:+demo} kind=${kind:-${WARREN_QUICK_BUILD:+quick}} kind=${kind:-full} place=.build/$3
+[ "$3" != debug ] || kind=debug
+echo "$* only=${WARREN_TEST_TARGET:-} $kind" >>calls
+mkdir -p "$place"
+echo "${WARREN_QUICK_BUILD:+-DQUICK_BUILD} ${WARREN_DEMO_BUILD:+-DDEMO_BUILD}" >"$place.yaml"
 echo "[1/2] Compiling Raft RaftCore.swift"
 if [ -e broken ]; then
     echo "Sources/Machines/Raft/RaftCore.swift:7:1: error: cannot find 'quorum' in scope"
@@ -25,8 +28,8 @@ fi
 [ ! -e edited-meanwhile ] || { sleep 0.05; mv edited-meanwhile Sources/; touch Sources/edited-meanwhile; sleep 0.05; }
 for product in warren warren-simulator; do
     case "$* " in
-    *"--product $product "*) printf '#!/bin/sh\\necho %s "$@"\\n' $product >.build/release/$product
-        chmod +x .build/release/$product ;;
+    *"--product $product "*) printf '#!/bin/sh\\necho %s "$@"\\n' $product >$place/$product
+        chmod +x $place/$product ;;
     esac
 done
 """
@@ -37,7 +40,9 @@ class Checkout:
 
     def __init__(self, root):
         self.root = root
-        shutil.copytree(ROOT / "Cluster", root / "Cluster")
+        for folder in ["Cluster", "Chaos", ".ci", "Tests"]:
+            shutil.copytree(ROOT / folder, root / folder, ignore=shutil.ignore_patterns(
+                "Corpus", "stored", "Golden", "*.swift", "__pycache__"))
         for folder in ["Sources", "bin"]:
             (root / folder).mkdir()
         (root / "Package.swift").touch()
@@ -52,6 +57,14 @@ class Checkout:
 
     def builds(self):
         return (self.root / "calls").read_text().splitlines()
+
+    def kinds(self):
+        return [call.split()[-1] for call in self.builds()]
+
+    def add_tools(self, tools):
+        for name, text in tools.items():
+            (self.root / "bin" / name).write_text(text)
+            (self.root / "bin" / name).chmod(0o755)
 
 
 @pytest.fixture
@@ -78,7 +91,63 @@ def test_a_failed_build_shows_the_errors(checkout):
 def test_a_build_keeps_the_kind_of_the_previous_one(checkout):
     for arguments in [[], [], ["--full"], [], ["--simulator"], ["--quick"], ["--tests"]]:
         assert checkout.run("Cluster/build", *arguments).returncode == 0
-    assert [call[-1] for call in checkout.builds()] == list("1100011")
+    assert checkout.kinds() == ["quick", "quick", "full", "full", "full", "quick", "quick"]
+
+
+def test_only_the_first_demo_makes_a_demo_build(checkout):
+    for command in ["Cluster/demo", "Cluster/demo", "Cluster/up", "Cluster/build --debug", "Cluster/build --simulator",
+                    "Cluster/build --quick --simulator", "Cluster/demo", "Cluster/demo"]:
+        assert checkout.run(*command.split()).returncode == 0
+    # The last build is that of the server, which was still a demo build.
+    assert checkout.kinds() == ["demo", "debug", "demo", "quick", "quick"]
+
+
+def test_a_build_names_the_nodes_that_keep_the_previous_kind(checkout):
+    checkout.run("Cluster/demo")
+    (checkout.root / ".cluster/node-1").mkdir(parents=True)
+    (checkout.root / ".cluster/node-1/pid").touch()
+    assert "running nodes keep the demo build until" in checkout.run("Cluster/build", "--quick").stderr
+    assert "running nodes" not in checkout.run("Cluster/build").stderr
+
+
+@pytest.mark.parametrize("arguments, build", [
+    ("core", "only=warren,Simulator,LogStoreTests,RaftTests,QuorumQueueTests demo"),
+    ("simulation", "--product warren-simulator -debug-info-format none only= quick"),
+    ("cost", "only=cost quick"),
+    ("--debug simulation", "--product warren-simulator only= debug"),
+    ("--debug Tests/Chaos/test_chaos.py::test_one_node_down", "--product warren only= debug"),
+    ("--debug Tests/UnitTests/RaftTests", "only=RaftTests debug")])
+def test_tests_build_only_what_they_need(checkout, arguments, build):
+    assert checkout.run("Cluster/demo").returncode == 0
+    (checkout.root / "broken").touch()
+    (checkout.root / ".build/venv/bin").mkdir(parents=True)
+    checkout.add_tools({"dpkg-query": "#!/bin/sh\necho ok installed", "../.build/venv/bin/pip": "#!/bin/sh"})
+    done = checkout.run("Tests/run", *arguments.split())
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "0 passed, 1 failed, 0 skipped"), done.stderr
+    assert len(checkout.builds()) == 2 and checkout.builds()[1].endswith(build)
+
+
+@pytest.mark.parametrize("arguments, reason", [
+    ("--debug cost", "'cost' does not go with --debug"), ("core --long", "'core' takes no other arguments"),
+    ("Tests/Chaos/test_nothing.py", "neither a part nor a file"), ("Tests/run", "is not a file of tests")])
+def test_wrong_arguments_are_refused_before_a_build(checkout, arguments, reason):
+    done = checkout.run("Tests/run", *arguments.split())
+    assert done.returncode == 1 and reason in done.stderr and not (checkout.root / "calls").exists()
+
+
+def test_help_installs_and_builds_nothing(checkout):
+    recorder = '#!/bin/sh\necho "$0" >>"${0%/bin/*}/calls"; exit 1'
+    checkout.add_tools(dict.fromkeys(["swift", "apt-get", "dpkg-query", "micromamba"], recorder))
+    scripts = [
+        path for folder in ["Cluster", "Chaos", ".ci", "Tests"] for path in (checkout.root / folder).iterdir()
+        if path.is_file() and os.access(path, os.X_OK)]
+    scripts += [checkout.root / "Cluster" / path for path in [
+        "building/resolve", "building/run-simulator", "packaging/static-libraries", "packaging/render-manifest"]]
+    assert len(scripts) > 40
+    for script in scripts:
+        done = checkout.run(script, "--help")
+        assert done.returncode == 0 and done.stdout, f"{script}: {done.stderr}"
+        assert not (checkout.root / "calls").exists() and not (checkout.root / ".build").exists(), script
 
 
 def test_the_simulator_is_built_on_first_use_and_after_a_change(checkout):
@@ -102,7 +171,7 @@ def test_an_edit_during_a_build_causes_another_build(checkout):
     assert len(checkout.builds()) == 2
 
 
-@pytest.mark.skipif(pathlib.Path(BINARY) != ROOT / ".build/release/warren", reason="WARREN_BINARY is another build")
+@pytest.mark.skipif(pathlib.Path(BINARY).parents[1] != ROOT / ".build", reason="WARREN_BINARY is another build")
 def test_a_copy_without_a_simulator_names_the_checkout_that_it_uses(tmp_path):
     copy = shutil.copy(BINARY, tmp_path)
     done = subprocess.run([copy, "simulate", "--list-bugs"], capture_output=True, text=True, timeout=600)
@@ -125,24 +194,38 @@ def test_ctrl_c_ends_the_simulator():
 
 def test_bench_names_the_kind_of_build(connect):
     build = connect()._impl.server_properties["build"]
-    assert build in ["quick", "full", "debug"]
+    faster = {"debug": "--quick", "demo": "--quick", "quick": "--full", "full": None}[build]
     done = subprocess.run(
         [BINARY, "bench", "--amqp", f"amqp://127.0.0.1:{amqp_port(1)}", "--rate", "100", "--seconds", "0.2",
          "--warmup", "0"], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.splitlines()[0].endswith(f"({build} build)")
+    assert re.findall(r"'Cluster/build (--\w+)' makes a faster one", " ".join(done.stdout.split())) == (
+        [faster] if faster else [])
+
+
+def planned_runs(lanes, *options):
+    suites = ["clients", "conformance", "applications", "chaos"]
+    plan = subprocess.check_output(
+        [sys.executable, "Tests/Tools/Lanes/lanes.py", "plan", str(lanes), *suites, *options], cwd=ROOT, text=True)
+    return [line.split() for line in plan.splitlines()]
+
+
+def files_in(*folders):
+    return [str(path.relative_to(ROOT)) for folder in folders for path in (ROOT / "Tests" / folder).rglob("test_*.py")]
+
+
+def test_the_core_and_the_rest_hold_every_test_file_once():
+    core = subprocess.check_output(
+        ["bash", "-c", 'source Tests/Tools/core.sh; echo "${CORE_CONFORMANCE[@]}" "${CORE_FAULTS[@]}"'], cwd=ROOT,
+        text=True).split()
+    rest = [path for run in planned_runs(4, "--except", *core) for path in run[3:]]
+    assert core and sorted(core + rest) == sorted(files_in("Clients", "Conformance", "Applications", "Chaos"))
 
 
 @pytest.mark.parametrize("lanes", [1, 4, 9])
 def test_lanes_hold_every_test_file_once(lanes):
-    suites = ["clients", "conformance", "applications", "chaos"]
-    plan = subprocess.run(
-        [sys.executable, "Tests/Tools/Lanes/lanes.py", "plan", str(lanes), *suites], cwd=ROOT, capture_output=True,
-        text=True, check=True).stdout
-    runs = [line.split() for line in plan.splitlines()]
-    files = [
-        str(path.relative_to(ROOT))
-        for folder in ["Clients", "Applications", "Chaos"] for path in (ROOT / "Tests" / folder).rglob("test_*.py")]
+    runs, files = planned_runs(lanes), files_in("Clients", "Applications", "Chaos")
     assert sorted(path for run in runs for path in run[3:]) == sorted([*files, "Tests/Conformance"])
     assert {run[0] for run in runs} == {str(lane + 1) for lane in range(lanes)}
     # Two lanes on the host's network would use the same ports.
@@ -179,9 +262,7 @@ exit 100
 def test_apt_is_awaited_only_while_another_program_has_its_lock(checkout, error, calls):
     tools = {"apt-get": APT.format(error=error), "dpkg-query": "#!/bin/sh\nexit 1", "sudo": '#!/bin/sh\n"$@"',
              "install-packages": "#!/bin/bash\ncd ${0%/bin/*}; source Cluster/common.sh; install_packages"}
-    for name, text in tools.items():
-        (checkout.root / "bin" / name).write_text(text)
-        (checkout.root / "bin" / name).chmod(0o755)
+    checkout.add_tools(tools)
     done = checkout.run("bin/install-packages")
     assert checkout.builds() == calls
     assert (done.returncode, error in done.stderr) == ((0, False) if "install" in calls else (1, True))

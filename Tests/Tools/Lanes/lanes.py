@@ -1,6 +1,7 @@
 """Distributes the tests that use real processes over parallel lanes, and reports how long they took.
 
-usage: lanes.py plan LANES SUITE...   prints one pytest run a line: LANE SUITE NETWORK PATH...
+usage: lanes.py plan LANES SUITE... [--except FILE...]
+                                      prints one pytest run a line: LANE SUITE NETWORK PATH...
        lanes.py slowest REPORT...     prints the slowest tests of these JUnit reports
        lanes.py record REPORT...      updates the file `durations` from these reports
 
@@ -31,7 +32,11 @@ def recorded() -> dict[str, int]:
 def units(suite: str) -> list[str]:
     """Returns the parts of a suite that may run in different lanes."""
     folder = f"Tests/{suite.capitalize()}"
-    return [folder] if folder == CONFORMANCE else sorted(str(path) for path in Path(folder).rglob("test_*.py"))
+    return [folder] if folder == CONFORMANCE else files(folder)
+
+
+def files(folder: str) -> list[str]:
+    return sorted(str(path) for path in Path(folder).rglob("test_*.py"))
 
 
 def needs_host_network(unit: str) -> bool:
@@ -39,10 +44,10 @@ def needs_host_network(unit: str) -> bool:
     return unit == CONFORMANCE or "from debian_packages import" in Path(unit).read_text()
 
 
-def plan(count: int, suites: list[str]) -> Iterator[str]:
+def plan(count: int, suites: list[str], excepted: list[str]) -> Iterator[str]:
     """Gives the longest remaining unit to the shortest lane. Only the first lane uses the host's ports."""
     durations = collections.defaultdict(lambda: UNKNOWN_SECONDS, recorded())
-    suite_of = {unit: suite for suite in suites for unit in units(suite)}
+    suite_of = {unit: suite for suite in suites for unit in units(suite) if unit not in excepted}
     lanes: list[list[str]] = [[] for _ in range(count)]
     for unit in sorted(suite_of, key=lambda unit: (not needs_host_network(unit), -durations[unit])):
         shortest = min(lanes, key=lambda lane: sum(durations[each] for each in lane))
@@ -51,6 +56,8 @@ def plan(count: int, suites: list[str]) -> Iterator[str]:
         for suite in suites:
             if paths := sorted(unit for unit in lane if suite_of[unit] == suite):
                 network = "host" if any(map(needs_host_network, paths)) else "own"
+                if paths == [CONFORMANCE] and excepted:
+                    paths = [file for file in files(CONFORMANCE) if file not in excepted]
                 yield f"{number} {suite} {network} {' '.join(paths)}"
 
 
@@ -81,8 +88,9 @@ def record(reports: list[str]) -> None:
 
 def main(arguments: list[str]) -> None:
     match arguments:
-        case ["plan", count, *suites]:
-            print(*plan(int(count), suites), sep="\n")
+        case ["plan", count, *words]:
+            end = words.index("--except") if "--except" in words else len(words)
+            print(*plan(int(count), words[:end], words[end + 1:]), sep="\n")
         case ["slowest", *reports]:
             print(*slowest(reports), sep="\n")
         case ["record", *reports]:
