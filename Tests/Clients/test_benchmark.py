@@ -4,7 +4,7 @@ import subprocess
 import pytest
 from Benchmark import system, tables
 from Benchmark.plan import BROKERS, CASES, SECTIONS, select, turns
-from Benchmark.results import Results, Run
+from Benchmark.results import Results, Run, RunFailed
 from leader_faults import pid_of
 from local_cluster import NODES, OFFSET, wait_for
 from machine import needs_root
@@ -68,6 +68,14 @@ def test_only_measured_tables_are_rewritten(results):
     page = tables.rewrite("<!-- benchmark: network -->\nold\n" + rest, results)
     assert page == f"<!-- benchmark: network -->\n\n{tables.table(SECTIONS['network'], results)}\n\n{rest}"
     assert tables.rewrite(page, results) == page
+
+
+@pytest.mark.parametrize("build", ["demo", "debug"])
+def test_figures_of_a_slow_build_are_named_and_not_published(results, build):
+    results.add(run_of("distant-window-100", "warren", figures={"confirmed_per_s": 1, "median_ms": 4}, build=build))
+    assert f"warren 1.0 ({build} build), rabbitmq 1.0" in tables.table(SECTIONS["network"], results)
+    with pytest.raises(RunFailed, match=f"runs of a {build} build"):
+        tables.rewrite("<!-- benchmark: network -->\n<!-- end -->\n", results)
 
 
 def test_every_section_is_published():

@@ -69,7 +69,7 @@ def find(broker: str, given: dict[str, Path | None], peers: Path) -> Server:
     if path := given[product]:
         return Server(path.resolve(strict=True))
     if product == "warren":
-        shell_function("build_warren")
+        shell_function("eval", 'build_warren "$(fast_kind)"')
         return Server(ROOT / ".build/release/warren")
     if not peers.exists():
         install_peers(peers)

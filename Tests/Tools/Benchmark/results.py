@@ -21,6 +21,8 @@ class Run:
     date: str = ""
     figures: Figures = field(default_factory=dict)
     failure: str = ""
+    # The kind of build that a Warren server reports.
+    build: str = ""
 
     def is_like(self, other: "Run") -> bool:
         return (self.version, self.machine, self.settings) == (other.version, other.machine, other.settings)
@@ -33,6 +35,10 @@ class Results:
 
     def series(self, case: str, broker: str) -> list[Run]:
         return [run for run in self.runs if (run.case, run.broker) == (case, broker)]
+
+    def slow_builds(self) -> set[str]:
+        """The kinds of build among the runs whose figures must not be published."""
+        return {run.build for run in self.runs} & {"demo", "debug"}
 
     def begin(self, planned: Run, resume: bool) -> int:
         """Forgets the earlier runs of a series, unless it can be resumed. Returns how many remain."""

@@ -30,7 +30,7 @@ class Runner:
     def record(self, case: Case, run: Run) -> None:
         began = time.monotonic()
         try:
-            run.figures = {name: round(value, 3) for name, value in self.take_turn(case, run.broker).items()}
+            run.figures = {name: round(value, 3) for name, value in self.take_turn(case, run).items()}
         except Exception as error:  # Whatever a broker does to a client, the other runs must go on.
             run.failure = " ".join(str(error).split())[:200] or type(error).__name__
             self.keep_logs(run)
@@ -49,8 +49,8 @@ class Runner:
                 for log in self.driver.directory.glob(pattern):
                     print(f"---- {log}\n{log.read_text(errors='replace')[-10_000:]}", file=file)
 
-    def take_turn(self, case: Case, broker: str) -> Figures:
-        contestant = self.clusters.get(broker, case.setup)
+    def take_turn(self, case: Case, run: Run) -> Figures:
+        contestant = self.clusters.get(run.broker, case.setup)
         waiting = [one for one in self.clusters.running.values() if one is not contestant]
         if case.setup in (Setup.PLAIN, Setup.SLOW_DISKS, Setup.SHOVEL):
             for one in waiting:
@@ -59,6 +59,7 @@ class Runner:
             if not contestant.is_warm:
                 loads.measure(replace(self.driver, seconds=self.driver.warmup), contestant, Case("warm-up"))
                 contestant.is_warm = True
+        run.build = contestant.build()
         others = [process for one in waiting for process in one.processes]
         system.await_rest(others + contestant.processes, self.driver.directory)
         before, began = system.cpu_seconds(others), time.monotonic()

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from statistics import median
 
 from .plan import BROKERS, SECTIONS, Row, Section
-from .results import Results, Run
+from .results import Results, Run, RunFailed
 
 MARKED = re.compile(r"(?s)(<!-- benchmark: ([\w-]+) -->\n).*?(<!-- end -->)")
 # Two brokers that both keep up with a fixed rate differ by this much.
@@ -70,8 +70,10 @@ def table(section: Section, results: Results) -> str:
     head += ["Lead over RabbitMQ"] if "rabbitmq" in brokers else []
     lines = [head, ["---"] * len(head), *(line(row, brokers, results) for row in section.rows)]
     seconds = distinct((f"{run.settings['seconds']:g}" for run in runs), " or ")
+    builds = {run.broker: f" ({run.build} build)" for run in runs if run.build}
+    versions = distinct((run.version + builds.get(run.broker, "") for run in runs), ", ")
     caption = (f"Runs: {distinct(sorted(map(len, series)), ' or ')}, with `--seconds {seconds}`. "
-               f"{distinct((run.version for run in runs), ', ')}. {distinct((run.machine for run in runs), '; ')}.")
+               f"{versions}. {distinct((run.machine for run in runs), '; ')}.")
     failures = distinct((f"- `{run.case}` failed on {BROKERS[run.broker]}: {html.escape(run.failure, quote=False)}"
                          for run in runs if run.failure), "\n")
     return "\n\n".join(filter(None, ["\n".join(f"| {' | '.join(cells)} |" for cells in lines), caption, failures]))
@@ -97,6 +99,9 @@ def behind(results: Results) -> str:
 
 def rewrite(page: str, results: Results) -> str:
     """Replaces each marked table for which there are results."""
+    if slow := results.slow_builds():
+        raise RunFailed(f"{results.path} has runs of a {min(slow)} build, whose figures are not published")
+
     def replacement(match: re.Match[str]) -> str:
         text = behind(results) if match[2] == "behind" else table(SECTIONS[match[2]], results)
         return f"{match[1]}\n{text}\n\n{match[3]}" if text else match[0]

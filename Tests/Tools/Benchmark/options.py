@@ -1,0 +1,49 @@
+"""Measures the figures of docs/benchmarks.md for Warren, RabbitMQ and NATS JetStream, in alternating runs.
+
+It needs root, and starts the clusters in its own network namespace. The exit status is 1 if a run failed.
+"""
+import argparse
+import os
+from pathlib import Path
+
+from . import programs
+from .plan import BROKERS, CASES, SECTIONS
+
+HOME = programs.ROOT / ".build/benchmark"
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        "Tests/benchmark", description=__doc__, epilog=f"Sections: {', '.join(SECTIONS)}. Cases: {', '.join(CASES)}.")
+    add = parser.add_argument
+    add("names", nargs="*", metavar="NAME", default=list(SECTIONS), help="sections or single cases (default: all)")
+    add("--runs", type=int, default=5, help="runs of each case on each broker; 0 only shows the results (default: 5)")
+    add("--seconds", type=float, default=10, help="length of a load; backlogs and waits grow with it (default: 10)")
+    add("--queues", type=int, default=100_000, help="for many-queues; zones has 3 %% of them (default: 100000)")
+    add("--brokers", type=lambda text: text.split(","), help=f"some of {','.join(BROKERS)}")
+    add("--resume", action="store_true", help="keep earlier runs with the same programs and settings")
+    add("--write", action="store_true", help="rewrite the marked tables in docs/benchmarks.md and README.md")
+    for name, default, text in [
+        ("results", HOME / "results.json", "the file of all runs (default: .build/benchmark/results.json)"),
+        ("data", HOME, "a directory on the disk to measure (default: .build/benchmark)"),
+        ("warren", os.environ.get("WARREN_BINARY"), "the server and load client (default: WARREN_BINARY, or a build)"),
+        ("other", None, "a second Warren to compare, such as a release or another kind of build"),
+        ("peers", HOME / "peers", "a Debian system with both peers, installed if missing (default: in .build)"),
+        ("rabbitmq", os.environ.get("WARREN_RABBITMQ_SERVER"), "a rabbitmq-server to use instead"),
+        ("nats", None, "a nats-server, 2.10 or newer, to use instead"),
+    ]:
+        add(f"--{name}", type=Path, default=default, metavar="PATH", help=text)
+    options = parser.parse_intermixed_args()
+    available = [broker for broker in BROKERS if broker != "other" or options.other]
+    options.brokers = options.brokers or available
+    if unknown := {*options.names} - {*SECTIONS, *CASES} | {*options.brokers} - {*available}:
+        parser.error(f"unknown section, case or broker: {', '.join(sorted(unknown))}")
+    if not (options.runs >= 0 and 0.1 <= options.seconds <= 600 and options.queues >= 100):
+        parser.error("--runs must be at least 0, --seconds from 0.1 to 600, and --queues at least 100")
+    if options.runs and os.geteuid() != 0:
+        parser.error("namespaces, packet filters and mounts need root")
+    return options
+
+
+if __name__ == "__main__":
+    parse()
