@@ -35,6 +35,15 @@ let optimized: [SwiftSetting] = isDemoBuild ? offMessagePath : []
 /// For the modules that gain the most speed for each second of the optimizer.
 let hottest: [SwiftSetting] = []
 
+/// `Cluster/package` links the simulator of a quick build statically. SwiftPM's `--static-swift-stdlib` would compile
+/// every module again. The libraries are those that only the static Foundation needs.
+let staticSimulator: [LinkerSetting] =
+    Context.environment["WARREN_STATIC_SIMULATOR"] == nil
+    ? []
+    : [.unsafeFlags(["-static-stdlib"])]
+        + ["_FoundationCShims", "_FoundationCollections", "_FoundationICU", "CoreFoundation", "swiftSynchronization"]
+        .map { .linkedLibrary($0) }
+
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
 let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
@@ -277,7 +286,7 @@ add(
         .executableTarget(
             name: "Simulator",
             dependencies: ["Gateway", "Primitives", "Simulation", "SimulatorArguments", argumentParser],
-            swiftSettings: settings + offMessagePath),
+            swiftSettings: settings + offMessagePath, linkerSettings: staticSimulator),
     ])
 
 package.targets += [
