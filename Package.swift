@@ -32,7 +32,7 @@ let unoptimized: [SwiftSetting] = [
 let offMessagePath: [SwiftSetting] =
     isQuickBuild ? [.unsafeFlags(["-Onone", "-assert-config", "Release", "-no-emit-module-separately-wmo"])] : []
 let optimized: [SwiftSetting] = isDemoBuild ? offMessagePath : []
-/// For the modules that gain the most speed for each second of the optimizer.
+/// For the modules and models that gain the most speed for each second of the optimizer.
 let hottest: [SwiftSetting] = []
 
 /// `Cluster/package` links the simulator of a quick build statically. SwiftPM's `--static-swift-stdlib` would compile
@@ -333,7 +333,7 @@ add(
         tests("HistoryTests", ["History", "Primitives"]),
         tests("LinksTests", ["AMQP", "AMQP10", "Links", "Networking", "Primitives", "Topology"]),
         tests("LocalClusterTests", ["FaultProbes", "LocalCluster", "Primitives"]),
-        tests("LogStoreTests", ["LogStore", "Primitives", "TestSeeds"], optimized),
+        tests("LogStoreTests", ["LogStore", "Primitives", "TestSeeds"], hottest),
         tests(
             "ManagementTests",
             [
@@ -348,8 +348,8 @@ add(
         tests("PeerLinkTests", ["PeerLink", "Primitives", logging, nioCore, nioPosix]),
         tests("PrimitivesTests", ["Primitives"]),
         tests("QueueClientTests", ["QueueClient", "QuorumQueue", "Primitives"]),
-        tests("QuorumQueueTests", ["QuorumQueue", "Primitives", "StreamLog", "TestSeeds"], optimized),
-        tests("RaftTests", ["Raft", "Primitives", "TestSeeds"], exclude: ["Scripts"], optimized),
+        tests("QuorumQueueTests", ["QuorumQueue", "Primitives", "StreamLog", "TestSeeds"], hottest),
+        tests("RaftTests", ["Raft", "Primitives", "TestSeeds"], exclude: ["Scripts"], hottest),
         tests(
             "ReplicationTests",
             [

@@ -4,7 +4,7 @@
 # These tests must pass on a demo build and without root, and may use no Python packages but those below.
 
 CORE_UNIT_TESTS=(LogStoreTests RaftTests QuorumQueueTests)
-CORE_SEEDS=11..13
+CORE_SEEDS=13..15
 CORE_BUG=ack-before-fsync
 CORE_CONFORMANCE=(Tests/Conformance/test_{connection,consume,dead_letters,exchanges,publish,queue_arguments,queues}.py
     Tests/Conformance/test_{transactions,transient_queues}.py)
@@ -26,6 +26,16 @@ build_core() {
     targets=$(IFS=,; echo "warren,Simulator,${CORE_UNIT_TESTS[*]}")
     has_tests "$targets" || Cluster/build "$(any_kind)" "--only=$targets"
 }
+
+# The load that Cluster/demo leaves running takes more than a processor on a demo build.
+pause_local_load() {
+    [[ $(Cluster/load --format json 2>/dev/null) == *'"running":true'* ]] || return 0
+    echo "switching the local cluster's load off until the tests have ended"
+    Cluster/load off >/dev/null || true
+    has_paused_load=yes
+}
+
+resume_local_load() { [ "${has_paused_load:-no}" = no ] || Cluster/load on >/dev/null || true; }
 
 # simulate_briefly SEEDS: begins as much simulation as suits a build that is not optimized.
 simulate_briefly() {

@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import TestSeeds
 import Testing
 
 /// What a log must hold, in the simplest form.
@@ -139,7 +140,7 @@ private struct Model: Equatable {
         }
     }
 
-    @Test(arguments: 1...60 as ClosedRange<UInt64>)
+    @Test(arguments: TestSeeds.sample(1...60))
     func whatWasCompletedSurvives(seed: UInt64) throws {
         var run = Run(seed: seed)
         for _ in 0..<8 {

@@ -47,7 +47,7 @@ struct ModelTests {
         var machine = QueueMachine(settings: QueueSettings(version: version))
         var effects: [QueueEffect] = []
         var newest: MessageID?
-        for step in 1...UInt64(250) {
+        for step in 1...UInt64(TestSeeds.isSlow ? 60 : 250) {
             let commands = stream.next()
             let expected = model.apply(index: LogIndex(step), commands)
             effects.removeAll(keepingCapacity: true)

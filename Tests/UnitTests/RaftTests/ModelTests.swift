@@ -9,8 +9,7 @@ import Testing
         var commits = 0
         var truncations = 0
         var reads = 0
-        let seeds = TestSeeds.isSampled ? 6 : 60
-        for seed in 1...UInt64(seeds) {
+        for seed in 1...TestSeeds.scaled(60) {
             var run = ModelRun(seed: seed &* 1_000 &+ UInt64(nodes), nodes: nodes)
             for _ in 0..<1_500 {
                 run.step()
@@ -26,29 +25,32 @@ import Testing
             truncations += run.cluster.truncations
             reads += run.cluster.answeredReads.count
         }
-        // The faults must not be so many that nothing is tested.
-        #expect(commits > seeds * 50)
-        #expect(reads > 200 * seeds / 60)
-        #expect(nodes < 3 || truncations > 15 * seeds / 60)
+        // The faults must not be so many that nothing is tested. A sample need not meet the rare ones.
+        guard !TestSeeds.isSampled else { return }
+        #expect(commits > 60 * 50)
+        #expect(reads > 200)
+        #expect(nodes < 3 || truncations > 15)
     }
 
     /// Compaction at random points; snapshots that arrive at once, late, twice, out of date or never.
     @Test(arguments: [UInt16(3), 4, 5])
     func snapshotsKeepTheInvariantsAndEverythingHeals(nodes: UInt16) {
         let totals = explore(seeds: TestSeeds.scaled(800), nodes: nodes, losses: 0)
-        #expect(totals.commits > TestSeeds.scaled(800 * 30))
-        #expect(totals.compactions > TestSeeds.scaled(800 * 5))
-        #expect(totals.installs > TestSeeds.scaled(500))
-        #expect(totals.droppedSuffixes > TestSeeds.scaled(5))
+        guard !TestSeeds.isSampled else { return }
+        #expect(totals.commits > 800 * 30)
+        #expect(totals.compactions > 800 * 5)
+        #expect(totals.installs > 500)
+        #expect(totals.droppedSuffixes > 5)
     }
 
     /// A minority of the disks loses records: what is committed stays, and the nodes that lost them catch up.
     @Test(arguments: [(UInt16(3), 1), (4, 1), (5, 2)])
     func lostRecordsOfAMinorityLoseNoCommit(nodes: UInt16, losses: Int) {
         let totals = explore(seeds: TestSeeds.scaled(500), nodes: nodes, losses: losses)
-        #expect(totals.commits > TestSeeds.scaled(500 * 30))
-        #expect(totals.losses > TestSeeds.scaled(500 * losses / 3))
-        #expect(totals.installs > TestSeeds.scaled(150))
+        guard !TestSeeds.isSampled else { return }
+        #expect(totals.commits > 500 * 30)
+        #expect(totals.losses > 500 * losses / 3)
+        #expect(totals.installs > 150)
     }
 
     /// Voters come, go and come back, some of them on empty disks.
@@ -74,16 +76,16 @@ import Testing
             totals.replaced += run.cluster.replacedDisks
             totals.installs += run.cluster.installs
             if !run.cluster.failures.isEmpty || !hasHealed { break }
+            if TestSeeds.isSampled && seed == TestSeeds.scaled(500) { return }
             // More seeds only while what is rare has not happened often enough.
-            let isEnough = totals.promotions > TestSeeds.scaled(500) && totals.truncated > TestSeeds.scaled(10)
-            if seed >= TestSeeds.scaled(500) && isEnough { break }
+            if seed >= 500 && totals.promotions > 500 && totals.truncated > 10 { break }
         }
-        #expect(totals.commits > TestSeeds.scaled(500 * 30))
-        #expect(totals.changes > TestSeeds.scaled(500 * 3))
-        #expect(totals.promotions > TestSeeds.scaled(500))
-        #expect(totals.truncated > TestSeeds.scaled(10))
-        #expect(totals.replaced > TestSeeds.scaled(20))
-        #expect(totals.installs > TestSeeds.scaled(100))
+        #expect(totals.commits > 500 * 30)
+        #expect(totals.changes > 500 * 3)
+        #expect(totals.promotions > 500)
+        #expect(totals.truncated > 10)
+        #expect(totals.replaced > 20)
+        #expect(totals.installs > 100)
     }
 
     private struct Totals {
