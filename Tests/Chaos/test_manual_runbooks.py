@@ -64,7 +64,8 @@ def assert_healthy(site, bodies):
 
 
 def test_every_section_has_a_test():
-    assert {int(name.split("_")[2]) for name in globals() if name.startswith("test_runbook_")} == set(RUNBOOKS)
+    names = [*globals(), *vars(TestRoutineWork)]
+    assert {int(name.split("_")[2]) for name in names if name.startswith("test_runbook_")} == set(RUNBOOKS)
     # test_discovery.py and test_pods.py in Tests/Clients cover the sections about discovery, which have no commands.
     without_commands = {
         "Find the nodes through DNS", "Find the nodes by their pod names", "Upgrades", "Sizing", "Production checklist"}
@@ -74,20 +75,65 @@ def test_every_section_has_a_test():
     assert len(CLUSTERING.keys() - without_commands) == 4
 
 
-def test_nodes_are_restarted_added_and_removed(site):
-    site.run(*CLUSTERING["Restart one node at a time"])
-    site.prepare_fourth_node()
-    site.run(*CLUSTERING["Add a node"])
-    assert "warren-4" in site.shell(1, "warren cluster status")
-    site.run(*CLUSTERING["Remove a node"])
-    assert members(site) == {"warren-1", "warren-2", "warren-3"}
-    assert_healthy(site, FIRST)
+class TestRoutineWork:
+    """These procedures leave the same three nodes intact, so they follow each other on one cluster."""
 
+    @pytest.fixture(scope="class")
+    def shared_site(self, tmp_path_factory):
+        site = Site(tmp_path_factory.mktemp("site"))
+        try:
+            site.set_up()
+            yield site
+        finally:
+            site.remove()
 
-def test_runbook_1_replaces_a_disk(site):
-    site.kill(3)
-    site.run(*RUNBOOKS[1])
-    assert_healthy(site, FIRST)
+    @pytest.fixture
+    def site(self, shared_site):
+        # The previous test has killed the first node and taken all messages.
+        shared_site.shell(1, f"systemctl start; {READY}; until warren status; do sleep 0.1; done")
+        shared_site.shell(2, "rm -rf /mnt/new; mkdir /mnt/new")
+        publish(shared_site, FIRST)
+        return shared_site
+
+    def test_runbook_1_replaces_a_disk(self, site):
+        site.kill(3)
+        site.run(*RUNBOOKS[1])
+        assert_healthy(site, FIRST)
+
+    @pytest.mark.parametrize("is_a_node_down", [pytest.param(False, marks=pytest.mark.long), True])
+    def test_runbook_3_moves_a_directory(self, site, is_a_node_down):
+        copy, start, accept = RUNBOOKS[3]
+        site.run(copy)
+        site.shell(2, "rm -r /var/lib/warren; mv /mnt/new /var/lib/warren")
+        if is_a_node_down:
+            site.kill(3)
+            site.run(accept)
+            site.shell(3, "systemctl start")
+        else:
+            site.run(start)
+        assert_healthy(site, FIRST)
+
+    def test_runbook_4_refills_a_restored_node(self, site):
+        site.shell(2, SAVE)
+        publish(site, LATER)
+        site.shell(2, RESTORE)
+        site.run(*RUNBOOKS[4])
+        assert_healthy(site, FIRST + LATER)
+
+    def test_runbook_8_adds_an_administrator(self, site):
+        site.run(*RUNBOOKS[8])
+        site.shell(1, f"systemctl restart; {READY}")
+        assert "rescue" in site.shell(2, "warren user list --user rescue --password choose-a-password")
+        assert_healthy(site, FIRST)
+
+    def test_nodes_are_restarted_added_and_removed(self, site):
+        site.run(*CLUSTERING["Restart one node at a time"])
+        site.prepare_fourth_node()
+        site.run(*CLUSTERING["Add a node"])
+        assert "warren-4" in site.shell(1, "warren cluster status")
+        site.run(*CLUSTERING["Remove a node"])
+        assert members(site) == {"warren-1", "warren-2", "warren-3"}
+        assert_healthy(site, FIRST)
 
 
 def test_runbook_2_replaces_a_machine(site):
@@ -98,28 +144,6 @@ def test_runbook_2_replaces_a_machine(site):
     site.run(*rest)
     assert members(site) == {"warren-1", "warren-2", "warren-4"}
     assert_healthy(site, FIRST)
-
-
-@pytest.mark.parametrize("is_a_node_down", [pytest.param(False, marks=pytest.mark.long), True])
-def test_runbook_3_moves_a_directory(site, is_a_node_down):
-    copy, start, accept = RUNBOOKS[3]
-    site.run(copy)
-    site.shell(2, "rm -r /var/lib/warren; mv /mnt/new /var/lib/warren")
-    if is_a_node_down:
-        site.kill(3)
-        site.run(accept)
-        site.shell(3, "systemctl start")
-    else:
-        site.run(start)
-    assert_healthy(site, FIRST)
-
-
-def test_runbook_4_refills_a_restored_node(site):
-    site.shell(2, SAVE)
-    publish(site, LATER)
-    site.shell(2, RESTORE)
-    site.run(*RUNBOOKS[4])
-    assert_healthy(site, FIRST + LATER)
 
 
 def test_runbook_5_recovers_from_one_node(site):
@@ -146,13 +170,6 @@ def test_runbook_7_restores_a_backup(site):
     site.shell(WORKSTATION, backup)
     site.kill(1, 2, 3)
     site.run(*RUNBOOKS[7])
-    assert_healthy(site, FIRST)
-
-
-def test_runbook_8_adds_an_administrator(site):
-    site.run(*RUNBOOKS[8])
-    site.shell(1, f"systemctl restart; {READY}")
-    assert "rescue" in site.shell(2, "warren user list --user rescue --password choose-a-password")
     assert_healthy(site, FIRST)
 
 

@@ -115,7 +115,7 @@ def machine(tmp_path):
 
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory):
-    """The package of this release, and the same with a later release's number."""
+    """The package of this release, and a small one with a later release's number."""
     place = tmp_path_factory.mktemp("packages")
     # Even the fastest level of xz takes seconds at every installation.
     quick = {"DPKG_DEB_COMPRESSOR_TYPE": "none"}
@@ -127,6 +127,10 @@ def packages(tmp_path_factory):
     assert done.returncode == 0, done.stderr
     assert done.stdout.strip() == str(first)
     assert run("dpkg-deb", "--raw-extract", first, tree).returncode == 0
+    # The time of an installation grows with the package's size, and its scripts need neither of these.
+    (tree / "usr/bin/warren-simulator").unlink()
+    assert run("strip", tree / "usr/bin/warren").returncode == 0
+    assert run("dpkg-deb", "-Znone", "--build", tree, place / "small.deb").returncode == 0
     control = tree / "DEBIAN/control"
     control.write_text(re.sub("^Version: .*", "Version: 99.0", control.read_text(), flags=re.MULTILINE))
     (place / "release").write_bytes(b"99.0".ljust(64, b"\0"))
@@ -134,6 +138,12 @@ def packages(tmp_path_factory):
     assert done.returncode == 0, done.stderr
     assert run("dpkg-deb", "-Znone", "--build", tree, second).returncode == 0
     return first, second
+
+
+@pytest.fixture
+def small_package(packages):
+    """The package of this release without the simulator and symbols, for the tests of its scripts."""
+    return packages[0].with_name("small.deb")
 
 
 def test_the_package_says_what_it_has_and_needs(packages):
@@ -217,8 +227,8 @@ def test_messages_outlive_upgrade_removal_and_purge(packages, machine):
     assert "hello" in served(["queue", "peek", "kept"])[0]
 
 
-def test_an_upgrade_restarts_a_node_only_where_it_is_alone(packages, machine):
-    first, second = packages
+def test_an_upgrade_restarts_a_node_only_where_it_is_alone(small_package, packages, machine):
+    first, second = small_package, packages[1]
     machine.install(first)
     machine.write("/run/active", "")
     machine.asked()
@@ -236,12 +246,12 @@ def test_an_upgrade_restarts_a_node_only_where_it_is_alone(packages, machine):
     assert machine.asked() == []
 
 
-def test_an_upgrade_restarts_no_member_however_its_cluster_was_formed(packages, machine, node):
+def test_an_upgrade_restarts_no_member_however_its_cluster_was_formed(small_package, machine, node):
     def requests_with(variables):
         assert "rejects the configuration" not in machine.configure_beside_service(variables)
         return machine.asked()
 
-    machine.install(packages[0])
+    machine.install(small_package)
     secret = {"WARREN_CLUSTER_SECRET": "s" * 32, "WARREN_MANAGEMENT_TCP_PORT": str(free_port())}
     assert requests_with(secret | {
         "WARREN_CLUSTER_FORMATION_PEER_DISCOVERY_BACKEND": "dns", "WARREN_CLUSTER_FORMATION_DNS_HOSTNAME": "localhost",
@@ -263,8 +273,8 @@ def test_an_upgrade_restarts_no_member_however_its_cluster_was_formed(packages, 
     assert requests_with(founder) == []
 
 
-def test_the_check_of_an_upgrade_gets_only_the_settings_of_the_service(packages, machine):
-    machine.install(packages[0])
+def test_the_check_of_an_upgrade_gets_only_the_settings_of_the_service(small_package, machine):
+    machine.install(small_package)
     machine.write("/usr/bin/warren", RECORDER)
     settings = {
         "WARREN_DEFAULT_PASS": "two lines\nTZ=UTC", "WARREN_CLUSTER_NAME": "-u PATH $(id) 'a' \\n",
@@ -287,8 +297,8 @@ def test_the_check_of_an_upgrade_gets_only_the_settings_of_the_service(packages,
     assert machine.asked() == ["try-restart"]
 
 
-def test_an_upgrade_notices_a_file_that_the_service_cannot_read(packages, machine, node):
-    machine.install(packages[0])
+def test_an_upgrade_notices_a_file_that_the_service_cannot_read(small_package, machine, node):
+    machine.install(small_package)
     machine.write("/etc/warren/secret", "s" * 32)
     variables = {"WARREN_CLUSTER_SECRET_FILE": "/etc/warren/secret"}
     variables["WARREN_MANAGEMENT_TCP_PORT"] = str(node().http)
@@ -301,8 +311,8 @@ def test_an_upgrade_notices_a_file_that_the_service_cannot_read(packages, machin
     assert machine.asked() == []
 
 
-def test_an_upgrade_prints_no_control_characters_from_the_service(packages, machine):
-    machine.install(packages[0])
+def test_an_upgrade_prints_no_control_characters_from_the_service(small_package, machine):
+    machine.install(small_package)
     # The second sequence is plain text, which the `echo` of dash would turn into an escape character.
     said = machine.configure_beside_service({"WARREN_HEARTBEAT": "bold\x1b[1m \\033[1m \x9b1m"})
     assert "rejects the configuration" in said and "bold" in said

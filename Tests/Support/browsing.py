@@ -3,7 +3,7 @@ import json
 import shutil
 
 import pytest
-from local_cluster import OFFSET, exchange, run
+from local_cluster import NODES, OFFSET, exchange, run
 from selenium import webdriver
 from selenium.common import exceptions
 from selenium.webdriver.common.by import By
@@ -193,7 +193,8 @@ class Page:
 def chromium(*arguments, logs=False):
     """Yields a headless browser for a fixture, and quits it afterwards."""
     options = webdriver.ChromeOptions()
-    for option in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", *arguments):
+    # Without --disable-gpu, a machine that has no graphics card emulates one.
+    for option in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", *arguments):
         options.add_argument(option)
     if logs:
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
@@ -203,7 +204,7 @@ def chromium(*arguments, logs=False):
     driver.quit()
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def browser():
     if not shutil.which("chromium"):
         pytest.skip("there is no chromium")
@@ -212,11 +213,14 @@ def browser():
 
 @pytest.fixture
 def page(browser):
-    """A new tab, in which nobody is logged in."""
+    """A new tab, in which nobody is logged in and no choice is remembered."""
     first = browser.current_window_handle
     browser.switch_to.new_window("tab")
     page = Page(browser)
     page.errors()
+    for node in NODES:
+        origin = {"origin": page.address(node).rstrip("/"), "storageTypes": "local_storage"}
+        browser.execute_cdp_cmd("Storage.clearDataForOrigin", origin)
     yield page
     for tab in set(browser.window_handles) - {first}:
         browser.switch_to.window(tab)
