@@ -68,7 +68,8 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     ///   - onRelocation: reports entries that compaction has moved. Before answering the next `isLive`, the receiver
     ///     must switch to each new location, or release it if the entry is no longer needed.
     ///   - onRetirement: reports segments that compaction has removed, for `LogReader.forget`.
-    ///   - onSpaceChange: reports changes of ``Primitives/LogSpace``. While a write waits for space, `oldestUnfinishedSync` grows.
+    ///   - onSpaceChange: reports changes of ``Primitives/LogSpace``. While a write waits for space,
+    ///     `oldestUnfinishedSync` grows.
     ///   - relocationRate: the limit on copying, in bytes per second, unless `NodeLog.isReclamationUrgent`.
     ///   - scrub: configures the background verification of sealed segments.
     ///   - onScrub: called for each segment in which the scrub found a problem.
