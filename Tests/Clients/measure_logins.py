@@ -11,6 +11,7 @@ import tempfile
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
+from builds import build_at, remark
 from login_service import LoginService
 from protocols import PROTOCOLS, AMQPClient, publish
 from single import Node
@@ -64,6 +65,7 @@ def main() -> None:
         chain = ["auth_backends.1=internal", "auth_backends.2=http"]
         node = Node(pathlib.Path(directory), *chain, *service.settings, *timeouts)
         try:
+            print(remark(build_at(node.amqp)))
             node.put("queues/%2F/q", {"durable": True, "arguments": {"x-max-length": 100}})
             client = PROTOCOLS[0].open(node.amqp).log_in()
             print(f"usual: p99 {confirm_latency(client, options.seconds):.2f} ms, {resident_mib(node)} MiB")

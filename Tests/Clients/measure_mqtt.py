@@ -24,9 +24,11 @@ from collections.abc import Iterable, Iterator
 import pika
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
+from builds import remark
 from mqtt_clients import MQTTCluster, metric
 from mqtt_wire import CONNACK, DISCONNECT, MQTT, SUBACK, connect_packet, packet, subscribe_packet
 from peers import Broker
+from single import own_build
 from waiting import wait_for
 
 # A client's port, and the packets that it sends when its socket is connected.
@@ -212,6 +214,7 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
     if arguments.clients + 100 > files:
         parser.error(f"this process may open only {files} files")
+    print(remark(own_build()))
     for is_persistent in (False, True) if arguments.clients else ():
         with new_cluster() as cluster:
             cluster[0].declare("orders")

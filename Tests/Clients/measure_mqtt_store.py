@@ -19,10 +19,12 @@ import time
 from collections.abc import Callable, Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
+from builds import remark
 from measure_mqtt import Fleet
 from mqtt_clients import MQTTCluster, Site
 from mqtt_loads import peak_mebibytes, publish_all, slow_reader
 from mqtt_wire import MQTT, PUBACK, SUBACK, Will, connect_packet, subscribe_packet
+from single import own_build
 from waiting import wait_for
 
 SETTINGS = ("vm_memory_high_watermark.absolute=256MiB", "event_loops=1", "shards=1",
@@ -211,6 +213,7 @@ def main() -> None:
         parser.error(f"unknown loads: {', '.join(sorted(unknown))}")
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    print(remark(own_build()))
     print("     stall       peak     time  load")
     failures = 0
     for name in arguments.loads or LOADS:

@@ -1,5 +1,23 @@
-"""What the commands that print a measurement say about the kind of build."""
+"""The kind of build of a broker, which a measurement has to name. Standard library only."""
 import re
+
+from wire import HEADER, Wire
+
+FASTER = {"debug": "--quick", "demo": "--quick", "quick": "--full"}
+
+
+def build_at(port):
+    """The kind of build of the broker at this AMQP port. It is empty for other brokers and for older releases."""
+    wire = Wire(port)
+    with wire.socket:
+        wire.send(HEADER)
+        found = re.search(rb"\x05buildS\0\0\0(.)", start := wire.frame()[2], re.DOTALL)
+    return start[found.end():][:found[1][0]].decode() if found else ""
+
+
+def remark(build):
+    advice = f" 'Cluster/build {FASTER[build]}' makes a faster one." if build in FASTER else ""
+    return f"The broker is a {build} build.{advice}" if build else "The broker does not report its kind of build."
 
 
 def names_the_build(output):

@@ -5,11 +5,13 @@ import pathlib
 import random
 import socket
 import subprocess
+import tempfile
 import time
 import urllib.error
 
 import pika
 
+from builds import build_at
 from http_requests import json_request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -76,3 +78,13 @@ class Node:
         self.process.kill()
         self.process.wait()
         self.log.close()
+
+
+def own_build():
+    """The kind of build of BINARY, which only a running node reports."""
+    with tempfile.TemporaryDirectory() as directory:
+        node = Node(pathlib.Path(directory))
+        try:
+            return build_at(node.amqp)
+        finally:
+            node.stop()

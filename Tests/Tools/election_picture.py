@@ -14,6 +14,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Support"))
 from browsing import chromium
 from local_cluster import ROOT, run
 from local_ui import LocalPage
+from single import own_build
 
 PICTURE = ROOT / "docs/images/local-ui-election.png"
 ATTEMPTS = 10
@@ -63,6 +64,8 @@ def take_picture(page: LocalPage) -> None:
 
 def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
+    if (build := own_build()) in ("demo", "debug"):
+        sys.exit(f"The times of a {build} build are not published; run Cluster/build --quick first.")
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as cleanup:
         os.environ["WARREN_CLUSTER_DIR"] = directory
         cleanup.callback(run, "Cluster/down", check=False)

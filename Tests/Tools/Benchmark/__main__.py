@@ -7,6 +7,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+from builds import remark
+
 from . import programs, system, tables
 from .clusters import Clusters
 from .loads import Driver
@@ -41,8 +43,8 @@ def main() -> bool:
     for name in options.names:
         if name in SECTIONS:
             print(f"\n## {name}\n\n{tables.table(SECTIONS[name], results) or 'Not measured.'}")
-    for build in sorted(results.slow_builds()):
-        print(f"\nWarren was a {build} build, which is slow. 'Cluster/build --quick' makes a faster one.")
+    for build in sorted({run.build for case in cases for run in results.series(case.name, "warren") if run.build}):
+        print(f"\n{remark(build)}")
     if options.write:
         for page in (programs.ROOT / "docs/benchmarks.md", programs.ROOT / "README.md"):
             page.write_text(tables.rewrite(page.read_text(), results))

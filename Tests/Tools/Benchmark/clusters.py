@@ -34,13 +34,6 @@ class Contestant:
         nodes = self.cluster.nodes + (self.target.nodes if self.target else [])
         return [node.process.pid for node in nodes if node.process]
 
-    def build(self) -> str:
-        """Warren's kind of build. It is empty for other brokers, and for releases that do not report it."""
-        if not isinstance(self.cluster, WarrenCluster):
-            return ""
-        with self.cluster[0].connect() as connection:
-            return connection._impl.server_properties.get("build", "")
-
     def suspend(self) -> None:
         """Warren reclaims and scrubs its log long after a run. The peers would take seconds to recover from a pause."""
         if isinstance(self.cluster, WarrenCluster):

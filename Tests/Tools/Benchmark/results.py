@@ -36,10 +36,6 @@ class Results:
     def series(self, case: str, broker: str) -> list[Run]:
         return [run for run in self.runs if (run.case, run.broker) == (case, broker)]
 
-    def slow_builds(self) -> set[str]:
-        """The kinds of build among the runs whose figures must not be published."""
-        return {run.build for run in self.runs} & {"demo", "debug"}
-
     def begin(self, planned: Run, resume: bool) -> int:
         """Forgets the earlier runs of a series, unless it can be resumed. Returns how many remain."""
         earlier = self.series(planned.case, planned.broker)

@@ -3,6 +3,9 @@ import time
 import traceback
 from dataclasses import dataclass, replace
 
+from builds import build_at
+from peers import WarrenCluster
+
 from . import failover, loads, scale, shovel, system
 from .clusters import Clusters, Contestant
 from .plan import SECTIONS, Case, Setup, turns
@@ -59,7 +62,8 @@ class Runner:
             if not contestant.is_warm:
                 loads.measure(replace(self.driver, seconds=self.driver.warmup), contestant, Case("warm-up"))
                 contestant.is_warm = True
-        run.build = contestant.build()
+        if isinstance(contestant.cluster, WarrenCluster):
+            run.build = build_at(contestant.cluster[0].amqp)
         others = [process for one in waiting for process in one.processes]
         system.await_rest(others + contestant.processes, self.driver.directory)
         before, began = system.cpu_seconds(others), time.monotonic()

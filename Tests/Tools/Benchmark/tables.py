@@ -99,7 +99,7 @@ def behind(results: Results) -> str:
 
 def rewrite(page: str, results: Results) -> str:
     """Replaces each marked table for which there are results."""
-    if slow := results.slow_builds():
+    if slow := {run.build for run in results.runs} & {"demo", "debug"}:
         raise RunFailed(f"{results.path} has runs of a {min(slow)} build, whose figures are not published")
 
     def replacement(match: re.Match[str]) -> str:

@@ -46,6 +46,16 @@ import Testing
         #expect(!comparison.text.contains("REGRESSION") && !comparison.text.contains("elections"))
     }
 
+    @Test func anotherKindOfBuildGetsAWarning() throws {
+        var (demo, quick) = (report([20]), report([10]))
+        demo.trials[0].server.build = "demo"
+        quick.trials[0].server.build = "quick"
+        let comparison = try compare(quick, with: demo)
+        #expect(comparison.isFine)
+        #expect(comparison.text.hasSuffix("the baseline measured a demo build, and this run a quick build."))
+        #expect(try !compare(quick, with: quick).text.contains("Warning"))
+    }
+
     @Test func aSlowerMedianIsARegression() throws {
         let before = report([100, 100, 200])
         #expect(try compare(report([130, 130, 200]), with: before).isFine)

@@ -45,6 +45,8 @@ package struct FailoverBaseline: Decodable, Sendable {
     package var size: Int
     /// Queues besides the one that was measured.
     package var idle_queues: Int
+    /// The broker's kind of build. Older files and other brokers lack it.
+    package var server_build: String?
     package var summary: Summary
 }
 
@@ -85,6 +87,8 @@ package struct FailoverComparison: Sendable {
     let lines: [Line]
     private let title: String
     private let tolerance: Tolerance
+    /// Set if the brokers were different kinds of build, which can hide a regression or feign one.
+    private var buildWarning: String?
 
     /// Compares each fault of the cluster under test with the same fault in the baseline, if the baseline has it.
     ///
@@ -130,6 +134,9 @@ package struct FailoverComparison: Sendable {
             lines += Self.lines("all elections", before, now, tolerance)
         }
         self.lines = lines
+        if let before = baseline.server_build, let now = report.server.build, before != now {
+            buildWarning = "Warning: the baseline measured a \(before) build, and this run a \(now) build."
+        }
     }
 
     private static func lines(
@@ -157,6 +164,6 @@ package struct FailoverComparison: Sendable {
         let head =
             "Fault \(title) compared with the baseline (tolerance for the median: "
             + "\(tolerance.percent.fixed(0)) % + \(tolerance.floor.fixed(0)) ms):"
-        return ([head] + lines.map { "  " + $0.text }).joined(separator: "\n")
+        return ([head] + lines.map { "  " + $0.text } + [buildWarning].compactMap(\.self)).joined(separator: "\n")
     }
 }

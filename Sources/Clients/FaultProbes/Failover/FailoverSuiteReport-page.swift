@@ -46,7 +46,7 @@ extension FailoverSuiteReport {
             charts += distribution(
                 of: run, prefix: "\(run.options.title), \(broker(run)). ", width: Chart.wide)
         }
-        return Chart.document(heading: result, charts)
+        return Chart.document(heading: [result, buildRemark].compactMap(\.self).joined(separator: " "), charts)
     }
 
     private var facts: [(name: String, value: String)] {
