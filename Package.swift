@@ -377,8 +377,9 @@ if let only = Context.environment["WARREN_TEST_TARGET"] {
     var needed: Set<String> = []
     var pending = only.split(separator: ",").map(String.init)
     while let name = pending.popLast() {
-        guard needed.insert(name).inserted, let target = package.targets.first(where: { $0.name == name }) else {
-            continue
+        guard needed.insert(name).inserted else { continue }
+        guard let target = package.targets.first(where: { $0.name == name }) else {
+            fatalError("error: Package.swift has no target '\(name)'")
         }
         for case .byNameItem(let dependency, _) in target.dependencies { pending.append(dependency) }
     }

@@ -133,9 +133,8 @@ prepare_python() {
         $python -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || python=python3
         $python -m venv "$venv"
     fi
-    touch "$venv/requirements.txt"
     missing=$(grep -E "^(${names// /|})[>=]" "$ROOT/Tests/Clients/requirements.txt" |
-        grep -vxFf "$venv/requirements.txt") || return 0
+        grep -vxFf <(cat "$venv/requirements.txt" 2>/dev/null)) || return 0
     "$venv/bin/pip" install -q --disable-pip-version-check -r <(echo "$missing") &&
         echo "$missing" >>"$venv/requirements.txt"
 }

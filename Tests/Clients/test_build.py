@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 import pytest
+from builds import FASTER, build_at
 from local_cluster import amqp_port
 from single import BINARY, ROOT
 
@@ -53,7 +54,7 @@ class Checkout:
         clean = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
         return subprocess.run(
             [self.root / script, *arguments], env=clean | {"PATH": f"{self.root}/bin:{clean['PATH']}"},
-            capture_output=True, text=True, timeout=60)
+            cwd=self.root, capture_output=True, text=True, timeout=60)
 
     def builds(self):
         return (self.root / "calls").read_text().splitlines()
@@ -110,6 +111,15 @@ def test_a_build_names_the_nodes_that_keep_the_previous_kind(checkout):
     assert "running nodes" not in checkout.run("Cluster/build").stderr
 
 
+def fail_the_build(checkout, *arguments):
+    """Calls Tests/run, which gets as far as its build."""
+    (checkout.root / "broken").touch()
+    (checkout.root / ".build/venv/bin").mkdir(parents=True)
+    checkout.add_tools({"dpkg-query": "#!/bin/sh\necho ok installed", "../.build/venv/bin/pip": "#!/bin/sh"})
+    done = checkout.run("Tests/run", *arguments)
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "0 passed, 1 failed, 0 skipped"), done.stderr
+
+
 @pytest.mark.parametrize("arguments, build", [
     ("core", "only=warren,Simulator,LogStoreTests,RaftTests,QuorumQueueTests demo"),
     ("simulation", "--product warren-simulator -debug-info-format none only= quick"),
@@ -119,12 +129,15 @@ def test_a_build_names_the_nodes_that_keep_the_previous_kind(checkout):
     ("--debug Tests/UnitTests/RaftTests", "only=RaftTests debug")])
 def test_tests_build_only_what_they_need(checkout, arguments, build):
     assert checkout.run("Cluster/demo").returncode == 0
-    (checkout.root / "broken").touch()
-    (checkout.root / ".build/venv/bin").mkdir(parents=True)
-    checkout.add_tools({"dpkg-query": "#!/bin/sh\necho ok installed", "../.build/venv/bin/pip": "#!/bin/sh"})
-    done = checkout.run("Tests/run", *arguments.split())
-    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "0 passed, 1 failed, 0 skipped"), done.stderr
+    fail_the_build(checkout, *arguments.split())
     assert len(checkout.builds()) == 2 and checkout.builds()[1].endswith(build)
+
+
+def test_the_core_builds_nothing_for_the_cluster_of_another_executable(checkout):
+    (checkout.root / ".cluster/node-1").mkdir(parents=True)
+    (checkout.root / ".cluster/node-1/warren.conf").touch()
+    fail_the_build(checkout, "core")
+    assert checkout.kinds() == ["demo"]
 
 
 @pytest.mark.parametrize("arguments, reason", [
@@ -194,14 +207,14 @@ def test_ctrl_c_ends_the_simulator():
 
 def test_bench_names_the_kind_of_build(connect):
     build = connect()._impl.server_properties["build"]
-    faster = {"debug": "--quick", "demo": "--quick", "quick": "--full", "full": None}[build]
+    assert build in ["full", *FASTER] and build_at(amqp_port(1)) == build
     done = subprocess.run(
         [BINARY, "bench", "--amqp", f"amqp://127.0.0.1:{amqp_port(1)}", "--rate", "100", "--seconds", "0.2",
          "--warmup", "0"], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.splitlines()[0].endswith(f"({build} build)")
     assert re.findall(r"'Cluster/build (--\w+)' makes a faster one", " ".join(done.stdout.split())) == (
-        [faster] if faster else [])
+        [FASTER[build]] if build in FASTER else [])
 
 
 def planned_runs(lanes, *options):

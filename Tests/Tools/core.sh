@@ -29,6 +29,8 @@ build_core() {
 
 # The load that Cluster/demo leaves running takes more than a processor on a demo build.
 pause_local_load() {
+    # Without an executable, Cluster/load would build one.
+    [[ -n ${WARREN_BINARY:-} || -x $built/warren ]] || return 0
     [[ $(Cluster/load --format json 2>/dev/null) == *'"running":true'* ]] || return 0
     echo "switching the local cluster's load off until the tests have ended"
     Cluster/load off >/dev/null || true
@@ -39,7 +41,7 @@ resume_local_load() { [ "${has_paused_load:-no}" = no ] || Cluster/load on >/dev
 
 # simulate_briefly SEEDS: begins as much simulation as suits a build that is not optimized.
 simulate_briefly() {
-    begin seeds when_idle run_seeds seeds "$simulator" --seeds "$1" --for 8s
+    begin seeds when_idle run_seeds seeds simulate --seeds "$1" --for 8s
     begin planted when_idle run_planted_bugs "$CORE_BUG"
 }
 
@@ -74,7 +76,7 @@ run_core() {
     rm -f "$logs"/{conformance-core,chaos-core,seeds}
     WARREN_PORT_OFFSET=$offset begin conformance run_suite conformance core "${CORE_CONFORMANCE[@]}"
     WARREN_PORT_OFFSET=$((offset + 100)) begin chaos run_suite chaos core "${CORE_FAULTS[@]}"
-    begin unit when_idle run_packages unit unit_tests_in_turn "${CORE_UNIT_TESTS[@]}"
+    begin unit when_idle run_packages unit-core unit_tests_in_turn "${CORE_UNIT_TESTS[@]}"
     simulate_briefly $CORE_SEEDS
     finish_with_progress
     check_skips "$logs"/*.xml

@@ -78,7 +78,7 @@ def record(reports: list[str]) -> None:
     for report in reports:
         for path, _, seconds in cases(report):
             if path.startswith(CONFORMANCE):
-                measured[CONFORMANCE] = float(ElementTree.parse(report).getroot()[0].get("time", 0))
+                measured[CONFORMANCE] += float(ElementTree.parse(report).getroot()[0].get("time", 0))
                 break
             measured[path] += seconds
     durations = recorded() | {path: round(seconds) for path, seconds in measured.items()}
