@@ -8,12 +8,19 @@ package struct ConfirmLedger: Sendable {
     /// For each publish, the number of queues yet to answer and the flags below. The first is publish `base`.
     private var pending = Ring<UInt32>()
     private var base: UInt64 = 1
+    /// The publishes in `pending` that were answered out of order.
+    private var answeredCount = 0
+    /// The unanswered publishes below `base`. They were taken out of `pending`, so that it need not keep later ones.
+    private var stragglers: [UInt64: UInt32] = [:]
+    private var completedStragglers: [UInt64] = []
     /// Publishes that became complete since the last `drain` and were not the oldest then; in order of completion.
     private var completed: [ClosedRange<UInt64>] = []
     private var frontCompleted = false
     /// Publishes answered by `basic.ack`.
     package private(set) var confirmedCount: UInt64 = 0
 
+    /// The most answered publishes that `pending` keeps, unless they are fewer than seven eighths of it.
+    private static let answeredLimit = 1_024
     private static let answered: UInt32 = 1 << 31
     /// At least one queue has answered without being deleted first.
     private static let stored: UInt32 = 1 << 30
@@ -25,10 +32,11 @@ package struct ConfirmLedger: Sendable {
     package init() {}
 
     package var next: UInt64 { base + UInt64(pending.count) }
-    package var unconfirmed: Int { pending.count }
+    package var unconfirmed: Int { pending.count - answeredCount + stragglers.count }
     /// Every publish below this number is answered.
-    package var oldest: UInt64 { base }
-    package var hasAnswers: Bool { frontCompleted || !completed.isEmpty }
+    package var oldest: UInt64 { stragglers.isEmpty ? base : stragglers.keys.min() ?? base }
+    func isAnswered(_ tag: UInt64) -> Bool { tag < base && (stragglers.isEmpty || stragglers[tag] == nil) }
+    package var hasAnswers: Bool { frontCompleted || !completed.isEmpty || !completedStragglers.isEmpty }
 
     /// Records a publish routed to `targets` queues and returns its number. Without targets it is complete immediately.
     @discardableResult package mutating func publish(targets: Int) -> UInt64 {
@@ -40,7 +48,7 @@ package struct ConfirmLedger: Sendable {
 
     /// Makes an incomplete publish wait for one more answer.
     mutating func addTarget(to tag: UInt64) {
-        if tag >= base && tag < next { pending[Int(tag - base)] += 1 }
+        if tag >= base && tag < next { pending[Int(tag - base)] += 1 } else { stragglers[tag]? += 1 }
     }
 
     /// One queue has answered the publishes of `tags`.
@@ -48,6 +56,7 @@ package struct ConfirmLedger: Sendable {
     /// - Parameter isStored: false when the queue was deleted instead. A publish that no queue stored is unroutable.
     package mutating func applied(_ tags: ClosedRange<UInt64>, isStored: Bool = true) {
         let flag = isStored ? ConfirmLedger.stored : 0
+        if tags.lowerBound < base { applied(toStragglers: tags.lowerBound...min(tags.upperBound, base - 1), flag) }
         var run: ClosedRange<UInt64>?
         for tag in tags where tag >= base && tag < next {
             let index = Int(tag - base)
@@ -65,15 +74,28 @@ package struct ConfirmLedger: Sendable {
         if let open = run { complete(open) }
     }
 
+    @inline(never)
+    private mutating func applied(toStragglers tags: ClosedRange<UInt64>, _ flag: UInt32) {
+        for tag in tags {
+            guard let state = stragglers[tag], state & ConfirmLedger.countMask > 0 else { continue }
+            stragglers[tag] = (state - 1) | flag
+            if state & ConfirmLedger.countMask == 1 { completedStragglers.append(tag) }
+        }
+    }
+
     /// Marks the publish `tag` as refused. It is answered once all its queues have answered, with the first reason.
     package mutating func refuse(_ tag: UInt64, _ reason: PublishOutcome.Reason) {
-        guard tag >= base && tag < next, pending[Int(tag - base)] & ConfirmLedger.reasonMask == 0 else { return }
-        pending[Int(tag - base)] |= UInt32(reason.rawValue) << ConfirmLedger.reasonShift
+        let isPending = tag >= base && tag < next
+        guard let state = isPending ? pending[Int(tag - base)] : stragglers[tag], state & ConfirmLedger.reasonMask == 0
+        else { return }
+        let refused = state | UInt32(reason.rawValue) << ConfirmLedger.reasonShift
+        if isPending { pending[Int(tag - base)] = refused } else { stragglers[tag] = refused }
     }
 
     /// Marks all publishes as refused that some queue has yet to answer.
     mutating func refuseIncomplete(_ reason: PublishOutcome.Reason) {
         for tag in base..<next where pending[Int(tag - base)] & ConfirmLedger.countMask > 0 { refuse(tag, reason) }
+        for (tag, state) in stragglers where state & ConfirmLedger.countMask > 0 { refuse(tag, reason) }
     }
 
     private static func outcome(_ state: UInt32) -> PublishOutcome {
@@ -84,7 +106,7 @@ package struct ConfirmLedger: Sendable {
     }
 
     private mutating func complete(_ tags: ClosedRange<UInt64>) {
-        if tags.lowerBound == base {
+        if tags.lowerBound == base && stragglers.isEmpty {
             frontCompleted = true
         } else if let last = completed.last, last.upperBound + 1 == tags.lowerBound {
             completed[completed.count - 1] = last.lowerBound...tags.upperBound
@@ -95,20 +117,39 @@ package struct ConfirmLedger: Sendable {
 
     /// Emits the answers for all completed publishes.
     package mutating func drain(_ emit: (ConfirmAnswer) -> Void) {
-        drainFront(emit)
+        for tag in completedStragglers {
+            if let state = stragglers.removeValue(forKey: tag) { answerSingly(tag, state, emit) }
+        }
+        if !completedStragglers.isEmpty { completedStragglers = [] }
+        // An answer for a range would also cover the stragglers.
+        if stragglers.isEmpty { drainFront(emit) }
         frontCompleted = false
         guard !completed.isEmpty else { return }
         for range in completed where range.upperBound >= base {
             for tag in max(range.lowerBound, base)...range.upperBound {
                 let index = Int(tag - base)
                 guard pending[index] & ConfirmLedger.answered == 0 else { continue }
-                let outcome = ConfirmLedger.outcome(pending[index])
-                if outcome.isAck { confirmedCount += 1 }
-                emit(ConfirmAnswer(tags: tag...tag, outcome: outcome))
+                answerSingly(tag, pending[index], emit)
                 pending[index] |= ConfirmLedger.answered
+                answeredCount += 1
             }
         }
         completed.removeAll(keepingCapacity: true)
+        if answeredCount > ConfirmLedger.answeredLimit && answeredCount > pending.count / 8 * 7 { dropAnswered() }
+    }
+
+    private mutating func answerSingly(_ tag: UInt64, _ state: UInt32, _ emit: (ConfirmAnswer) -> Void) {
+        let outcome = ConfirmLedger.outcome(state)
+        if outcome.isAck { confirmedCount += 1 }
+        emit(ConfirmAnswer(tags: tag...tag, outcome: outcome))
+    }
+
+    /// Advances `base` past all answered publishes, and keeps the unanswered ones before it as stragglers.
+    private mutating func dropAnswered() {
+        while answeredCount > 0, let state = pending.popFirst() {
+            if state & ConfirmLedger.answered == 0 { stragglers[base] = state } else { answeredCount -= 1 }
+            base += 1
+        }
     }
 
     private mutating func drainFront(_ emit: (ConfirmAnswer) -> Void) {
@@ -120,7 +161,10 @@ package struct ConfirmLedger: Sendable {
                 pending.popFirst()
                 base += 1
             } while pending.first == state
-            guard state & ConfirmLedger.answered == 0 else { continue }
+            guard state & ConfirmLedger.answered == 0 else {
+                answeredCount -= Int(base - first)
+                continue
+            }
             var answer = ConfirmAnswer(
                 tags: first...base - 1, outcome: ConfirmLedger.outcome(state), multiple: base - first > 1)
             if answer.isAck { confirmedCount += base - first }

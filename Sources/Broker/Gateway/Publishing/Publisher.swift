@@ -336,7 +336,7 @@ package final class Publisher {
             emit(answer)
             if channel.traced.hasPublishes { channel.noteAnswer(answer) }
         }
-        if timedTag != 0 && timedTag < ledger.oldest {
+        if timedTag != 0 && ledger.isAnswered(timedTag) {
             broker.statistics.confirmTimes.note(broker.node.instant - timedSince)
             timedTag = 0
         }
