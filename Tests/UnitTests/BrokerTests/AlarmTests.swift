@@ -101,6 +101,13 @@ import Topology
                     "/sys/fs/cgroup/memory/d/memory.limit_in_bytes": "12\n",
                 ], 12
             ),
+            (
+                [
+                    "/proc/self/cgroup": "0::/\n", "/sys/fs/cgroup/memory.max": "max\n",
+                    "/sys/fs/cgroup/memory.high": "7\n",
+                ],
+                7
+            ),
             ([:], nil), (["/proc/meminfo": "MemTotal: many\n", "/proc/self/cgroup": "nonsense\n0::\n::"], nil),
         ] as [([String: String], UInt64?)])
     func findsTheMemoryOfTheProcess(files: [String: String], bytes: UInt64?) {

@@ -7,10 +7,14 @@ package enum SystemMemory {
     package static func available(_ read: (String) -> String?) -> UInt64? {
         var least = read("/proc/meminfo").flatMap(total)
         for group in ControlGroup.all(of: "memory", read) {
-            let path = group.directory + (group.isSecondVersion ? "/memory.max" : "/memory.limit_in_bytes")
-            // Version 2 reports `max` instead of a number if there is no limit.
-            guard let limit = read(path).flatMap({ UInt64($0.trimmed) }), limit > 0 else { continue }
-            least = min(least ?? limit, limit)
+            // Above `memory.high`, the kernel throttles the process instead of killing it.
+            for file in group.isSecondVersion ? ["memory.max", "memory.high"] : ["memory.limit_in_bytes"] {
+                // Version 2 reports `max` instead of a number if there is no limit.
+                guard let limit = read("\(group.directory)/\(file)").flatMap({ UInt64($0.trimmed) }), limit > 0 else {
+                    continue
+                }
+                least = min(least ?? limit, limit)
+            }
         }
         return least
     }
