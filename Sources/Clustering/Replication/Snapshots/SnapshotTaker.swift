@@ -104,7 +104,6 @@ final class SnapshotTaker {
         } else if replica.snapshots.writing == nil, !replica.reception.isActive, let state = replica.machine?.state {
             take(replica, state, live: state.liveIndices)
         }
-        if replica.snapshots.writing != nil { replica.snapshots.isDamaged = false }
     }
 
     /// Whether a snapshot can be taken now: none is being written or transferred, and no reader needs the old entries.
@@ -168,6 +167,7 @@ final class SnapshotTaker {
     func snapshotDurable(_ replica: Replica) {
         guard let snapshot = replica.snapshots.writing else { return }
         replica.snapshots.writing = nil
+        replica.snapshots.isDamaged = false
         guard snapshot.index > replica.locations.base else { return }
         // Send the deferred appends first: after compaction, a follower could get these entries only with a snapshot.
         if replica.raft.hasDeferredAppends { shard.flushDeferred(replica) }
