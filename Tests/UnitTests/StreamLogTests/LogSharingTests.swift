@@ -118,6 +118,24 @@ private final class Node {
         #expect(try node.holdsAll())
     }
 
+    @Test func anAlarmFreesAFileWithLessWaste() throws {
+        let node = Node()
+        try node.publish(7)
+        try node.publish(3, to: second)
+        try node.log.retireAll()
+        try node.store.remove(second)
+        _ = try node.store.scrub(byteLimit: 1)
+        #expect(node.links.count == 1)
+        #expect(node.store.freeSpace() == .unfinished && node.store.freeSpace() == .finished)
+        #expect(try node.holdsAll() && node.links.isEmpty)
+    }
+
+    @Test func streamsThatShareTheLogKeepNoneOfIt() throws {
+        let node = Node { ($0.bytesPerLink, $0.percentToShare) = (8_000, SharingPolicy().percentToShare) }
+        for turn in 0..<40 { try node.publish(1, to: turn % 2 == 0 ? first : second) }
+        #expect(try node.holdsAll() && node.links.isEmpty)
+    }
+
     @Test func sparseFilesDoNotPileUpBetweenScrubSteps() throws {
         let node = Node()
         try node.publish(20, padding: 40_000)

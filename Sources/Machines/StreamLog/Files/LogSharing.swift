@@ -19,10 +19,12 @@ package struct SharingPolicy: Sendable {
     package var initialBytes = 4 << 20
     /// The bytes that a stream must have in a log segment, because each link costs three files and a sync.
     package var bytesPerLink = 1 << 20
-    /// The part of the recent log that such streams must fill together.
-    package var percentToShare = 50
+    /// The part of the recent log that the stream must fill alone, so that the file goes when the stream does.
+    package var percentToShare = 90
     /// The part of a log segment that streams must use. Otherwise they copy their data and release the file.
     package var percentToKeep = 50
+    /// The same during a disk alarm.
+    package var percentToKeepInAlarm = 80
     /// The number of scrub steps for which a sparse file stays, because retention may be about to release it.
     package var graceSteps = 5
     /// Whether data that compresses is copied, which saves space.
@@ -51,8 +53,6 @@ struct LogSharing {
         let segment: UInt32
         var positions: Range<Int>
         var bytes: [GroupID: Int] = [:]
-        /// The sum for the streams that have reached `SharingPolicy.bytesPerLink`.
-        var linkableBytes = 0
     }
 
     let policy: SharingPolicy
@@ -76,8 +76,8 @@ struct LogSharing {
         if stream.tail?.name.logSegment == segment { return true }
         return usages.contains { usage in
             guard usage.segment == segment || usage.segment &+ 1 == segment else { return false }
-            return usage.bytes[stream.group, default: 0] >= policy.bytesPerLink
-                && 100 * usage.linkableBytes >= policy.percentToShare * usage.positions.count
+            let bytes = usage.bytes[stream.group, default: 0]
+            return bytes >= policy.bytesPerLink && 100 * bytes >= policy.percentToShare * usage.positions.count
         }
     }
 
@@ -85,11 +85,7 @@ struct LogSharing {
         let end = place.position + size
         let index = usages.firstIndex { $0.segment == place.segment }
         var usage = index.map { usages.remove(at: $0) } ?? Usage(segment: place.segment, positions: end..<end)
-        let before = usage.bytes[group, default: 0]
-        usage.bytes[group] = before + size
-        if before + size >= policy.bytesPerLink {
-            usage.linkableBytes += before >= policy.bytesPerLink ? size : before + size
-        }
+        usage.bytes[group, default: 0] += size
         usage.positions = min(usage.positions.lowerBound, place.position)..<max(usage.positions.upperBound, end)
         if usages.count == Self.usageLimit { usages.removeFirst() }
         usages.append(usage)

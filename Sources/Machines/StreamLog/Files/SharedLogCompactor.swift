@@ -1,13 +1,27 @@
 import Primitives
 
+/// How far the streams have got with freeing space during a disk alarm.
+package enum SpaceRecovery: Sendable {
+    case finished
+    case unfinished
+    /// A file can be freed only after a copy for which the disk has no room.
+    case lacksRoom
+}
+
 /// Frees retired log segments of which streams use too little, by copying that data to ordinary segments.
 final class SharedLogCompactor<D: Disk> {
     /// Sparse files beyond this number get no grace period.
     private static var toleratedCount: Int { 4 }
 
+    private struct FileID: Hashable {
+        let number: UInt32
+        /// The file's only name, if a copy of the directory has turned each link into a file of its own.
+        var name: String?
+    }
+
     /// A log segment and the stream segments that link to it.
     private struct SharedFile {
-        let number: UInt32
+        let id: FileID
         var users: [StoredSegment] = []
         var usedBytes = 0
         var size = 0
@@ -18,10 +32,11 @@ final class SharedLogCompactor<D: Disk> {
     private let writer: SegmentWriter<D>
     private let policy: SharingPolicy
     /// The number of steps for which each sparse file has waited.
-    private var ages: [UInt32: Int] = [:]
+    private var ages: [FileID: Int] = [:]
     /// The streams in which copying has found damage that has not been reported yet.
     var damaged: Set<GroupID> = []
     private(set) var copiedSegments: UInt64 = 0
+    private var lacksRoom = false
 
     init(disk: D, reader: SegmentReader<D>, writer: SegmentWriter<D>, policy: SharingPolicy) {
         self.disk = disk
@@ -35,19 +50,27 @@ final class SharedLogCompactor<D: Disk> {
     /// - Parameters:
     ///   - unopened: the files of streams whose use of log segments is not known yet.
     ///   - isStep: whether the call counts towards `SharingPolicy.graceSteps`.
-    func run(_ streams: [GroupID: StoredStream], unopened: [GroupID: [StreamFileName]], isStep: Bool) {
-        let sparse = sparseFiles(of: streams, except: Set(unopened.values.joined().compactMap(\.logSegment)))
+    ///   - isUrgent: frees files with less waste too, and without a grace period.
+    @discardableResult
+    func run(
+        _ streams: [GroupID: StoredStream], unopened: [GroupID: [StreamFileName]], isStep: Bool, isUrgent: Bool = false
+    ) -> SpaceRecovery {
+        let sparse = sparseFiles(
+            of: streams, except: Set(unopened.values.joined().compactMap(\.logSegment)),
+            percent: isUrgent ? policy.percentToKeepInAlarm : policy.percentToKeep)
         let step = isStep ? 1 : 0
-        ages = Dictionary(uniqueKeysWithValues: sparse.map { ($0.number, ages[$0.number, default: 0] + step) })
+        ages = Dictionary(uniqueKeysWithValues: sparse.map { ($0.id, ages[$0.id, default: 0] + step) })
+        let copied = copiedSegments
+        lacksRoom = false
         var attempts = 0
-        for file in sparse where attempts < 2 {
-            let isDue = ages[file.number, default: 0] > policy.graceSteps
+        for file in sparse where attempts < 2 && !lacksRoom {
+            let isDue = isUrgent || ages[file.id, default: 0] > policy.graceSteps
             guard isDue || sparse.count - attempts > Self.toleratedCount else { continue }
             for segment in file.users { try? segment.stream.refresh(using: reader) }
             let before = file.users.map { ($0.stream, $0.stream.inventory.ranges) }
             if file.users.allSatisfy(isReplaceable) {
                 attempts += 1
-                ages[file.number] = nil
+                ages[file.id] = nil
                 for segment in file.users { guard replace(segment) else { break } }
             }
             for (stream, ranges) in before {
@@ -55,27 +78,40 @@ final class SharedLogCompactor<D: Disk> {
                 if stream.inventory.ranges != ranges { damaged.insert(stream.group) }
             }
         }
+        return lacksRoom ? .lacksRoom : copiedSegments > copied ? .unfinished : .finished
     }
 
     /// Returns the files that are worth freeing, the cheapest first.
-    private func sparseFiles(of streams: [GroupID: StoredStream], except unknown: Set<UInt32>) -> [SharedFile] {
-        var files: [UInt32: SharedFile] = [:]
-        for stream in streams.values {
-            for segment in stream.segments {
-                guard let number = segment.name.logSegment, !unknown.contains(number) else { continue }
-                var file = files.removeValue(forKey: number) ?? SharedFile(number: number)
+    private func sparseFiles(of streams: [GroupID: StoredStream], except unknown: Set<UInt32>, percent: Int)
+        -> [SharedFile]
+    {
+        var users: [UInt32: [StoredSegment]] = [:]
+        for segment in streams.values.flatMap(\.segments) {
+            guard let number = segment.name.logSegment, !unknown.contains(number) else { continue }
+            users[number, default: []].append(segment)
+        }
+        var files: [FileID: SharedFile] = [:]
+        for (number, segments) in users {
+            for segment in segments {
+                var id = FileID(number: number)
+                if segments.count > 1, let link = segment.name.link, (try? disk.linkCount(of: link)) == 1 {
+                    id.name = link
+                }
+                var file = files.removeValue(forKey: id) ?? SharedFile(id: id)
                 file.users.append(segment)
                 file.usedBytes += segment.sharedBytes
                 file.size = max(file.size, segment.logFileSize)
-                files[number] = file
+                files[id] = file
             }
         }
-        var sparse = files.values.filter { 100 * $0.usedBytes <= policy.percentToKeep * $0.size }
-        sparse.removeAll { disk.hasLogSegment($0.number) }
+        var sparse = files.values.filter { 100 * $0.usedBytes <= percent * $0.size }
+        sparse.removeAll { disk.hasLogSegment($0.id.number) }
         for index in sparse.indices {
             sparse[index].users.sort { ($0.name.group, $0.name.sequence) < ($1.name.group, $1.name.sequence) }
         }
-        return sparse.sorted { ($0.usedBytes, $0.number) < ($1.usedBytes, $1.number) }
+        return sparse.sorted {
+            ($0.usedBytes, $0.id.number, $0.id.name ?? "") < ($1.usedBytes, $1.id.number, $1.id.name ?? "")
+        }
     }
 
     /// A damaged segment stays until it is repaired, because a read error may pass and it may be the last copy.
@@ -90,12 +126,19 @@ final class SharedLogCompactor<D: Disk> {
     private func replace(_ segment: StoredSegment) -> Bool {
         let stream = segment.stream
         let firstCopy = stream.nextSequence
-        guard (try? copy(segment)) != nil, isReplaceable(segment) else {
+        var isCopied = true
+        do {
+            try copy(segment)
+        } catch {
+            (isCopied, lacksRoom) = (false, error == .noSpace)
+        }
+        guard isCopied, isReplaceable(segment) else {
             try? writer.delete(from: stream) { $0.name.sequence >= firstCopy }
             return false
         }
+        guard (try? writer.delete(from: stream) { $0 === segment }) != nil else { return false }
         copiedSegments += 1
-        return (try? writer.delete(from: stream) { $0 === segment }) != nil
+        return true
     }
 
     private func copy(_ segment: StoredSegment) throws(DiskFailure) {

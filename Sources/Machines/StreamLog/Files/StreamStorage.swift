@@ -90,4 +90,7 @@ package protocol StreamStorage: AnyObject {
     ///
     /// - Returns: the streams whose inventory has lost offsets.
     func scrub(byteLimit: Int) throws(DiskFailure) -> [GroupID]
+
+    /// Frees some of the log segments that streams keep although they need only a part.
+    func freeSpace() -> SpaceRecovery
 }

@@ -227,6 +227,10 @@ package final class StreamStore<D: Disk>: StreamStorage {
         }
     }
 
+    package func freeSpace() -> SpaceRecovery {
+        compactor.run(streams, unopened: unopened, isStep: false, isUrgent: true)
+    }
+
     package func scrub(byteLimit: Int) throws(DiskFailure) -> [GroupID] {
         if scrubQueue.isEmpty { scrubQueue = try groups().reversed() }
         var budget = byteLimit
