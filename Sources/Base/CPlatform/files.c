@@ -4,8 +4,10 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fs.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -85,6 +87,14 @@ int warren_file_origin(int fd, uint64_t *inode, uint64_t *birth) {
     int isKnown = statx(fd, "", AT_EMPTY_PATH, STATX_BTIME, &extended) == 0 && (extended.stx_mask & STATX_BTIME);
     *birth = isKnown ? (uint64_t)extended.stx_btime.tv_sec * 1000000000u + extended.stx_btime.tv_nsec : 0;
     return 0;
+}
+
+void warren_disable_copy_on_write(int directory) {
+    // Both requests take an int, although their numbers say long.
+    int flags = 0;
+    if (ioctl(directory, FS_IOC_GETFLAGS, &flags) < 0 || (flags & FS_NOCOW_FL)) return;
+    flags |= FS_NOCOW_FL;
+    (void)ioctl(directory, FS_IOC_SETFLAGS, &flags);
 }
 
 int warren_pread(int fd, void *buffer, size_t count, uint64_t offset, size_t *done) {

@@ -319,6 +319,17 @@ package struct NodeLog<D: Disk>: Sendable {
         if let spare { spares.append(spare) }
     }
 
+    /// Deletes the last prepared segment, unless the log is about to need it. Returns whether it has freed the space.
+    package mutating func dropPreparedSegment() -> Bool {
+        let hasRoom = ready.count > 1 || active.position < active.fileLength / 8 * 7
+        guard !isPreparing, inFlight == nil, hasRoom, let last = ready.last,
+            (try? disk.remove(SegmentName.name(of: last.header.segment))) != nil
+        else { return false }
+        disk.close(ready.removeLast().file)
+        nextSegment -= 1
+        return true
+    }
+
     /// Prepares the configured number of segments synchronously, for the simulator and tests.
     package mutating func prepareSegments() throws(LogStoreFailure) {
         try prepareSegments(atLeast: configuration.readySegments)

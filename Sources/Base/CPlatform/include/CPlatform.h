@@ -33,6 +33,9 @@ int warren_list_directory(int directory, void (*_Nonnull each)(void *_Nullable, 
 /// The file's inode number, and its birth time in nanoseconds since 1970; 0 if the file system records no birth time.
 int warren_file_origin(int fd, uint64_t *_Nonnull inode, uint64_t *_Nonnull birth);
 
+/// Makes btrfs overwrite the directory's future files in place. Other file systems refuse or ignore it.
+void warren_disable_copy_on_write(int directory);
+
 /// The file's length in bytes.
 int warren_file_length(int fd, uint64_t *_Nonnull length);
 

@@ -4,10 +4,27 @@ package import Primitives
 extension FileDisk {
     /// Returns the first `limit` bytes of a text file, or nil if the file does not exist.
     package func text(of name: String, limit: Int) throws(DiskFailure) -> String? {
-        guard try list().contains(name) else { return nil }
-        let file = try open(name)
+        let file: File
+        do {
+            file = try open(name)
+        } catch {
+            guard case .notFound = error else { throw error }
+            return nil
+        }
         defer { close(file) }
         return String(decoding: try readSkippingErrors(file, limit: limit).toArray(), as: UTF8.self)
+    }
+
+    /// Returns whether the file existed.
+    @discardableResult
+    package func removeIfPresent(_ name: String) throws(DiskFailure) -> Bool {
+        do {
+            try remove(name)
+            return true
+        } catch {
+            guard case .notFound = error else { throw error }
+            return false
+        }
     }
 
     /// Replaces a text file atomically. The new file is always synced before the rename, because a file system may
@@ -20,7 +37,7 @@ extension FileDisk {
     /// Replaces a text file atomically. `text` receives the new file, so that the contents can include its inode.
     func replace(_ name: String, isDurable: Bool, text: (File) throws(DiskFailure) -> String) throws(DiskFailure) {
         let temporaryName = name + ".new"
-        if try list().contains(temporaryName) { try remove(temporaryName) }
+        try removeIfPresent(temporaryName)
         let file = try create(temporaryName)
         defer { close(file) }
         try write(file, at: 0, [Bytes(text(file))])

@@ -1,6 +1,7 @@
 import CPlatform
 import Glibc
 package import Primitives
+import Synchronization
 
 /// A directory of POSIX files. The process holds its lock file until the last copy of this value is released.
 package struct FileDisk: Disk {
@@ -16,6 +17,7 @@ package struct FileDisk: Disk {
         let descriptor: Int32
         /// The lock file's descriptor; -1 if a ``ReadOnlyDisk`` found no lock file.
         let lock: Int32
+        let failures = Mutex(WriteFailures())
 
         init(descriptor: Int32, lock: Int32) {
             self.descriptor = descriptor
@@ -46,6 +48,8 @@ package struct FileDisk: Disk {
             throw error
         }
         directory = Directory(descriptor: descriptor, lock: lock)
+        // The reserve for a full disk consists of prepared segments, which must not need new blocks when overwritten.
+        warren_disable_copy_on_write(descriptor)
     }
 
     /// Wraps an open directory without locking it, for ``ReadOnlyDisk``, which takes a shared lock itself.
@@ -76,7 +80,7 @@ package struct FileDisk: Disk {
     private func open(_ name: String, create: Bool) throws(DiskFailure) -> File {
         var descriptor: Int32 = -1
         let result = warren_open_at(directory.descriptor, name, create ? 1 : 0, &descriptor)
-        try FileDisk.check(result, create ? "create" : "open", name)
+        if create { try checkWrite(result, "create", name) } else { try FileDisk.check(result, "open", name) }
         return File(descriptor: descriptor, name: name)
     }
 
@@ -106,7 +110,7 @@ package struct FileDisk: Disk {
     package func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
         let result = warren_allocate(file.descriptor, UInt64(count))
         if result == EOPNOTSUPP { return false }
-        try FileDisk.check(result, "allocate", file.name)
+        try checkWrite(result, "allocate", name(of: file))
         return true
     }
 
@@ -132,12 +136,12 @@ package struct FileDisk: Disk {
                 warren_pwritev(file.descriptor, base, Int32(parts.count), UInt64(offset))
             }
         }
-        try FileDisk.check(result, "write", file.name)
+        try checkWrite(result, "write", name(of: file))
     }
 
     /// Calls `fdatasync`. Never retry a failure: the kernel may have marked the unwritten pages as clean.
     package func sync(_ file: File) throws(DiskFailure) {
-        try FileDisk.check(warren_fdatasync(file.descriptor), "fdatasync", file.name)
+        try checkWrite(warren_fdatasync(file.descriptor), "fdatasync", name(of: file))
     }
 
     /// Closes the descriptor. The file must not be used afterwards.
@@ -146,14 +150,14 @@ package struct FileDisk: Disk {
     /// Renames a file, replacing `newName` if it exists.
     package func rename(_ name: String, to newName: String) throws(DiskFailure) {
         let result = renameat(directory.descriptor, name, directory.descriptor, newName)
-        try FileDisk.check(result == 0 ? 0 : errno, "rename", name)
+        try checkWrite(result == 0 ? 0 : errno, "rename", name)
     }
 
     /// Swaps two names atomically. If the file system does not support that, renames `name` over `other`.
     package func exchange(_ name: String, _ other: String) throws(DiskFailure) {
         let result = warren_exchange_at(directory.descriptor, name, other)
         if result == EOPNOTSUPP { return try rename(name, to: other) }
-        try FileDisk.check(result, "exchange", name)
+        try checkWrite(result, "exchange", name)
     }
 
     package func link(_ name: String, as newName: String) throws(DiskFailure) {
@@ -174,7 +178,7 @@ package struct FileDisk: Disk {
     }
 
     package func syncDirectory() throws(DiskFailure) {
-        try FileDisk.check(warren_fsync(directory.descriptor), "fsync", path)
+        try checkWrite(warren_fsync(directory.descriptor), "fsync", path)
     }
 
     /// Returns the free space available to an unprivileged process.
@@ -204,6 +208,28 @@ package struct FileDisk: Disk {
         try check(warren_fsync(descriptor), "fsync", path)
     }
 
+    /// The failed changes of this directory's files, in any thread.
+    package var writeFailures: WriteFailures { directory.failures.withLock { $0 } }
+
+    private func checkWrite(_ result: Int32, _ operation: String, _ file: @autoclosure () -> String) throws(DiskFailure)
+    {
+        guard result != 0 else { return }
+        let name = file()
+        if result != ENOENT && result != EEXIST {
+            let failure = DiskFailure.system(errno: result, operation: operation, file: name)
+            directory.failures.withLock { $0 = WriteFailures(count: $0.count + 1, last: failure) }
+        }
+        try FileDisk.check(result, operation, name)
+    }
+
+    /// The file's present name, because a segment is renamed while it is open.
+    private func name(of file: File) -> String {
+        var path = [CChar](repeating: 0, count: Int(PATH_MAX))
+        let length = readlink("/proc/thread-self/fd/\(file.descriptor)", &path, path.count)
+        let last = path.prefix(max(length, 0)).map { UInt8(bitPattern: $0) }.split(separator: UInt8(ascii: "/")).last
+        return last.map { String(decoding: $0, as: UTF8.self) } ?? file.name
+    }
+
     static func check(_ result: Int32, _ operation: String, _ file: String) throws(DiskFailure) {
         switch result {
         case 0: return
@@ -212,4 +238,9 @@ package struct FileDisk: Disk {
         default: throw .system(errno: result, operation: operation, file: file)
         }
     }
+}
+
+package struct WriteFailures: Sendable {
+    package var count: UInt64 = 0
+    package var last: DiskFailure?
 }

@@ -31,6 +31,8 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private var retryAt: Instant?
     /// Whether the last attempt to create a segment file failed because the disk is full.
     private var lacksSegments = false
+    /// Whether a segment was given up, and none has been prepared since.
+    private var hasLentSegment = false
     private var space = LogSpace.sufficient
     private let onCompletion: @Sendable ([LogCompletion]) -> Void
     private let onFailure: @Sendable (LogStoreFailure) -> Void
@@ -143,6 +145,14 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         }
     }
 
+    /// Gives up a prepared segment for a few seconds, so that another thread can use its space. Thread-safe.
+    package func lendSegment() {
+        monitor.withLock {
+            reclaimInput.lendsSegment = true
+            wake()
+        }
+    }
+
     /// Returns how long the current write and sync have taken, or zero if idle. Heartbeats report it. Thread-safe.
     package func oldestUnfinishedSync(at now: Instant) -> Interval {
         let began = writeBegan.load(ordering: .relaxed)
@@ -246,12 +256,16 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         switch round.outcome {
         case .ready(let segment):
             log.prepared(segment)
-            lacksSegments = false
+            (lacksSegments, hasLentSegment) = (false, false)
         case .failed(let failure, let spare):
             log.preparationFailed(spare)
             lacksSegments = failure.isOutOfSpace
             nextPreparation = .now + DiskLogWriter.preparationRetry
         case nil: break
+        }
+        if round.reclaimInput.lendsSegment, !hasLentSegment, log.dropPreparedSegment() {
+            // The alarm stays, so that publishers do not take the space.
+            (lacksSegments, hasLentSegment, nextPreparation) = (true, true, .now + .seconds(8))
         }
         if round.isAttestationDue || round.isLast { log.stageAttestation(cleanStop: round.isLast) }
         if Instant.now >= nextPreparation, let preparation = log.beginPreparation() { preparer.prepare(preparation) }

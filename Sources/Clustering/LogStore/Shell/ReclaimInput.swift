@@ -8,9 +8,10 @@ struct ReclaimInput {
     var outcome: ReclaimOutcome?
     /// The new state of the disk alarm, if it has changed.
     var hasDiskAlarm: Bool?
+    var lendsSegment = false
 
     /// Whether the queued events justify waking the log writer.
-    var isDue: Bool { outcome != nil || hasDiskAlarm != nil || releasedBytes >= Self.enoughReleased }
+    var isDue: Bool { outcome != nil || hasDiskAlarm != nil || lendsSegment || releasedBytes >= Self.enoughReleased }
 
     mutating func add(_ new: [SegmentRelease]) {
         releases += new
