@@ -43,8 +43,13 @@ struct LimitedQueue {
 
     /// Returns the mask of the changed messages.
     @discardableResult
-    mutating func edit(_ action: MessageEdit.Action, _ status: MessageStatus, _ chosen: String...) throws -> UInt64? {
-        try send(.edit(MessageEdit(action, in: status, ids: names.filter { chosen.contains($0.value) }.keys.sorted())))
+    mutating func edit(
+        _ action: MessageEdit.Action, _ status: MessageStatus, _ chosen: String..., mustFit: Bool = false
+    )
+        throws -> UInt64?
+    {
+        let ids = names.filter { chosen.contains($0.value) }.keys.sorted()
+        try send(.edit(MessageEdit(action, in: status, ids: ids, mustFit: mustFit)))
         return if case .edited(let mask)? = outcomes.first { mask } else { nil }
     }
 

@@ -4,12 +4,14 @@ struct DelayedMessages: Sendable {
     private(set) var runs = IndexedRuns()
     /// The number of messages that are delayed by the default back-off after repeated nacks.
     private(set) var backOffCount = 0
+    private(set) var bytes = 0
 
     var count: Int { runs.count }
     var nextDue: UInt64 { runs.first?.rank ?? MessageState.never }
 
     mutating func insert(_ run: MessageRun, due: UInt64, isBackOff: Bool = false) {
         if isBackOff { backOffCount += Int(run.count) }
+        bytes += run.bytes
         runs.insert(IndexedRuns.Item(rank: due, place: run.first, run: run, isBackOff: isBackOff))
     }
 
@@ -23,6 +25,7 @@ struct DelayedMessages: Sendable {
 
     mutating func remove(_ run: MessageRun, isBackOff: Bool) {
         if isBackOff { backOffCount -= Int(run.count) }
+        bytes -= run.bytes
         runs.remove(run)
     }
 

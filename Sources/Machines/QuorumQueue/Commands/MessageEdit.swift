@@ -25,13 +25,17 @@ public struct MessageEdit: Hashable, Sendable {
     /// Messages with another status are skipped, because they are no longer what the operator chose.
     public let status: MessageStatus
     public let ids: [MessageID]
+    /// Whether `makeReady` stops at the first message for which the queue would drop another. Requires the feature
+    /// `fitting_insertions`.
+    public let mustFit: Bool
 
     /// - Parameter ids: from 1 to `idLimit`, strictly ascending.
-    public init(_ action: Action, in status: MessageStatus, ids: [MessageID]) {
+    public init(_ action: Action, in status: MessageStatus, ids: [MessageID], mustFit: Bool = false) {
         precondition((1...MessageEdit.idLimit).contains(ids.count))
         self.action = action
         self.status = status
         self.ids = ids
+        self.mustFit = mustFit && action == .makeReady
     }
 
     /// Writes the action (u8), the destination or 0 (varint), the status and count (u8), and the IDs' distances.
@@ -39,7 +43,7 @@ public struct MessageEdit: Hashable, Sendable {
         let (tag, destination): (UInt8, UInt64) =
             switch action {
             case .delete: (0, 0)
-            case .makeReady: (1, 0)
+            case .makeReady: (mustFit ? 5 : 1, 0)
             case .reserve(let destination): (2, destination)
             case .release(let destination): (3, destination)
             case .finishMove: (4, 0)
@@ -56,9 +60,11 @@ public struct MessageEdit: Hashable, Sendable {
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        switch (try reader.read(UInt8.self), try reader.readVarint()) {
+        let tag = try reader.read(UInt8.self)
+        mustFit = tag == 5
+        switch (tag, try reader.readVarint()) {
         case (0, 0): action = .delete
-        case (1, 0): action = .makeReady
+        case (1, 0), (5, 0): action = .makeReady
         case (2, let destination): action = .reserve(destination: destination)
         case (3, let destination): action = .release(destination: destination)
         case (4, 0): action = .finishMove
@@ -84,6 +90,11 @@ extension MessageEdit {
                 machine.backlog.deadLetters.runs.message(at: position) == nil
             {
                 machine.recallBlockedLetters(into: &effects)
+            }
+            if mustFit, let message = machine.backlog.find(position), message.status == status,
+                !Insertion(count: 1, length: Int(message.run.state.length)).fits(in: &machine, into: &effects)
+            {
+                break
             }
             if change(position, in: &machine) { mask |= 1 << bit }
         }

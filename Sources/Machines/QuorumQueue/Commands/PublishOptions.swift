@@ -15,6 +15,9 @@ public struct PublishingID: Hashable, Sendable {
 public struct PublishOptions: Hashable, Sendable {
     /// Messages of higher priority are delivered first; nil if the publisher set no priority.
     public var priority: UInt8?
+    /// Whether a `drop-head` queue must refuse the message instead of dropping another for it, now or when its delay
+    /// ends. It is for messages with an ID or a job header. Requires the feature `fitting_insertions`.
+    public var mustFit = false
     /// The ID of the message's ``MessageGroup``; 0 for a queue without groups. Requires the feature `work_queues`.
     public var group: UInt32 = 0
     /// The message's time to live, in milliseconds.
@@ -78,13 +81,13 @@ public struct PublishOptions: Hashable, Sendable {
     /// Requires state machine version 6.
     public mutating func admit() { if !isLinked { headAndMarks |= PublishOptions.repeated } }
 
-    /// The encoded field that holds `headLength` (bytes exempt from the byte limit) and, in bit 28, `isAdmitted` (store
-    /// the message even if the queue is full).
+    /// The encoded field that holds `headLength`, `isAdmitted` in bit 28, and `mustFit` in bit 29.
     var encodedHead: UInt32 {
-        get { isAdmitted ? headLength | PublishOptions.repeated : headLength }
+        get { headLength | (isAdmitted ? PublishOptions.repeated : 0) | (mustFit ? 1 << 29 : 0) }
         set {
             headLength = newValue
             if newValue & PublishOptions.repeated != 0 { admit() }
+            mustFit = newValue & 1 << 29 != 0
         }
     }
 

@@ -35,6 +35,14 @@ extension QueueMachine {
             }
         }
         let priority = rules.rank(of: options.priority)
+        if options.mustFit,
+            !Insertion(count: count, length: Int(state.length), isDelayed: options.delay ?? 0 > 0).isAdmitted(
+                from: index, by: &self, into: &effects)
+        {
+            let refused = MessageRun(first: first, count: UInt16(count), state: state)
+            refuse(refused, options, at: index, through: context.sequence - 1, into: &effects)
+            return false
+        }
         if let delay = options.delay, delay > 0 {
             state.priority = priority
             backlog.delayed.insert(MessageRun(first: first, count: UInt16(count), state: state), due: after(delay))
