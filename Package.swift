@@ -279,8 +279,9 @@ add(
             "Simulation",
             [
                 "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "GatewayHost", "Links", "LogStore",
-                "Messages", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft",
-                "Replication", "STOMP", "STOMPServer", "StreamLog", "StreamProtocol", "StreamServer", "MQTT",
+                "ManagementFormat", "Messages", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost",
+                "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "StreamLog", "StreamProtocol",
+                "StreamServer", "MQTT",
                 "MQTTHost", "MQTTServer", "MQTTStore", "Topology", logging,
             ]),
         .executableTarget(

@@ -2,6 +2,8 @@
 package enum BrokerBug: Sendable {
     /// A message counts as unroutable when this node's possibly stale metadata have no route for it.
     case trustsOwnMetadata
+    /// New replicas are placed without regard to the nodes' alarms.
+    case placesOnAlarmedNodes
     /// A queue's refusal of a message is not passed on to the publisher.
     case forgetsRefusals
     /// A transaction settles its deliveries before its publishes are stored.

@@ -11,7 +11,7 @@ extension ClusterReport {
         var sections = [title.printable, nodeTable]
         let notes = [
             readinessNotes, configurationNotes, setAsideNotes, clockNotes, timeoutNotes, unstartedLinkNotes,
-            failedLinkNotes, incompleteReplicaNotes, parkedNotes, zoneNotes,
+            failedLinkNotes, incompleteReplicaNotes, parkedNotes, zoneNotes, voterZoneNotes,
         ].joined()
         sections += notes.map { $0.printable.wrapped(to: Self.width) }
         if let course = ClusterTrends.table(overview) { sections.append(course.text) }
@@ -91,6 +91,15 @@ extension ClusterReport {
             "A replica fetches what it lacks from the others. If none has the messages, consumers wait there until "
             + "you run 'warren stream give-up'."
         return notes.isEmpty ? [] : notes + [advice]
+    }
+
+    private var voterZoneNotes: [String] {
+        guard !metadataCriticalZones.isEmpty else { return [] }
+        return [
+            "The loss of zone \(metadataCriticalZones.joined(separator: " or ")) would stop the whole cluster, because "
+                + "at least half of the metadata's voters are there. With five or more nodes, have two in each of two "
+                + "zones, and one in a third."
+        ]
     }
 
     private var zoneNotes: [String] {

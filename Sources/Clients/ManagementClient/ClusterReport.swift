@@ -17,6 +17,8 @@ package struct ClusterReport: Sendable {
     private(set) var parkedQueues: JSON?
     /// The queues that would not survive the loss of a zone.
     private(set) var zoneCriticalQueues: JSON?
+    /// The zones without which the metadata's voters have no majority.
+    private(set) var metadataCriticalZones: [String] = []
 
     /// Which queues a report lists. The health verdict always covers all of them.
     package enum Extent: Sendable {
@@ -65,6 +67,7 @@ package struct ClusterReport: Sendable {
             incompleteReplicas = health["incomplete_replicas"]?.array ?? []
             parkedQueues = health["parked_queues"]
             zoneCriticalQueues = health["zone_critical_queues"]
+            metadataCriticalZones = (health["metadata_critical_zones"]?.array ?? []).map(\.text.printable)
             let counts = health["failed_links"]
             failedShovels = Int(counts?["shovels"]?.integer ?? 0)
             failedFederationLinks = Int(counts?["federation_links"]?.integer ?? 0)
@@ -178,12 +181,19 @@ package struct ClusterReport: Sendable {
     /// What needs attention although the cluster is healthy.
     var warnings: [String] {
         let count = failedShovels + failedFederationLinks
-        return alarmClauses + zoneClauses
+        return alarmClauses + copyClauses + zoneClauses
             + (count == 0 ? [] : ["\(count) \(count == 1 ? "link has" : "links have") failed"])
     }
 
+    private var copyClauses: [String] {
+        let count = (page.queues + mqttStores).count { ReplicaSet($0).joining != nil }
+        return count == 0 ? [] : ["\(count) \(count == 1 ? "queue has" : "queues have") replicas without the data yet"]
+    }
+
     private var zoneClauses: [String] {
-        guard let count = zoneCriticalQueues?["count"]?.integer else { return [] }
+        guard let count = zoneCriticalQueues?["count"]?.integer else {
+            return metadataCriticalZones.isEmpty ? [] : ["the cluster would not survive the loss of a zone"]
+        }
         return ["\(count) \(count == 1 ? "queue" : "queues") would not survive the loss of a zone"]
     }
 

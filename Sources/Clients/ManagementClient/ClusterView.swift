@@ -73,9 +73,9 @@ struct ClusterView: Sendable {
     /// isolated.
     func faultTolerance(of groups: [JSON]) -> Int? {
         guard !isIsolated, !nodes.isEmpty else { return nil }
-        let replicas = groups.compactMap { $0["members"]?.array?.map(\.text) }
+        let replicas = groups.filter { $0["members"]?.array != nil }.map { ReplicaSet($0) }
         let tolerance = FaultTolerance(nodes: nodes)
-        return ([tolerance.metadataFailures] + replicas.map(tolerance.failures(amongMembers:))).min()
+        return ([tolerance.metadataFailures] + replicas.map(tolerance.failures(of:))).min()
     }
 }
 

@@ -1,4 +1,5 @@
 package import Primitives
+import QueueClient
 package import QuorumQueue
 import Replication
 
@@ -36,6 +37,12 @@ package struct GroupStatus: Hashable, Sendable {
 }
 
 extension QueueService {
+    #if TEST_HOOKS
+        package func checkInvariants(of group: GroupID) -> String? {
+            queues[group].flatMap { $0.leadership?.port.checkInvariants(term: $0.replica.term) }
+        }
+    #endif
+
     /// Returns how many messages this process has confirmed as a queue's leader; nil if it has no replica.
     package func confirmed(in group: GroupID) -> UInt64? { queues[group]?.confirmed }
 

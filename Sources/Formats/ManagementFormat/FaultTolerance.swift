@@ -11,18 +11,17 @@ package struct FaultTolerance: Sendable {
         voters = nodes.filter(\.isMetadataVoter).map { $0["name"]?.string ?? "" }
         for node in nodes where node["running"]?.bool == true && node["voteless_copies"]?.integer ?? 0 == 0 {
             let unlinked = (node["not_linked"]?.array ?? []).compactMap(\.string)
-            guard node["rejoining"] ?? .null == .null, reliable.isDisjoint(with: unlinked) else { continue }
+            guard node["rejoining"] ?? .null == .null, node["reliable"]?.bool ?? true,
+                reliable.isDisjoint(with: unlinked)
+            else { continue }
             reliable.insert(node["name"]?.string ?? "")
         }
     }
 
     /// The number of further failures that the metadata survives.
-    package var metadataFailures: Int { failures(amongMembers: voters) }
+    package var metadataFailures: Int { failures(of: ReplicaSet(members: voters)) }
 
-    /// The number of further failures that a group with these members survives.
-    package func failures(amongMembers members: [String]) -> Int {
-        max(0, members.count { reliable.contains($0) } - (members.count / 2 + 1))
-    }
+    package func failures(of replicas: ReplicaSet) -> Int { replicas.failures(reliable: reliable) }
 }
 
 extension JSON {

@@ -28,6 +28,15 @@ public struct LeaderPort: Sendable {
         self.term = term
     }
 
+    #if TEST_HOOKS
+        /// Returns the first broken invariant; nil if all hold.
+        package func checkInvariants(term current: Term) -> String? {
+            if term != current { return "the port belongs to the leader's term" }
+            if Set(resetNodes).count < resetNodes.count { return "each disconnected node is listed once" }
+            return zip(gateways, gateways.dropFirst()).allSatisfy { $0.id < $1.id } ? nil : "the clients are sorted"
+        }
+    #endif
+
     /// Whether any queue client has pending output.
     public var needsFlush: Bool { gateways.contains { $0.hasOutput } }
 

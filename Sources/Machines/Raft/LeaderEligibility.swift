@@ -8,6 +8,8 @@ package struct LeaderEligibility: Sendable {
     /// Lets a replica with damaged log entries campaign, as a last resort when the group stays without a leader. If it
     /// wins, it replicates its log and then transfers the leadership.
     package var mayLeadDamaged = false
+    /// Lets a replica campaign although it is no voter. If it wins, it steps down once the voters have its log.
+    package var mayLeadAsLearner = false
 
     var mayCampaign: Bool { isLogIntact || mayLeadDamaged }
     var canServeAtOnce: Bool { isLogIntact && !isReplaying }

@@ -275,15 +275,8 @@ extension RaftCore {
 // MARK: - Replicas that were restored from an older copy
 
 extension RaftCore {
-    /// Refuses a vote or pre-vote for a reason of the caller's. Other messages are ignored.
-    public mutating func refuse(_ request: RaftMessage, from node: NodeID, into ready: inout RaftReady) {
-        let refusal = VoteReply(term: term, isGranted: false)
-        if case .preVote = request { send(.preVoteReply(refusal), to: node, into: &ready) }
-        if case .vote = request { send(.voteReply(refusal), to: node, into: &ready) }
-    }
-
     /// Moves to a later term as a follower, for a replica that may have forgotten its votes in the terms between.
-    public mutating func skipTerms(_ count: UInt32, into ready: inout RaftReady) {
-        becomeFollower(Term(term.rawValue + UInt64(count)), leader: nil, into: &ready)
+    public mutating func skip(to later: Term, into ready: inout RaftReady) {
+        becomeFollower(later, leader: nil, into: &ready)
     }
 }

@@ -362,7 +362,7 @@ extension RaftCore {
         commit = best
         ready.commit = best
         guard ownPosition != nil || configurationIndex > commit else {
-            // The configuration that removes this node from the voters is committed.
+            // A committed configuration does not have this node among its voters.
             return becomeFollower(term, leader: nil, into: &ready)
         }
         startReadRound(into: &ready)

@@ -133,7 +133,9 @@ public struct RaftCore: Sendable {
     public func term(at index: LogIndex) -> Term? { log.term(at: index) }
 
     /// Whether this replica may campaign: it is a voter, its hard state is trusted, and it is eligible to lead.
-    public var canCampaign: Bool { mayVote && eligibility.mayCampaign && (ownPosition != nil || isLeaving) }
+    public var canCampaign: Bool {
+        mayVote && eligibility.mayCampaign && (ownPosition != nil || isLeaving || eligibility.mayLeadAsLearner)
+    }
 
     /// Whether an uncommitted entry removes this replica from the voters. It may have the longest log, so that no other
     /// replica can win. It therefore still campaigns, without counting its own vote (thesis, section 4.2.2).

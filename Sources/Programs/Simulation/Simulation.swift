@@ -294,6 +294,7 @@ package final class Simulation {
         } else {
             scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
         }
+        if let role = options.operatorRole { RunbookOperator(self, role).run() }
         advance(to: max(end, now))
         if failure == nil { finish() }
         let simulated = now - Simulation.start

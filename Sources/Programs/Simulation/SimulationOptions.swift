@@ -23,6 +23,8 @@ package struct SimulationOptions: Sendable {
     package var hasWorkQueues: Bool
     /// The work queues also have job keys, and an operator handles single messages. A bug of those turns this on.
     package var hasSingleMessages: Bool
+    /// What an operator does in this run; nil if there is none. A bug of those procedures turns one on.
+    let operatorRole: OperatorRole?
     /// If it is above 0, the only fault is that the first queue's leader is killed this many times. The run then lasts
     /// as long as that takes, and at least `duration`.
     package var leaderKills: Int
@@ -45,6 +47,7 @@ package struct SimulationOptions: Sendable {
         seed: UInt64, duration: Interval = .seconds(60), plant: PlantedBug? = nil, losesRecords: Bool = false,
         hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false, hasAMQP10: Bool = false,
         hasTransactions: Bool = false, hasWorkQueues: Bool = false, hasSingleMessages: Bool = false,
+        hasOperator: Bool = false,
         leaderKills: Int = 0, shards: Int = 1, nodes: ClosedRange<Int>? = nil, zones: Int? = nil,
         scenario: Scenario? = nil, idleQueues: Int? = nil,
         workCost: Interval? = nil, traceLine: (@Sendable (String) -> Void)? = nil
@@ -64,7 +67,8 @@ package struct SimulationOptions: Sendable {
         self.hasWorkQueues = hasWorkQueues || hasSingleMessages || plant?.workQueueBug != nil
         self.leaderKills = leaderKills
         self.shards = shards
-        self.nodes = nodes
+        operatorRole = plant?.operatorRole ?? (hasOperator ? OperatorRole(seed: seed) : nil)
+        self.nodes = nodes ?? operatorRole.map { _ in plant == nil ? 3...7 : 4...4 }
         self.zones = zones
         self.scenario = scenario ?? plant?.scenario
         self.idleQueues = idleQueues

@@ -106,6 +106,7 @@ struct Simulator: ParsableCommand {
                 hasStreams: arguments.streams, hasShovels: arguments.shovels, hasMQTT: arguments.mqtt,
                 hasAMQP10: arguments.amqp10, hasTransactions: arguments.transactions,
                 hasWorkQueues: arguments.workQueues, hasSingleMessages: arguments.singleMessages,
+                hasOperator: arguments.hasOperator,
                 leaderKills: arguments.killLeader, shards: arguments.shards, nodes: arguments.nodes?.range,
                 zones: arguments.zones,
                 scenario: arguments.scenario.flatMap { Scenario(rawValue: $0.text) }, idleQueues: arguments.idleQueues,
@@ -141,6 +142,7 @@ struct Simulator: ParsableCommand {
         if arguments.amqp10 { command += " --amqp10" }
         if arguments.transactions { command += " --transactions" }
         if arguments.workQueues { command += " --work-queues" }
+        if arguments.hasOperator { command += " --operator" }
         if arguments.singleMessages { command += " --single-messages" }
         if arguments.shards > 1 { command += " --shards \(arguments.shards)" }
         if let nodes = arguments.nodes { command += " --nodes \(nodes)" }

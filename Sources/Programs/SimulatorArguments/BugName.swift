@@ -33,6 +33,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "retry-frees-slot", "redeliveries-are-free", "get-ignores-pause", "delivery-keeps-key", "receipts-ignored",
         "lapsed-reservation-lost", "absent-voter-kept", "voters-ignore-zones", "healing-ignores-zones",
         "healed-by-shrinking", "healed-during-partition", "missed-events-skipped",
+        "learner-log-ignored", "queue-ids-reused", "empty-replica-counted", "alarmed-node-chosen",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

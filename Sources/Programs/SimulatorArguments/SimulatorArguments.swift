@@ -62,6 +62,9 @@ package struct SimulatorArguments: ParsableArguments {
     @Flag(help: "Like --work-queues, with job keys and an operator who browses, deletes and moves messages.")
     package var singleMessages = false
 
+    @Flag(name: .customLong("operator"), help: "Add an operator who follows the runbooks, on three to seven nodes.")
+    package var hasOperator = false
+
     @Option(help: ArgumentHelp("Kill a queue's leader this many times, and inject no other fault.", valueName: "count"))
     package var killLeader = 0
 

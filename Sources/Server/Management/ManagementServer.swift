@@ -51,6 +51,7 @@ package struct ManagementServer: Sendable {
         Events(view: view).addRoutes(to: restricted)
         Leaders(view: view).addRoutes(to: restricted)
         ClusterHealth(view: view).addRoutes(to: restricted)
+        ReplicaMoves(view: view).addRoutes(to: restricted)
         StopObstacles(view: view).addRoutes(to: restricted)
         Marks(view: view).addRoutes(to: restricted)
         Failovers(view: view).addRoutes(to: restricted)

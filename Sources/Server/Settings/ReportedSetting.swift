@@ -27,7 +27,8 @@ package struct ReportedSetting: Hashable, Sendable {
         auth_ldap.servers.N auth_ldap.timeout auth_mechanisms.N channel_max cluster.allow_unencrypted cluster.bind_port
         cluster.close_connections_in_minority cluster.failure_timeout cluster.listen.ip cluster.listen.port
         cluster.secret_file cluster.ssl_options.cacertfile cluster.ssl_options.certfile cluster.ssl_options.ciphers.N
-        cluster.self_healing.after cluster.self_healing.concurrency cluster.voter_replacement_delay
+        cluster.self_healing.after cluster.self_healing.concurrency cluster.verify_every_start
+        cluster.voter_replacement_delay
         cluster.ssl_options.keyfile cluster.ssl_options.versions.N cluster_formation.classic_config.nodes.N
         cluster_formation.discovery_retry_interval cluster_formation.discovery_retry_limit
         cluster_formation.dns.founders cluster_formation.dns.hostname cluster_formation.k8s.hostname_suffix

@@ -2,6 +2,7 @@ import Discovery
 package import Gateway
 import PeerLink
 import Primitives
+import Replication
 
 /// The keys of peer connections, including their authentication and encryption.
 extension ServerConfiguration {
@@ -15,6 +16,7 @@ extension ServerConfiguration {
             return value.isEmpty ? "a file" : nil
         },
         "cluster.close_connections_in_minority": flag(\.broker.closesConnectionsInMinority),
+        "cluster.verify_every_start": flag(\.shard.verifiesEveryStart),
         "cluster.failure_timeout": { configuration, value in
             guard let milliseconds = UInt64(value), 40...60_000 ~= milliseconds else {
                 return "a number of milliseconds without a unit, from 40 to 60000"

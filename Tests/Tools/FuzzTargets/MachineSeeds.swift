@@ -148,6 +148,7 @@ enum MachineSeeds {
         .setZone(NodeID(1), "a"),
         .setZone(NodeID(2), "b"),
         .setZone(NodeID(1), nil),
+        .releaseLeavingMembers(2, revision: 1),
     ]
 
     /// The command at a place, in a request of its own.

@@ -45,6 +45,8 @@ enum PeerSeeds {
         metadata.installation = .init(snapshot: LogIndex(5), index: LogIndex(3), descriptor: descriptor)
         seeds.append([4] + metadata.encoded().toArray())
         metadata.losses = descriptor.members
+        seeds.append([4] + metadata.encoded().toArray())
+        metadata.awaitsEpoch = true
         return seeds + [[4] + metadata.encoded().toArray(), [4] + descriptor.encoded().toArray()]
     }
 

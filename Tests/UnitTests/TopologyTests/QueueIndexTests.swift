@@ -19,7 +19,7 @@ import Topology
         #expect(hidden.isEmpty)
         let ranks: [GroupID: Double] = [all[0].group: 2, all[1].group: 2, all[3].group: 0, all[4].group: -1]
         #expect(all.sorted(byRanks: ranks).map(\.name) == ["c", "e", "a", "d", "b"])
-        #expect(all.placementCounts == [[NodeID(1), NodeID(2), NodeID(3)]: 5])
+        #expect(all.placementCounts == [[1, 2, 3].map { QueueReplica(node: NodeID($0), since: 0) }: 5])
     }
 
     @Test func exclusiveQueuesAreFoundByTheirConnection() throws {

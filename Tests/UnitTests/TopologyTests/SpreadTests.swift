@@ -21,8 +21,9 @@ import Topology
     private func spread(
         _ harness: inout Harness, over nodes: [UInt16], down: [UInt16] = []
     ) -> (moves: Int, copies: [Int], leads: [Int]) {
-        var spread = QueueRebalancer(
-            harness.topology.queues, over: nodes.map { NodeID($0) }, down: Set(down.map { NodeID($0) }))
+        let eligible = EligibleNodes(
+            live: nodes.filter { !down.contains($0) }.map { NodeID($0) }, down: down.map { NodeID($0) })
+        var spread = QueueRebalancer(harness.topology.queues, over: eligible)
         let moves = spread.moves()
         for move in moves {
             let command = TopologyCommand.setQueueMembers(
@@ -72,7 +73,7 @@ import Topology
     @Test func lostCopiesComeBack() {
         let harness = harness(queues: 6, on: [1, 2], leader: 1)
         func spread(over nodes: [NodeID]) -> (sizes: Set<Int>, short: Int) {
-            var spread = QueueRebalancer(harness.topology.queues, over: nodes) { _ in 3 }
+            var spread = QueueRebalancer(harness.topology.queues, over: EligibleNodes(live: nodes)) { _ in 3 }
             return (Set(spread.moves().map(\.members.count)), spread.underReplicatedCount)
         }
         #expect(spread(over: [NodeID(1), NodeID(2)]).short == 6)
@@ -86,11 +87,25 @@ import Topology
                 QueueDeclaration(
                     vhost: "/", name: "t", durable: false, autoDelete: true,
                     placement: .transient(owner: NodeID(1), incarnation: Incarnation(1), connection: nil))))
-        var spread = QueueRebalancer(harness.topology.queues, over: [NodeID(2)])
+        var spread = QueueRebalancer(harness.topology.queues, over: EligibleNodes(live: [NodeID(2)]))
         #expect(spread.moves().isEmpty)
     }
 
     /// What was decided about an older set of members says nothing of a newer one.
+    @Test func aNewReplicaCountsOnlyOnceItHasTheData() throws {
+        var harness = harness(queues: 1, on: [1, 2, 3], leader: 1)
+        harness.apply(.raiseFeatureLevel(.newest))
+        let id = try #require(harness.topology.queues.first?.id)
+        func holders() -> [UInt16]? { harness.topology.queues.first?.holders.map(\.rawValue) }
+        harness.apply(.setQueueMembers(id, [NodeID(1), NodeID(2), NodeID(4)], preferredLeader: NodeID(2)))
+        let revision = try #require(harness.topology.queues.first?.membershipRevision)
+        #expect(holders() == [1, 2, 3])
+        harness.apply(.releaseLeavingMembers(id, revision: revision))
+        #expect(try holders() == [1, 2] && harness.restored().queues == harness.topology.queues)
+        harness.apply(.queueMembersSettled(id, revision: revision))
+        #expect(holders() == [1, 2, 4])
+    }
+
     @Test func whoLeftIsKnownByRevision() throws {
         var harness = harness(queues: 1, on: [1, 2, 3], leader: 1)
         let id = try #require(harness.topology.queues.first?.id)

@@ -55,7 +55,7 @@ import Topology
         var counts = [Int](repeating: 0, count: 6)
         for _ in 0..<60 {
             let placement = placer.place(
-                size: 3, anchor: nil, live: topology.members, down: [], isBalanced: true, in: topology)
+                size: 3, anchor: nil, among: EligibleNodes(live: topology.members), isBalanced: true, in: topology)
             guard case .quorum(let members, _) = placement else { continue }
             for node in members { counts[Int(node.rawValue) - 1] += 1 }
         }
@@ -68,7 +68,8 @@ import Topology
             var placer = DeclarationPlacer()
             let live = topology.members.filter { !down.contains($0) }
             let placement = placer.place(
-                size: size, anchor: NodeID(2), live: live, down: down, isBalanced: false, in: topology)
+                size: size, anchor: NodeID(2), among: EligibleNodes(live: live, down: down), isBalanced: false,
+                in: topology)
             guard case .quorum(let members, NodeID(2)) = placement else { return [] }
             return members
         }
@@ -98,7 +99,8 @@ import Topology
         func place(live: [NodeID], down: [NodeID] = []) -> QueuePlacement {
             var placer = DeclarationPlacer()
             return placer.place(
-                size: 3, anchor: NodeID(1), live: live, down: down, departing: ids(1), isBalanced: false, in: topology)
+                size: 3, anchor: NodeID(1), among: EligibleNodes(live: live, down: down, departing: ids(1)),
+                isBalanced: false, in: topology)
         }
         #expect(place(live: ids(1, 2, 3, 4)) == .quorum(members: ids(2, 3, 4), preferredLeader: NodeID(2)))
         #expect(place(live: ids(1, 2, 3)) == .quorum(members: ids(2, 3), preferredLeader: NodeID(2)))
@@ -117,7 +119,8 @@ import Topology
         var harness = Harness(zones: "abcabc")
         harness.place("q", on: ids(1, 2, 3))
         let topology = harness.topology
-        var spread = QueueRebalancer(topology.queues, over: ids(1, 2, 4, 5, 6), zones: topology.zonesByNode)
+        var spread = QueueRebalancer(
+            topology.queues, over: EligibleNodes(live: ids(1, 2, 4, 5, 6)), zones: topology.zonesByNode)
         let members = spread.moves().map(\.members)
         #expect(members == [ids(1, 2, 6)])
     }
@@ -126,7 +129,9 @@ import Topology
         var harness = Harness(zones: "aaabbbccc")
         harness.place("q", on: ids(1))
         let topology = harness.topology
-        var spread = QueueRebalancer(topology.queues, over: topology.members, zones: topology.zonesByNode) { _ in 9 }
+        var spread = QueueRebalancer(
+            topology.queues, over: EligibleNodes(live: topology.members), zones: topology.zonesByNode
+        ) { _ in 9 }
         let members = spread.moves().flatMap(\.members)
         #expect(members.count == 7)
         #expect(topology.criticalZones(of: members).isEmpty)
@@ -146,7 +151,8 @@ import Topology
             harness.place("q\(number)", on: nodes.shuffled(using: &random).prefix(size).sorted())
         }
         let before = harness.topology
-        var spread = QueueRebalancer(before.queues, over: nodes, down: down, zones: before.zonesByNode)
+        let eligible = EligibleNodes(live: nodes.filter { !down.contains($0) }, down: down.sorted())
+        var spread = QueueRebalancer(before.queues, over: eligible, zones: before.zonesByNode)
         for move in spread.moves() { harness.apply(move.command) }
         let queues = harness.topology.queues
 
@@ -168,7 +174,7 @@ import Topology
         }
         let exposed = queues.count { !before.criticalZones(of: $0.members).isEmpty }
         #expect(harness.topology.zoneExposure(examples: 0).count == exposed)
-        spread = QueueRebalancer(queues, over: nodes, down: down, zones: before.zonesByNode)
+        spread = QueueRebalancer(queues, over: eligible, zones: before.zonesByNode)
         let further = spread.moves()
         #expect(further.isEmpty)
     }

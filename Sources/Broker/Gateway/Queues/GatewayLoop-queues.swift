@@ -1,4 +1,4 @@
-import Primitives
+package import Primitives
 package import Topology
 
 extension GatewayLoop {
@@ -78,20 +78,24 @@ extension GatewayLoop {
         for command in due { cleanUp(command) }
     }
 
-    /// Chooses the members of a new group. This node, where the client is, is one of them unless `isAnywhere` or it
-    /// is being removed. It is then also the preferred leader, unless `isBalanced`.
+    /// Chooses the members of a new group. This node, where the client is, is one of them unless `isAnywhere`, or it
+    /// is being removed or has an alarm. It is then also the preferred leader, unless `isBalanced`.
     package func placeQuorumQueue(size: Int, isBalanced: Bool, isAnywhere: Bool = false) -> QueuePlacement {
         let here = node.nodeID
         var candidates = node.members
         if !candidates.contains(here) { candidates.append(here) }
         // Rotation makes event loops that see the same counts break ties differently.
         let start = Int(nextNumber() % UInt64(candidates.count))
-        let rotated = candidates[start...] + candidates[..<start]
-        let live: [NodeID] = rotated.filter { $0 == here || node.isUp($0) }
-        let time = node.wallTime
-        let departing = candidates.filter { node.topology.isDeparting($0, at: time) }
+        let nodes = eligibleNodes(among: Array(candidates[start...] + candidates[..<start]))
         return metadataWork.placer.place(
-            size: size, anchor: isAnywhere ? nil : here, live: live, down: rotated.filter { !live.contains($0) },
-            departing: departing, isBalanced: isBalanced || isAnywhere, in: node.topology)
+            size: size, anchor: isAnywhere ? nil : here, among: nodes, isBalanced: isBalanced || isAnywhere,
+            in: node.topology)
+    }
+
+    package func eligibleNodes(among members: [NodeID]) -> EligibleNodes {
+        let alarmed = planted(.placesOnAlarmedNodes) ? [] : alarms.active.scoped.keys.sorted()
+        return EligibleNodes(
+            members, isUp: { $0 == node.nodeID || node.isUp($0) }, alarmed: alarmed, in: node.topology,
+            at: node.wallTime)
     }
 }

@@ -8,8 +8,11 @@ package struct NextStart: Hashable, Sendable {
     package var leastIncarnation: Incarnation?
     /// The subdirectory into which the existing data is moved, so that the node starts empty.
     package var setAside: String?
-    /// Whether an operator has allowed the node to start from outdated data, such as a restored backup.
+    /// Whether `warren recover --older-copy` of release 0.3.0 or earlier has ordered a forced recovery. The next start
+    /// moves that order into the log.
     package var acceptsOlderCopy = false
+    /// Whether an operator vouches for the data, so that the next start waits for no peer's confirmation.
+    package var isTrusted = false
 
     private static let fileName = "next-start"
     private static let sizeLimit = 4_096
@@ -33,6 +36,7 @@ package struct NextStart: Hashable, Sendable {
             case "set-aside" where words[1].hasPrefix(NextStart.asidePrefix) && !words[1].contains("/"):
                 setAside = words[1]
             case "accept": acceptsOlderCopy = words[1] == "older-copy"
+            case "trust": isTrusted = words[1] == "data"
             default: break
             }
         }
@@ -41,14 +45,14 @@ package struct NextStart: Hashable, Sendable {
     /// Writes the file `next-start` atomically and durably, or removes it if there are no startup instructions.
     package func write(to disk: FileDisk) throws(DiskFailure) {
         guard self != NextStart() else {
-            guard try disk.list().contains(NextStart.fileName) else { return }
-            try disk.remove(NextStart.fileName)
+            guard try disk.removeIfPresent(NextStart.fileName) else { return }
             return try disk.syncDirectory()
         }
         var lines: [String] = []
         if let leastIncarnation { lines.append("incarnation \(leastIncarnation.rawValue)\n") }
         if let setAside { lines.append("set-aside \(setAside)\n") }
         if acceptsOlderCopy { lines.append("accept older-copy\n") }
+        if isTrusted { lines.append("trust data\n") }
         try disk.replace(NextStart.fileName, with: lines.joined(), isDurable: true)
     }
 

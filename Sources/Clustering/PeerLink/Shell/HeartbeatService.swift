@@ -58,6 +58,8 @@ package final class HeartbeatService: Sendable {
         var unknownNames: Set<String> = []
         /// The durable frames that the peers' heartbeats have reported.
         var frameTracker = DurableFrameTracker()
+        /// The nodes whose port has accepted the last dial, and has not closed the connection since.
+        var listening: Set<NodeID> = []
         /// Nodes to dial without waiting for the back-off.
         var urgentDials: [NodeID] = []
         var isStopping = false

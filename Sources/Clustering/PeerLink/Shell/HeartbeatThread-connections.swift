@@ -60,7 +60,7 @@ extension HeartbeatThread {
             if now >= expiry(of: connection) {
                 let wasConnecting = if case .connecting = connection.phase { true } else { false }
                 connection.lastError = "no answer"
-                lost(connection, now: now)
+                lost(connection, isSilent: !wasConnecting, now: now)
                 // The timeout has served as the pause. A founder that returns with an empty disk waits for only one
                 // pause before it bootstraps a new cluster.
                 if wasConnecting { peers[index].dialAt = now }
@@ -116,6 +116,7 @@ extension HeartbeatThread {
             connection.lastError = failure.description
             return lost(connection, now: now)
         }
+        service.withShared { _ = $0.listening.insert(target) }
         var handshake = PeerHandshake(dialling: target, beginHandshake(connection))
         let step = handshake.start()
         connection.phase = .handshake(handshake)
@@ -338,7 +339,7 @@ extension HeartbeatThread {
     // MARK: - Closing
 
     /// Handles a failed connection. If it was open and the peer closed or reset it, the peer is suspected.
-    func lost(_ connection: HeartbeatConnection, now: Instant) {
+    func lost(_ connection: HeartbeatConnection, isSilent: Bool = false, now: Instant) {
         if let peer = connection.peer, !connection.isUnanswered {
             service.withShared {
                 $0.liveness.linkReset(peer.identity.node, peer.identity.incarnation, now: now, into: &$0.verdicts)
@@ -346,6 +347,7 @@ extension HeartbeatThread {
             // The elections need not wait for the closing and the logging.
             publish()
         }
+        if let target = connection.target, !isSilent { service.withShared { _ = $0.listening.remove(target) } }
         dropLocally(connection, connection.lastError ?? "lost")
     }
 

@@ -232,6 +232,9 @@ package final class PeerLinks {
     /// Whether a process has reported a lower durable log position than in an earlier heartbeat.
     package func isRewound(_ process: PeerIdentity) -> Bool { heartbeats.isRewound(process) }
 
+    /// Whether a peer's port accepts connections, which it also does while its process is frozen.
+    package func isListening(_ node: NodeID) -> Bool { heartbeats.withShared { $0.listening.contains(node) } }
+
     /// The state of all peers, ascending by node.
     package func snapshot() -> [PeerStatus] {
         peers.map { peer in

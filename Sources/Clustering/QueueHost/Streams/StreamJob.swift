@@ -16,6 +16,7 @@ package struct StreamJob: Sendable {
         // These concern all streams.
         case list
         case scrub(byteLimit: Int)
+        case freeSpace
     }
 
     package struct Result: Sendable {
@@ -23,6 +24,7 @@ package struct StreamJob: Sendable {
         var chunks: [StreamChunk] = []
         var offset: UInt64?
         var groups: [GroupID] = []
+        var space = SpaceRecovery.finished
         /// What the stream's files hold after the job.
         var inventory: StreamInventory?
     }
@@ -48,13 +50,14 @@ package struct StreamJob: Sendable {
                 result.offset = try storage.verify(group, from: offset, byteLimit: limit)
             case .remove: try storage.remove(group)
             case .list: result.groups = try storage.groups()
+            case .freeSpace: result.space = storage.freeSpace()
             case .scrub(let limit): result.groups = try storage.scrub(byteLimit: limit)
             }
         } catch {
             result.failure = error
         }
         switch work {
-        case .remove, .list, .scrub: break
+        case .remove, .list, .scrub, .freeSpace: break
         default: result.inventory = try? storage.inventory(of: group)
         }
         return result

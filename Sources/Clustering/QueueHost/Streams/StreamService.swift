@@ -16,6 +16,7 @@ package final class StreamService {
     private(set) var replicas: [GroupID: StreamReplica] = [:]
     private var completions: [UInt64: (StreamJob.Result) -> Void] = [:]
     private var isScrubbing = false
+    private var isFreeingSpace = false
     /// The bytes of chunks in memory that are not in the files yet.
     var unwrittenBytes = 0
     /// The bytes of written chunks that stay in memory for readers.
@@ -118,7 +119,18 @@ package final class StreamService {
             for group in result.groups {
                 host.workers.run(for: group) { $0.queues.streams.replicas[group]?.refreshInventory() }
             }
+            if host.hasDiskAlarm && !isFreeingSpace { freeSpace() }
             scheduleScrub()
+        }
+    }
+
+    /// Goes on until nothing is left to free, even if the alarm ends.
+    private func freeSpace() {
+        isFreeingSpace = true
+        submit(.freeSpace, for: .topology) { [unowned self] result in
+            if result.space == .lacksRoom { host.borrowSegment() }
+            isFreeingSpace = false
+            if result.space == .unfinished { freeSpace() }
         }
     }
 

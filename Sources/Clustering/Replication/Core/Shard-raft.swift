@@ -285,6 +285,7 @@ extension Shard {
         if replicas[group] == nil { applyTopologySoon() }
         guard let replica = replicas[group] else { return }
         if replica.listed.isIdle { idle.wake(replica) }
+        lossRecovery.skipForgottenTerms(replica)
         // A request may come from a member of a newer configuration. Replies count only from known members.
         if message.isAnswer && !isMember(node, of: replica) {
             guard case .appendReply(var reply) = message, follows(node, replica) else { return }
@@ -318,13 +319,8 @@ extension Shard {
             if replica.raft.configuration.voters.contains(node) { replica.leadership?.lastProgress = now }
             replica.followers.heard[node] = nil
             if replica.isReconciling { enqueue(replica) }
-        } else if let candidate = LogEnd(ofCandidate: message) {
-            guard lossRecovery.allowsVote(replica, for: candidate) else {
-                step(replica) { $0.refuse(message, from: node, into: &$1) }
-                if replica.knownLeader == nil { campaigns.received(message, from: node, replica) }
-                return
-            }
-            lossRecovery.skipForgottenTerms(replica)
+        } else if let candidate = LogEnd(ofCandidate: message), !lossRecovery.allowsVote(replica, for: candidate) {
+            return replica.knownLeader == nil ? campaigns.received(message, from: node, replica) : ()
         }
         let configurations = Shard.configurations(in: entries).map {
             IndexedConfiguration(index: $0.index, configuration: replica.configuration(of: $0.descriptor))

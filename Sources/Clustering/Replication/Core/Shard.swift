@@ -89,6 +89,7 @@ package final class Shard {
             seed: main.random.next(), now: main.now)
         topology = main.topology
         mainState = MainShardState(of: main)
+        lossRecovery.enter(mainState.epoch)
         for peer in main.peerNodes { addPeer(peer) }
         for group in recovered.groups where hosts(group.group) { lifecycle.restore(group) }
     }
@@ -311,6 +312,8 @@ package final class Shard {
         stores.runTimers()
         membership.runTimers()
         rollbacks.runTimers()
+        copyVerifier.runTimers()
+        epochs.runTimers()
         histories.runTimers()
         metadataQueries.runTimers()
         clock.runTimers()

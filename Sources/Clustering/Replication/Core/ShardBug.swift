@@ -21,6 +21,16 @@ package enum ShardBug: Sendable {
     case skipsSurvivorReports
     /// Connecting nodes do not compare their lists of past node starts, so a restore from a backup can go unnoticed.
     case mergesHistories
+    /// The handshake admits a rolled-back data directory, and nodes do not compare their lists of past node starts.
+    case trustsRollbacks
+    /// A replaced data directory is refused at once, although groups may still need it.
+    case retiresAtOnce
+    /// After a forced recovery, the log of a learner cannot win, even if it is the longest.
+    case ignoresLearnerLogs
+    /// A forced recovery skips no terms, so that queue IDs are issued twice.
+    case reusesQueueIDs
+    /// Added replicas are recorded as complete before they have the data.
+    case settlesAtOnce
     /// A former leader with a damaged entry campaigns without waiting for the other replicas.
     case campaignsWhileDamaged
     /// An idle replica never gets the node events that it has missed.

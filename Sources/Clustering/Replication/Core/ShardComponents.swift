@@ -13,6 +13,8 @@ final class ShardComponents {
     let repair: EntryRepair
     let logVerifier: LogVerifier
     let histories: StartHistoryExchange
+    let copyVerifier: CopyVerifier
+    let epochs: EpochFounder
     let rollbacks: RollbackDetector
     let stores: StoreRegistry
     let lossRecovery: LossRecovery
@@ -43,6 +45,8 @@ final class ShardComponents {
         repair = EntryRepair(shard)
         logVerifier = LogVerifier(shard)
         histories = StartHistoryExchange(shard)
+        copyVerifier = CopyVerifier(shard)
+        epochs = EpochFounder(shard)
         rollbacks = RollbackDetector(shard)
         stores = StoreRegistry(shard)
         lossRecovery = LossRecovery(shard)
@@ -71,6 +75,7 @@ final class ShardComponents {
         next = min(next, membership.nextDeadline)
         next = min(next, min(stores.nextDeadline, rollbacks.nextDeadline))
         next = min(next, min(histories.nextDeadline, clock.nextDeadline))
+        next = min(next, min(copyVerifier.nextDeadline, epochs.nextDeadline))
         return min(next, idle.nextDeadline)
     }
 }
@@ -86,6 +91,8 @@ extension Shard {
     package var repair: EntryRepair { components.repair }
     var logVerifier: LogVerifier { components.logVerifier }
     package var histories: StartHistoryExchange { components.histories }
+    package var copyVerifier: CopyVerifier { components.copyVerifier }
+    package var epochs: EpochFounder { components.epochs }
     package var rollbacks: RollbackDetector { components.rollbacks }
     package var stores: StoreRegistry { components.stores }
     package var lossRecovery: LossRecovery { components.lossRecovery }
@@ -111,5 +118,6 @@ extension Shard: MembershipReconcilerHost, ReplicaReadinessHost, SnapshotTakerHo
     SnapshotSenderHost, SnapshotReceiverHost, EntryRepairHost, LogVerifierHost, StartHistoryExchangeHost,
     RollbackDetectorHost, StoreRegistryHost, LossRecoveryHost, CampaignSchedulerHost, LeadershipBalancerHost,
     LeaderDirectoryHost, AbsenceDetectorHost, MetadataQueriesHost, MetadataProposerHost, ReplicaLifecycleHost,
-    EntryLoaderHost, LinearizableReadsHost, CatchUpSchedulerHost, LogBudgetHost, ReplicaHealerHost
+    EntryLoaderHost, LinearizableReadsHost, CatchUpSchedulerHost, LogBudgetHost, ReplicaHealerHost,
+    CopyVerifierHost, EpochFounderHost, PeerAdmissionHost
 {}

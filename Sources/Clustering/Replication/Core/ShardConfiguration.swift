@@ -33,6 +33,8 @@ package struct ShardConfiguration: Sendable {
     /// How long a voter of the metadata group may be away before another node takes its vote.
     package var voterReplacementDelay = Interval.seconds(30)
     package var healing = HealingConfiguration()
+    /// Whether every start waits for all other nodes, as a start on copied files does (`cluster.verify_every_start`).
+    package var verifiesEveryStart = false
     /// How long a restored or new replica waits to hear from a leader before it campaigns.
     package var startDelay = Interval.milliseconds(100)
     /// The retransmission timeout for an unanswered append.

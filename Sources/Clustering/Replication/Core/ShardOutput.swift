@@ -104,8 +104,12 @@ package enum ShardEvent: Equatable, Sendable {
     case healing(HealingEvent)
     /// The logs of this node and a peer have diverged after a data directory was restored from an older copy.
     case historiesDiverged(from: NodeID)
-    /// A peer seemed to have diverged only because it heard late of an accepted copy. Its link must be reset.
-    case historiesAgree(with: NodeID)
+    /// A forced recovery has begun this epoch, with these nodes.
+    case epochEntered(UInt16, founders: [NodeID])
+    /// A connected peer took no part in the forced recovery.
+    case leftOutOfEpoch(node: NodeID, store: StoreID)
+    /// The recovered metadata has no queue for this replica, whose log ended at this index.
+    case orphanRemoved(GroupID, LogIndex)
     /// This node has diverged from a peer that has a majority, so it must set its data aside and replicate it again.
     case historyAbandoned(for: NodeID)
     /// The metadata group rejects this process's requests, because it has recorded a higher start number for the node.
@@ -129,6 +133,8 @@ package enum ShardEvent: Equatable, Sendable {
     case entryRepaired(GroupID, LogIndex)
     /// A state machine's message for the server log.
     case machineReport(GroupID, String, isFault: Bool)
+    /// A state machine needs the space of a prepared log segment to compact its own files.
+    case segmentWanted
     case snapshotTaken(GroupID, LogIndex)
     case snapshotInstalled(GroupID, LogIndex, from: NodeID)
     /// A snapshot from a leader could not be decoded.

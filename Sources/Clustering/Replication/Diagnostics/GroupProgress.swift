@@ -19,6 +19,9 @@ package struct GroupProgress: Hashable, Sendable {
 }
 
 extension Shard {
+    /// The groups whose data this shard is copying to a new member.
+    package var groupsBeingCopied: [GroupID] { idle.inUse.filter(membership.isCopying).map(\.group) }
+
     package func progress(of group: GroupID) -> GroupProgress? {
         guard let replica = replicas[group] else { return nil }
         // An idle replica may not have been told yet that its leader has failed.

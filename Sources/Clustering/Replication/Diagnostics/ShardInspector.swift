@@ -8,6 +8,10 @@ package struct ShardInspector {
 
     init(_ shard: Shard) { self.shard = shard }
 
+    #if TEST_HOOKS
+        package func checkInvariants(of group: GroupID) -> String? { shard.replicas[group]?.checkInvariants() }
+    #endif
+
     /// Returns the group's Raft configurations in log order, from the one at the snapshot index to the current one.
     package func configurations(of group: GroupID) -> [GroupConfiguration] {
         shard.replicas[group]?.configurations ?? []

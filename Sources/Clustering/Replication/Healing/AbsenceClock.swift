@@ -11,9 +11,17 @@ package struct AbsenceClock {
 
     /// Records who is away now. During a suspected partition the time does not run, and afterwards it starts again, so
     /// that the nodes that are slowest to return keep their replicas.
-    package mutating func observe(away: [NodeID], of total: Int, now: Instant) {
-        let timed = Self.suggestsPartition(away: away.count, of: total) ? [] : away
+    ///
+    /// - Parameter ignored: nodes whose absence is no sign of a partition. Their time keeps running.
+    /// - Returns: the other nodes that are away.
+    @discardableResult
+    package mutating func observe(away: [NodeID], of total: Int, ignoring ignored: [NodeID] = [], now: Instant)
+        -> [NodeID]
+    {
+        let counted = away.filter { !ignored.contains($0) }
+        let timed = Self.suggestsPartition(away: counted.count, of: total) ? away.filter(ignored.contains) : away
         awaySince = Dictionary(timed.map { ($0, awaySince[$0] ?? now) }, uniquingKeysWith: min)
+        return counted
     }
 
     /// The nodes that have been away for at least `time`, sorted.

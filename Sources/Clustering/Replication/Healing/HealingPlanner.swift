@@ -9,12 +9,12 @@ package struct HealingPlanner {
     private let hosts: [NodeID]
     private var placer: ReplicaPlacer
 
-    /// - Parameter live: the reachable nodes. A node that has only just failed is neither lost nor live.
-    package init(_ topology: Topology, lost: [NodeID], live: [NodeID], avoiding full: [NodeID] = []) {
+    /// A node that has only just failed is neither lost nor live.
+    package init(_ topology: Topology, lost: [NodeID], among nodes: EligibleNodes) {
         self.topology = topology
         self.lost = lost
-        self.live = live
-        hosts = live.filter { !full.contains($0) }
+        live = nodes.live
+        hosts = nodes.preferred
         placer = ReplicaPlacer(topology)
     }
 

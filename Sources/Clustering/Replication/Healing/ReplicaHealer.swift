@@ -4,6 +4,7 @@ import Topology
 protocol ReplicaHealerHost: ShardContext {
     var clusterMembers: [NodeID] { get }
     var balancer: LeadershipBalancer { get }
+    var clock: EntryClock { get }
     var planted: BugSwitch<ShardBug> { get }
 
     func reaches(_ other: NodeID) -> Bool
@@ -59,11 +60,12 @@ package final class ReplicaHealer {
         guard nextDeadline != .distantFuture, nextDeadline <= shard.now else { return }
         guard shard.isMain, let delay = shard.configuration.healing.after else { return nextDeadline = .distantFuture }
         defer { nextDeadline = shard.now + (pass == nil ? Self.idleInterval : Self.busyInterval) }
-        let members = shard.clusterMembers
         // Only this node's link to a peer may be down.
-        let away = members.filter { $0 != shard.node && !shard.isUp($0) && !shard.balancer.isReachedByPeer($0) }
-        let total = shard.planted(.healsDuringPartition) ? .max : members.count
-        absences.observe(away: away, of: total, now: shard.now)
+        let absent = shard.clusterMembers.filter { !shard.isUp($0) && !shard.balancer.isReachedByPeer($0) }
+        // A node whose replicas have been rebuilt says nothing about the network any more.
+        let healed = absences.nodes(awayFor: delay, now: shard.now).filter { shard.topology.replicaCount(on: $0) == 0 }
+        let total = shard.planted(.healsDuringPartition) ? .max : shard.clusterMembers.count
+        let away = absences.observe(away: absent, of: total, ignoring: healed, now: shard.now)
         guard shard.replicas[.topology]?.isServing ?? false, shard.topology.isEnabled(.largeClusters) else {
             (pass, moves, lastEvent) = (nil, [:], nil)
             return
@@ -118,8 +120,11 @@ package final class ReplicaHealer {
     }
 
     private func startMoves(_ pass: inout Pass) {
-        let live = shard.topology.nodes.map(\.id).filter(canHoldReplicas)
-        var planner = HealingPlanner(shard.topology, lost: pass.lost, live: live, avoiding: alarmedNodes)
+        guard let metadata = shard.replicas[.topology] else { return }
+        let nodes = EligibleNodes(
+            shard.topology.nodes.map(\.id), isUp: canHoldReplicas, alarmed: alarmedNodes, in: shard.topology,
+            at: shard.clock.time(of: metadata, now: shard.now))
+        var planner = HealingPlanner(shard.topology, lost: pass.lost, among: nodes)
         for _ in 0..<Self.stepLimit {
             guard moves.count < shard.configuration.healing.concurrency, let group = pass.affected.popFirst() else {
                 return
@@ -127,7 +132,7 @@ package final class ReplicaHealer {
             guard let queue = shard.topology.queue(group: group), queue.members.contains(where: pass.lost.contains)
             else { continue }
             guard moves[group] == nil,
-                let members = plantedMembers(of: queue, lost: pass.lost, live: live) ?? planner.heal(queue)
+                let members = plantedMembers(of: queue, lost: pass.lost, live: nodes.live) ?? planner.heal(queue)
             else {
                 pass.skipped += 1
                 continue

@@ -8,6 +8,7 @@ protocol RollbackDetectorHost: ShardContext {
     var membership: MembershipReconciler { get }
     var readiness: ReplicaReadiness { get }
     var histories: StartHistoryExchange { get }
+    var epochs: EpochFounder { get }
 
     func reachableVoters(of replica: Replica) -> [NodeID]
     func reaches(_ other: NodeID) -> Bool
@@ -36,8 +37,6 @@ package enum StoreVerdict: Hashable, Sendable {
 package final class RollbackDetector {
     /// How often the leader of the cluster metadata records in it how far each peer has synced its log.
     private static let reportInterval = Interval.seconds(60)
-    /// How soon the nodes' log positions are recorded after an operator has accepted a rolled-back data directory.
-    private static let acceptanceDelay = Interval.seconds(1)
 
     private unowned let shard: any RollbackDetectorHost
     private var marks = StoreHighWaterMarks()
@@ -65,6 +64,13 @@ package final class RollbackDetector {
         shard.histories.noteFrame(frame, of: identity)
     }
 
+    /// Records the positions that the processes on a peer's data directory have reported.
+    package func heard(_ frames: [ProcessFrame], of peer: PeerIdentity) {
+        for last in frames {
+            heard(PeerIdentity(node: peer.node, store: peer.store, incarnation: last.incarnation), frame: last.frame)
+        }
+    }
+
     /// Returns how far the log in a peer's data directory was synced, and which run of the peer reported that.
     func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
         marks.highWaterMark(of: store)
@@ -74,19 +80,19 @@ package final class RollbackDetector {
     package var knownStores: [StoreID: ProcessFrame] { isEnabled ? marks.known : [:] }
 
     /// Restores the peers' log positions that an earlier process of this node saved.
-    package func restore(_ known: [StoreID: ProcessFrame]) {
+    package func restore(_ saved: [StoreID: ProcessFrame]) {
+        // The file may be older than the last forced recovery.
+        let cancelled = shard.epochs.current.recoveredStarts
+        let known = saved.filter { $0.value.incarnation >= cancelled[$0.key] ?? $0.value.incarnation }
         marks.restore(known)
         shard.histories.remember(known)
     }
 
-    /// Handles a peer's announcement that an operator has allowed it to run on its data, even if that is outdated.
+    /// Forgets how far a peer's log once reached, because an operator has recovered the peer's data directory.
     package func accepted(_ identity: PeerIdentity) {
+        guard !marks.isMarkedRolledBack(identity) else { return }
         suspectedProcesses = suspectedProcesses.filter { $0.store != identity.store }
-        // An operator approved the peer's shorter log. Update the log position in the cluster metadata soon, or the
-        // peer's next start would look like another rollback.
-        if marks.accept(identity) {
-            nextReport = min(nextReport, shard.now + Self.acceptanceDelay)
-        }
+        marks.accept(identity)
     }
 
     /// Records in the cluster metadata how far each peer has synced its log, if this node leads the metadata group. A
@@ -146,7 +152,8 @@ package final class RollbackDetector {
     /// Whether a peer restarted with a shorter log than it had synced before, according to the cluster metadata.
     private func isBehindRecord(_ identity: PeerIdentity, _ found: StoreMark?) -> Bool {
         guard let found, let known = shard.topology.highWaterMark(of: identity.node), known.store == identity.store,
-            known.incarnation < identity.incarnation
+            known.incarnation < identity.incarnation,
+            known.incarnation >= shard.epochs.current.recoveredStarts[identity.store] ?? known.incarnation
         else { return false }
         return found.frame < known.frame || found.incarnation < known.incarnation
     }

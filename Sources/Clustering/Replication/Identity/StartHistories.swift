@@ -13,8 +13,6 @@ package struct StoreStart: Hashable, Sendable {
     /// Whether any node has appended Raft entries while working with this run of the node. Until then the start is
     /// *pending*: if the node turns out to have started from an old backup, no other node is affected.
     package var isFollowed = false
-    /// Whether an operator allowed this start of the node, although its data may come from an outdated backup.
-    package var isAccepted = false
 
     package init(incarnation: Incarnation, nonce: UInt32, found: StoreMark) {
         self.incarnation = incarnation
@@ -54,9 +52,6 @@ package struct StartHistories: Hashable, Sendable {
 
     package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
 
-    /// Like `acceptances`, but including followed starts.
-    var acceptedStarts: [StoreID: Incarnation] { starts.compactMapValues { $0.last(where: \.isAccepted)?.incarnation } }
-
     /// Whether both values list the same node starts. Log positions and flags are ignored.
     func hasSameStarts(as other: StartHistories) -> Bool {
         starts.mapValues { $0.map(\.nonce) } == other.starts.mapValues { $0.map(\.nonce) }
@@ -64,30 +59,10 @@ package struct StartHistories: Hashable, Sendable {
 
     package var followed: StartHistories { filter { _, start in start.isFollowed } }
 
-    /// For each data directory, the latest node start at which an operator approved outdated data. The starts before it
-    /// no longer count in rollback checks. A start is omitted once Raft entries were appended with its participation.
-    package var acceptances: [StoreID: Incarnation] {
-        starts.compactMapValues { $0.last { $0.isAccepted && !$0.isFollowed }?.incarnation }
-    }
-
     /// Returns a copy in which each data directory's list of node starts begins at the given start counter.
-    package func dropping(before acceptances: [StoreID: Incarnation]) -> StartHistories {
-        guard !acceptances.isEmpty else { return self }
-        return filter { store, start in acceptances[store].map { start.incarnation >= $0 } ?? true }
-    }
-
-    func isFollowed(_ incarnation: Incarnation, on store: StoreID) -> Bool {
-        self[store].contains { $0.incarnation == incarnation && $0.isFollowed }
-    }
-
-    /// Returns a copy in which the given starts are not followed.
-    func markingPending(_ pending: [StoreID: Incarnation]) -> StartHistories {
-        var result = self
-        for (store, incarnation) in pending {
-            guard let position = self[store].firstIndex(where: { $0.incarnation == incarnation }) else { continue }
-            result.starts[store]?[position].isFollowed = false
-        }
-        return result
+    package func dropping(before first: [StoreID: Incarnation]) -> StartHistories {
+        guard !first.isEmpty else { return self }
+        return filter { store, start in first[store].map { start.incarnation >= $0 } ?? true }
     }
 
     /// The histories of the directories that have a pending start.
@@ -123,7 +98,7 @@ package struct StartHistories: Hashable, Sendable {
     /// Replaces the histories of the directories that `other` lists.
     mutating func overwrite(with other: StartHistories) { starts.merge(other.starts) { $1 } }
 
-    private func selecting(_ isKept: (StoreID, [StoreStart]) -> Bool) -> StartHistories {
+    func selecting(_ isKept: (StoreID, [StoreStart]) -> Bool) -> StartHistories {
         var result = StartHistories()
         result.starts = starts.filter { isKept($0.key, $0.value) }
         return result
@@ -201,7 +176,7 @@ package struct StartHistories: Hashable, Sendable {
                 writer.write(start.found.incarnation.rawValue)
                 writer.writeVarint(start.found.frame)
                 writer.writeVarint(start.frame)
-                writer.write(UInt8(start.isFollowed ? 1 : 0) | (start.isAccepted ? 2 : 0))
+                writer.write(UInt8(start.isFollowed ? 1 : 0))
             }
         }
     }
@@ -231,59 +206,8 @@ package struct StartHistories: Hashable, Sendable {
             incarnation: Incarnation(try reader.read()), nonce: try reader.read(),
             found: StoreMark(incarnation: Incarnation(try reader.read()), frame: try reader.readVarint()))
         start.frame = try reader.readVarint()
-        let flags = try reader.read(UInt8.self)
-        start.isFollowed = flags & 1 != 0
-        start.isAccepted = flags & 2 != 0
+        // Releases up to 0.3.0 set flag 2 for an accepted older copy. It is ignored.
+        start.isFollowed = try reader.read(UInt8.self) & 1 != 0
         return start
-    }
-}
-
-/// Tells a peer which past node starts the sender knows of, so that rolled-back disks are detected. It is the first
-/// message on a connection, and is repeated on changes, when it may omit unchanged directories.
-/// Encoding: u8 flags, then `StartHistories`. With flag 8, a roster follows: u64 term, u64 index, u8 count, u16 nodes.
-package struct StartHistoryMessage: Hashable, Sendable {
-    /// The members of the metadata group according to the sender's log, and where that log ends.
-    struct Roster: Hashable, Sendable {
-        var term: Term
-        var index: LogIndex
-        var nodes: [NodeID]
-    }
-
-    package var histories: StartHistories
-    /// Whether the sender runs on copied files that not all peers have confirmed as current, so it must not replicate.
-    package var isUnverified = false
-    /// Whether the sender suspects, from the connection handshake, that the receiver's data was rolled back.
-    package var suspectsReceiver = false
-    /// Tells the receiver to start over empty: its log diverged from the sender's, which has a majority without it.
-    package var replacesReceiver = false
-    var roster: Roster?
-
-    package init(_ histories: StartHistories) { self.histories = histories }
-
-    package func encode(into writer: inout ByteWriter) {
-        let flags = UInt8(isUnverified ? 1 : 0) | (suspectsReceiver ? 2 : 0) | (replacesReceiver ? 4 : 0)
-        writer.write(roster == nil ? flags : flags | 8)
-        histories.encode(into: &writer)
-        guard let roster else { return }
-        writer.write(roster.term.rawValue)
-        writer.write(roster.index.rawValue)
-        writer.write(UInt8(roster.nodes.count))
-        for node in roster.nodes { writer.write(node.rawValue) }
-    }
-
-    package init(decoding content: Bytes) throws(DecodingFailure) {
-        self = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
-            var reader = ByteReader(buffer)
-            let flags = try reader.read(UInt8.self)
-            var message = StartHistoryMessage(try StartHistories(decoding: &reader))
-            message.isUnverified = flags & 1 != 0
-            message.suspectsReceiver = flags & 2 != 0
-            message.replacesReceiver = flags & 4 != 0
-            guard flags & 8 != 0 else { return message }
-            var roster = Roster(term: Term(try reader.read()), index: LogIndex(try reader.read()), nodes: [])
-            for _ in 0..<(try reader.read(UInt8.self)) { roster.nodes.append(NodeID(try reader.read())) }
-            message.roster = roster
-            return message
-        }
     }
 }

@@ -12,7 +12,8 @@ protocol StartHistoryExchangeHost: ShardContext {
     var random: SeededRandom { get set }
     var planted: BugSwitch<ShardBug> { get }
     var rollbacks: RollbackDetector { get }
-    var campaigns: CampaignScheduler { get }
+    var copyVerifier: CopyVerifier { get }
+    var epochs: EpochFounder { get }
     var mainState: MainShardState { get }
     var balancer: LeadershipBalancer { get }
 
@@ -35,13 +36,15 @@ package final class StartHistoryExchange {
 
     private unowned let shard: any StartHistoryExchangeHost
     /// The list of past node starts: all runs that may have taken part in replication, and this node's own newer runs.
-    private var known = StartHistories()
+    private(set) var known = StartHistories()
     /// The lists of past node starts from peers, if they include a start that no Raft entry has followed yet. They are
     /// merged into this node's list before it appends its next entry.
     private var offered: [NodeID: StartHistories] = [:]
     /// In a large cluster, the history of each directory as it last crossed the open link to each peer.
     private var shared: [NodeID: StartHistories] = [:]
-    private var links: [NodeID: LinkAcceptances] = [:]
+    /// Where the log ended at startup, which peers check for a rollback; nil if an operator has recovered it.
+    package private(set) var found: StoreMark?
+    private var hadQueues = false
     /// Whether a stored or received list was too long for an older release, which proves that the cluster has none.
     private var hasSeenLongList = false
     /// Whether the list of past node starts was found on disk, which implies that all nodes support that format.
@@ -50,27 +53,27 @@ package final class StartHistoryExchange {
     private(set) var needsRecord = true
     private var nextRecord = Instant.zero
     private var nextMessage = Instant.distantFuture
-    /// The nodes that have confirmed that this copied data directory is up to date; nil if it needs no verification.
-    /// Each maps to the members that it has named, if its metadata log is ahead of the copy's.
-    private var verifiers: [NodeID: [NodeID]]?
-    private var witnesses = CopyWitnesses()
     /// Whether a peer knows that this data directory was rolled back.
-    private var isContradicted = false
+    private(set) var isContradicted = false
     private var hasNewStarts = false
     private var needs = StartHistoryNeeds()
 
     init(_ shard: any StartHistoryExchangeHost) { self.shard = shard }
 
-    var nextDeadline: Instant { min(nextMessage, witnesses.nextReview) }
+    var nextDeadline: Instant { nextMessage }
     /// Whether this node must stay out of all replicated groups, because its data directory may be outdated.
-    var isIsolated: Bool { verifiers != nil || isContradicted || shard.mainState.isIsolated }
+    var isIsolated: Bool {
+        shard.copyVerifier.isIsolating || awaitsEpoch || isContradicted || shard.mainState.isIsolated
+    }
+    var awaitsEpoch: Bool { shard.epochs.isAwaited || shard.mainState.awaitsEpoch }
+    private var isEmpty: Bool { !hadQueues && shard.replicas[.topology]?.raft.lastIndex ?? .zero == .zero }
     /// Whether a newly learned start of some node must be saved before the next Raft entry, without the usual delay.
     var hasUnrecordedStarts: Bool { needsRecord && (hasNewStarts || known.hasPending || !offered.isEmpty) }
 
     /// Why a rolled-back, copied or diverged data directory keeps this node from serving; nil if none does.
     package var obstacle: ServiceObstacle? {
         if shard.rollbacks.isVotingSuspended || isContradicted { return .olderCopy }
-        if verifiers != nil { return .unverifiedCopy(missingVerifiers) }
+        if shard.copyVerifier.isPending { return .unverifiedCopy(shard.copyVerifier.missing) }
         let diverged = shard.peerNodes.filter { shard.peers[$0]?.historyCheck == .diverged }
         return diverged.isEmpty || shard.rollbacks.hasMetadataMajority(without: diverged[0]) ? nil : .diverged(diverged)
     }
@@ -80,81 +83,68 @@ package final class StartHistoryExchange {
     /// Loads the list of past node starts and adds the current one. The list is stored in the metadata group's
     /// `ReplicaMetadata`, so call this before that record can be overwritten.
     func restore(_ recovered: RecoveredStore) {
-        let storedMetadata = recovered.groups.first { $0.group == .topology }?.configuration
-        if let recorded = storedMetadata.flatMap({ try? ReplicaMetadata(decoding: $0) })?.histories {
+        let stored = recovered.groups.first { $0.group == .topology }.map { ReplicaMetadata(storedIn: $0) }
+        if let recorded = stored?.histories {
             known = recorded
             noteLength(of: recorded)
             isRecorded = true
         }
-        let found = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
+        shard.epochs.enter(stored?.epoch ?? .first, awaitingNext: stored?.awaitsEpoch ?? false)
+        hadQueues = recovered.groups.contains { $0.group != .topology }
+        let end = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
+        found = awaitsEpoch ? nil : end
         let nonce = UInt32(truncatingIfNeeded: shard.random.next())
-        known.add(StoreStart(incarnation: shard.incarnation, nonce: nonce, found: found), on: shard.store)
+        known.add(StoreStart(incarnation: shard.incarnation, nonce: nonce, found: end), on: shard.store)
     }
 
-    /// Forgets all earlier node starts, because an operator has allowed this node to run on an outdated backup.
-    func acceptOwnStart() {
-        guard var start = known[shard.store].last else { return }
-        start.isAccepted = true
-        known = StartHistories()
-        known.add(start, on: shard.store)
-        write()
-    }
-
-    /// Keeps this node out of replication because its files were copied and may be an old backup. It rejoins, and emits
-    /// `ShardEvent.copyVerified`, once all `missingVerifiers` have confirmed that the data is current.
-    package func startsOnUnverifiedCopy() {
-        verifiers = [:]
-        witnesses.forgetful = [shard.node]
-        witnesses.nextReview = shard.now
-        verifyCopy(by: shard.node)
-    }
-
-    package var isOnUnverifiedCopy: Bool { verifiers != nil }
-
-    /// The peers that have yet to confirm that this node's copied data directory is not an outdated backup. Any peer
-    /// may be the only witness of later writes, because the copy lacks the groups that the node has joined since.
-    package var missingVerifiers: [NodeID] {
-        guard let verifiers, let metadata = shard.replicas[.topology] else { return [] }
-        // A configured or connected node that the copy has never heard of may have been admitted since.
-        let unknown = shard.peerNodes.filter { shard.clusterStore(of: $0) == nil && !shard.topology.isForgotten($0) }
-        let needed = hasWitnesses ? metadata.peers : metadata.peers + unknown
-        return Set(needed).union(verifiers.values.joined()).filter { verifiers[$0] == nil }.sorted()
-    }
-
-    private var hasWitnesses: Bool { witnesses.suffice(among: shard.replicas[.topology]?.descriptor.members ?? []) }
-
-    private var metadataEnd: LogEnd? {
-        shard.replicas[.topology].map { LogEnd(term: $0.raft.lastTerm, index: $0.raft.lastIndex, mayLead: true) }
-    }
-
-    /// Names the members, because the peer may run on a copy that was made before some of them were admitted.
-    private func roster(for peer: NodeID) -> StartHistoryMessage.Roster? {
-        guard shard.linkedPeer(peer, knows: .largeClusters), let end = metadataEnd,
-            let nodes = shard.replicas[.topology]?.descriptor.members.map(\.node),
-            nodes.count > 3 || nodes != shard.founders.map(\.node)
-        else { return nil }
-        return StartHistoryMessage.Roster(term: end.term, index: end.index, nodes: nodes)
-    }
-
-    private func verifyCopy(by peer: NodeID, naming roster: StartHistoryMessage.Roster? = nil) {
-        guard verifiers != nil else { return }
-        verifiers?[peer] = []
-        // A peer that is behind may name nodes that were removed and will never answer.
-        if let roster, let own = metadataEnd, own < LogEnd(term: roster.term, index: roster.index, mayLead: true) {
-            verifiers?[peer] = roster.nodes
+    /// Moves this node into a later epoch, which cancels the earlier starts of the recovered directories.
+    func enter(_ epoch: ClusterEpoch) {
+        shard.epochs.enter(epoch)
+        known = known.dropping(before: epoch.recoveredStarts)
+        (offered, shared, isRecorded) = ([:], [:], true)
+        for founder in epoch.founders where founder.recovery?.range == epoch.range {
+            shard.rollbacks.accepted(
+                PeerIdentity(node: founder.node, store: founder.store, incarnation: founder.incarnation))
         }
-        finishVerification()
+        shard.output.events.append(.epochEntered(epoch.range.number, founders: epoch.founders.map(\.node)))
+        for peer in shard.peerNodes where hasAdmitted(peer) {
+            guard let store = shard.peers[peer]?.store, epoch.founder(on: store) == nil else { continue }
+            shard.distrust(peer)
+            shard.output.events.append(.leftOutOfEpoch(node: peer, store: store))
+        }
+        write()
+        rejoin()
     }
 
-    private func finishVerification() {
-        guard missingVerifiers.isEmpty, !isContradicted, hasWitnesses || witnesses.hasListened else { return }
-        verifiers = nil
-        witnesses = CopyWitnesses()
+    /// Tells the peers and the replicas that the node may take part in replication.
+    func rejoin() {
         needsRecord = true
-        shard.output.events.append(.copyVerified)
         sendToAll()
         shard.idle.broadcast(.campaignsAllowed)
     }
+
+    /// Names the members, because the peer may run on a copy that was made before some were admitted or removed.
+    private func roster(for peer: NodeID) -> StartHistoryMessage.Roster? {
+        guard shard.linkedPeer(peer, knows: .largeClusters), let metadata = shard.replicas[.topology] else {
+            return nil
+        }
+        let nodes = awaitsEpoch ? shard.epochs.ownMembers(of: metadata) : metadata.descriptor.members.map(\.node)
+        let isOriginal = nodes == shard.founders.map(\.node) && !shard.topology.hasForgottenNodes
+        guard nodes.count > 3 || !isOriginal || awaitsEpoch else { return nil }
+        return StartHistoryMessage.Roster(end: LogEnd(of: metadata), nodes: nodes)
+    }
+
+    #if TEST_HOOKS
+        /// Returns the first broken invariant of the lists; nil if all hold.
+        package func checkInvariants() -> String? {
+            guard let own = known[shard.store].last, own.incarnation >= shard.incarnation else {
+                return "the list has this start"
+            }
+            if own.isFollowed && awaitsEpoch { return "a recovered node appends nothing before its epoch" }
+            let isOffered = offered.keys.allSatisfy { shard.peers[$0]?.historyCheck == .compatible }
+            return isOffered ? nil : "only compatible peers have offered their starts"
+        }
+    #endif
 
     // MARK: Durable log positions
 
@@ -237,10 +227,7 @@ package final class StartHistoryExchange {
 
     private func followPendingStarts() {
         for (peer, offer) in offered.sorted(by: { $0.key < $1.key }) {
-            let acceptances = offer.acceptances
-            guard let merged = known.dropping(before: acceptances).merged(with: offer) else {
-                continue
-            }
+            guard let merged = known.merged(with: offer) else { continue }
             known = bounded(merged)
             if let process = process(on: peer), let reach = shard.rollbacks.highWaterMark(of: process.store),
                 reach.incarnation == process.incarnation
@@ -249,9 +236,7 @@ package final class StartHistoryExchange {
             }
         }
         offered = [:]
-        let acceptances = known.acceptances
         known.followAll()
-        announce(acceptances)
         sendToAll()
     }
 
@@ -271,12 +256,12 @@ package final class StartHistoryExchange {
     /// Sends a newly connected peer the list of past node starts, to detect rolled-back disks. A peer on an older
     /// release cannot compare such lists, and is checked only in the connection handshake.
     func peerLinkUp(_ peer: NodeID) {
-        guard shard.linkedPeer(peer, knows: .storeHistories), !shard.planted(.mergesHistories) else {
-            return verifyCopy(by: peer)
+        let isSkipped = shard.planted(.mergesHistories) || shard.planted(.trustsRollbacks)
+        guard shard.linkedPeer(peer, knows: .storeHistories), !isSkipped else {
+            return shard.copyVerifier.confirm(by: peer)
         }
         shard.peers[peer]?.historyCheck = .awaited
         shared[peer] = nil
-        links[peer] = LinkAcceptances()
         send(to: peer)
     }
 
@@ -284,6 +269,7 @@ package final class StartHistoryExchange {
         shard.peers[peer]?.historyCheck = .unchecked
         shared[peer] = nil
         offered[peer] = nil
+        shard.epochs.peerLinkDown(peer)
         // The disconnected peer may restart from a backup. Tell all nodes now how far its log went, so they can notice.
         nextMessage = shard.now
     }
@@ -303,19 +289,6 @@ package final class StartHistoryExchange {
     private func sendToAll() {
         nextMessage = .distantFuture
         for peer in shard.peerNodes where shard.peers[peer]?.historyCheck != .unchecked { send(to: peer) }
-    }
-
-    /// Sends accepted starts that were just followed as pending once more. A connected peer that first saw one as
-    /// followed would keep the starts before it, and so diverge from this node.
-    private func announce(_ acceptances: [StoreID: Incarnation]) {
-        guard !acceptances.isEmpty else { return }
-        let followed = known
-        known = followed.markingPending(acceptances)
-        for peer in shard.peerNodes where [.awaited, .compatible].contains(shard.peers[peer]?.historyCheck) {
-            send(to: peer)
-        }
-        known = followed
-        nextMessage = shard.now
     }
 
     /// Returns what to send to a peer. Lists are compared directory by directory, so a peer that has merged one list
@@ -339,9 +312,15 @@ package final class StartHistoryExchange {
         return news
     }
 
+    private func ownMessage(with histories: StartHistories) -> StartHistoryMessage {
+        var message = StartHistoryMessage(histories)
+        message.isUnverified = shard.copyVerifier.isPending || awaitsEpoch
+        (message.epoch, message.awaitsEpoch, message.isEmpty) = (shard.epochs.current, awaitsEpoch, isEmpty)
+        return message
+    }
+
     private func send(to peer: NodeID) {
-        var message = StartHistoryMessage(takeNews(for: peer))
-        message.isUnverified = verifiers != nil
+        var message = ownMessage(with: takeNews(for: peer))
         message.roster = roster(for: peer)
         message.suspectsReceiver = process(on: peer).map(shard.rollbacks.suspects) ?? false
         if shard.peers[peer]?.historyCheck == .diverged {
@@ -349,17 +328,12 @@ package final class StartHistoryExchange {
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
         shard.peers[peer]?.reportedFrame = ownFrame
-        links[peer]?.noteSent(known)
         shard.peers.outboxes[peer]?.outbox.append(.storeHistories, group: .topology, sizeHint: 1_024) {
             message.encode(into: &$0)
         }
     }
 
     func runTimers() {
-        if witnesses.nextReview <= shard.now {
-            witnesses.review(now: shard.now)
-            finishVerification()
-        }
         if nextMessage <= shard.now { sendToAll() }
     }
 
@@ -367,21 +341,26 @@ package final class StartHistoryExchange {
     func receive(histories content: Bytes, from peer: NodeID) throws(DecodingFailure) {
         let message = try StartHistoryMessage(decoding: content)
         guard let process = process(on: peer), shard.peers[peer]?.historyCheck != .unchecked else { return }
-        let acceptances = ([known, message.histories] + offered.values)
-            .reduce(into: [:]) { $0.merge($1.acceptances, uniquingKeysWith: max) }
-        let own = known.dropping(before: acceptances)
-        let theirs = message.histories.dropping(before: acceptances).dropping(before: links[peer]?.sent ?? [:])
-        let areCompatible = own.followed.merged(with: theirs.followed) != nil
-        guard shard.peers[peer]?.historyCheck != .diverged, areCompatible else {
-            if shard.peers[peer]?.historyCheck != .diverged { links[peer]?.noteDivergence(between: own, and: theirs) }
-            if areCompatible, links[peer]?.hasCaughtUp(theirs) ?? false {
-                return shard.output.events.append(.historiesAgree(with: peer))
-            }
-            return diverge(from: peer, isReplaced: message.replacesReceiver)
+        if message.epoch.admits(shard.store, in: ownMessage(with: known)) { enter(message.epoch) }
+        let epoch = shard.epochs.current
+        let isInEpoch = message.epoch == epoch || epoch.admits(process.store, in: message)
+        // A node that the last recovery has left out has seen no write since.
+        if !isInEpoch && message.epoch.range.number < epoch.range.number {
+            shard.copyVerifier.confirm(by: peer, isForgetful: true, isAtWork: false)
         }
-        let merged = message.suspectsReceiver ? nil : own.merged(with: theirs.followed)
+        let theirs = message.histories.dropping(before: epoch.recoveredStarts)
+        guard shard.peers[peer]?.historyCheck != .diverged, isInEpoch,
+            known.followed.merged(with: theirs.followed) != nil
+        else { return diverge(from: peer, isReplaced: message.replacesReceiver) }
+        // A recovered directory is expected to lack writes. It is checked and merged once the next epoch exists.
+        guard !awaitsEpoch, !message.awaitsEpoch || message.epoch != epoch else {
+            shard.peers[peer]?.historyCheck = .compatible
+            return shard.epochs.note(message, from: peer)
+        }
+        let merged = message.suspectsReceiver ? nil : known.merged(with: theirs.followed)
         if merged == nil { isContradicted = true }
-        if shard.rollbacks.suspects(process) || own.followed.merged(with: theirs) == nil {
+        if shard.rollbacks.suspects(process) || known.followed.merged(with: theirs) == nil {
+            if merged != nil { shard.copyVerifier.confirm(byRolledBack: peer) }
             return refuseRollback(of: peer)
         }
         guard let merged else { return }
@@ -389,17 +368,15 @@ package final class StartHistoryExchange {
         offered[peer] = theirs.hasPending && !message.isUnverified ? theirs.unsettled : nil
         if shard.peers.areMany { shared[peer, default: StartHistories()].overwrite(with: message.histories) }
         noteLength(of: message.histories)
-        adopt(bounded(merged), acceptances: acceptances)
-        if verifiers != nil && (message.isUnverified || shard.clusterStore(of: peer) != process.store) {
-            witnesses.forgetful.insert(peer)
-        }
-        verifyCopy(by: peer, naming: message.roster)
+        adopt(bounded(merged))
+        let isForgetful = message.isUnverified || shard.clusterStore(of: peer) != process.store
+        let isAtWork = theirs[process.store].last?.isFollowed ?? false
+        shard.copyVerifier.confirm(by: peer, naming: message.roster, isForgetful: isForgetful, isAtWork: isAtWork)
     }
 
-    private func adopt(_ merged: StartHistories, acceptances: [StoreID: Incarnation]) {
+    private func adopt(_ merged: StartHistories) {
         let previous = known
         known = merged
-        announce(acceptances.filter { merged.isFollowed($1, on: $0) && !previous.isFollowed($1, on: $0) })
         if merged != previous {
             needsRecord = true
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
@@ -414,8 +391,7 @@ package final class StartHistoryExchange {
         needsRecord = true
         nextRecord = shard.now
         let followed = merged.followed
-        for (peer, offer) in offered.sorted(by: { $0.key < $1.key })
-        where followed.dropping(before: offer.acceptances).merged(with: offer) == nil {
+        for (peer, offer) in offered.sorted(by: { $0.key < $1.key }) where followed.merged(with: offer) == nil {
             refuseRollback(of: peer)
         }
     }

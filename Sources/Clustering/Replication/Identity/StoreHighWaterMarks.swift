@@ -35,15 +35,12 @@ package struct StoreHighWaterMarks {
         marks.mapValues { ProcessFrame(incarnation: $0.incarnation, frame: max($0.frame, $0.earlier)) }
     }
 
-    /// Forgets how far a peer's log once reached, because an operator has allowed the peer to run on an old backup.
-    /// - Returns: whether there was anything to discard.
-    package mutating func accept(_ identity: PeerIdentity) -> Bool {
-        guard let known = marks[identity.store],
-            known.incarnation < identity.incarnation || known.earlier > 0 || rolledBack[identity.store] != nil
-        else { return false }
-        marks[identity.store] = DurableMark(incarnation: identity.incarnation, frame: 0)
+    /// Forgets what the processes before this one have reported.
+    package mutating func accept(_ identity: PeerIdentity) {
+        guard let known = marks[identity.store], known.incarnation <= identity.incarnation else { return }
+        let frame = known.incarnation == identity.incarnation ? known.frame : 0
+        marks[identity.store] = DurableMark(incarnation: identity.incarnation, frame: frame)
         rolledBack[identity.store] = nil
-        return true
     }
 
     /// Records a process's report that its log is durable up to `frame`.

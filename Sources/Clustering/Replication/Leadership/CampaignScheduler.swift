@@ -187,7 +187,8 @@ package final class CampaignScheduler {
     private func run(_ replica: Replica) {
         shard.idle.wake(replica)
         replica.election.campaignAt = nil
-        guard replica.knownLeader == nil, replica.raft.canCampaign, !replica.reception.isInstalling else {
+        guard replica.knownLeader == nil, shard.lossRecovery.isCandidate(replica), !replica.reception.isInstalling
+        else {
             return
         }
         // A node whose data directory may be outdated does not campaign until its peers have verified it.
@@ -220,7 +221,7 @@ package final class CampaignScheduler {
     /// Lets a new group's preferred leader campaign immediately, so that one fsync covers both the group's creation
     /// record and the node's vote for itself.
     func campaignAtOnce(_ replica: Replica) {
-        guard !shard.balancer.isDraining, shard.hearsMajority(replica), !shard.lossRecovery.isAsAccepted(replica),
+        guard !shard.balancer.isDraining, shard.hearsMajority(replica), !shard.lossRecovery.isAsRecovered(replica),
             !shard.histories.isIsolated || replica.peers.isEmpty
         else {
             return schedule(replica, campaignAfter: .zero)

@@ -24,6 +24,11 @@ package final class MachineHost {
 
     package var workers: WorkerShards { shard.workers }
 
+    package var hasDiskAlarm: Bool { shard.logBudget.hasDiskAlarm }
+
+    /// Asks the node log to give up a prepared segment for a while, so that a copy can free more space.
+    package func borrowSegment() { shard.output.events.append(.segmentWanted) }
+
     // MARK: Metadata
 
     package var topology: Topology { shard.topology }

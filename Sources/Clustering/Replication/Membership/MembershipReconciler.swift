@@ -128,10 +128,18 @@ final class MembershipReconciler {
         }
     }
 
-    /// Whether the group has its target members, and every former member has been told to delete its replica.
+    /// Whether the group has its target members, and the metadata has recorded that.
     private func isSettled(_ replica: Replica, _ target: GroupDescriptor) -> Bool {
         replica.descriptor.members == target.members && replica.descriptor.revision == target.revision
-            && shard.topology.queue(group: replica.group)?.membership?.leaving.isEmpty ?? true
+            && report(on: replica, target) == nil
+    }
+
+    /// The command that records a finished change. A new replica whose node has no data directory is not copied yet.
+    private func report(on replica: Replica, _ target: GroupDescriptor) -> TopologyCommand? {
+        guard let change = shard.topology.queue(group: replica.group)?.membership, !change.isSettled else { return nil }
+        let lacksOne = change.replicas.contains { $0.isJoining && !$0.isLeaving && target.member($0.node) == nil }
+        guard lacksOne else { return .queueMembersSettled(replica.group.rawValue, revision: target.revision) }
+        return change.leaving.isEmpty ? nil : .releaseLeavingMembers(replica.group.rawValue, revision: target.revision)
     }
 
     // MARK: Starting and ending
@@ -206,16 +214,20 @@ final class MembershipReconciler {
             return shard.balancer.returnLeadership(of: replica)
         }
         sendFirstAppends(replica)
+        if shard.planted(.settlesAtOnce), replica.descriptor.members.count < target.members.count {
+            reportSettled(replica, target)
+        }
         guard replica.raft.configurationIndex <= replica.raft.commit || replica.raft.planted(.changesTwice) else {
             return
         }
         if let next = planner(for: replica, target).next() {
             shard.proposeConfiguration(replica, to: next)
         } else if replica.descriptor.members == target.members {
-            guard replica.machine?.canReleaseLeavingMembers(revision: target.revision) ?? true else {
+            let leaving = shard.topology.queue(group: replica.group)?.membership?.leaving ?? []
+            guard leaving.isEmpty || replica.machine?.canReleaseLeavingMembers(revision: target.revision) ?? true else {
                 return end(replica)
             }
-            dismissLeaving(replica, revision: target.revision)
+            reportSettled(replica, target)
         } else if isSurplus(replica, target), canSpare(shard.node, replica) || !hasLaggingMember(replica),
             let successor = shard.balancer.bestSuccessor(of: replica, among: target)
         {
@@ -247,14 +259,14 @@ final class MembershipReconciler {
         }
     }
 
-    /// Records in the metadata that the leaving members have left. The command is repeated, because it may be lost.
-    private func dismissLeaving(_ replica: Replica, revision: UInt64) {
-        guard let last = replica.leadership?.reconciliation,
-            last.reportedRevision != revision || shard.now >= last.nextReport
+    /// Records in the metadata that the change has finished. The command is repeated, because it may be lost.
+    private func reportSettled(_ replica: Replica, _ target: GroupDescriptor) {
+        guard let command = report(on: replica, target), let last = replica.leadership?.reconciliation,
+            last.reportedRevision != target.revision || shard.now >= last.nextReport
         else { return }
-        replica.leadership?.reconciliation.reportedRevision = revision
+        replica.leadership?.reconciliation.reportedRevision = target.revision
         replica.leadership?.reconciliation.nextReport = shard.now + shard.configuration.topologyTimeout
-        _ = shard.propose(.queueMembersSettled(replica.group.rawValue, revision: revision), now: shard.now)
+        _ = shard.propose(command, now: shard.now)
     }
 
     private func isSurplus(_ replica: Replica, _ target: GroupDescriptor) -> Bool {
@@ -354,6 +366,15 @@ final class MembershipReconciler {
         replica.followers.membership.catchUps[peer] = catchUp
         return isComplete && isFollowing(peer, replica) && shard.peers[peer]?.isUp ?? false
             && progress.pendingSnapshot == nil && counted >= replica.raft.baseIndex
+    }
+
+    /// Whether this leader is copying the group's data to a member that makes progress.
+    func isCopying(_ replica: Replica) -> Bool {
+        replica.isReconciling
+            && (shard.snapshotSender.isSending(replica)
+                || replica.followers.membership.catchUps.contains { peer, catchUp in
+                    replica.descriptor.member(peer)?.role == .learner && !catchUp.isStuck(now: shard.now)
+                })
     }
 
     /// Whether some reachable member is not a voter yet, or lacks part of the log.

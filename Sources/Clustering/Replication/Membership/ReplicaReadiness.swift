@@ -4,6 +4,7 @@ import Topology
 
 protocol ReplicaReadinessHost: ShardContext {
     var store: StoreID { get }
+    var isMetadataCurrent: Bool { get }
     var histories: StartHistoryExchange { get }
     var lifecycle: ReplicaLifecycle { get }
 
@@ -101,14 +102,6 @@ package final class ReplicaReadiness {
     /// Whether some replica may lack entries that were committed while the node was down.
     var hasLate: Bool { !late.isEmpty }
 
-    func isLate(_ group: GroupID) -> Bool { late.contains(group) }
-
-    /// Marks a durable replica as lagging after a restore from a backup. That includes a group's only member,
-    /// because the group may have gained members since the backup.
-    func noteRestored(_ replica: Replica) {
-        if !replica.isVolatile { late.insert(replica.group) }
-    }
-
     /// Marks a replica as lagging, because its group may have committed entries while this node was down.
     func noteMissed(_ replica: Replica) {
         if !replica.isVolatile && !replica.isAlone { late.insert(replica.group) }
@@ -178,6 +171,13 @@ package final class ReplicaReadiness {
         if case let count = shard.workers.sum({ $0.readiness.countLateSinceStart() }), count > 0 { return .late(count) }
         // A rejoining node becomes a voter in the metadata group last, after it has rejoined its queues.
         return metadata.hasJoined ? nil : .notTakenIn
+    }
+
+    /// Whether the groups' majorities can count on this node's data directory. A wiped or restored one runs for a while
+    /// before the metadata shows that.
+    package var isReliable: Bool {
+        shard.isMetadataCurrent && !isRejoining && shard.clusterStore(of: shard.node) == shard.store
+            && shard.histories.obstacle == nil && votelessReplicas == 0
     }
 
     /// The number of replicas that should vote but may not, because their logs may lack acknowledged entries.

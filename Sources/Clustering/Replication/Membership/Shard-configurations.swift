@@ -111,7 +111,10 @@ extension Shard {
         replica.needsMetadataWrite = false
         var metadata = ReplicaMetadata(replica.unverified)
         metadata.losses = replica.losses
-        if replica.group == .topology { metadata.histories = histories.recordable }
+        if replica.group == .topology {
+            metadata.histories = histories.recordable
+            (metadata.epoch, metadata.awaitsEpoch) = (epochs.current, epochs.isAwaited)
+        }
         for (index, descriptor) in replica.descriptors.sorted(by: { $0.key < $1.key }) where index > .zero {
             metadata.configurations.append(
                 ReplicaMetadata.Configuration(

@@ -93,6 +93,7 @@ struct MetadataEffects {
             if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
         case .nodeIncarnation(shard.node, shard.incarnation):
             if shard.lifecycle.hasUndescribed { shard.lifecycle.hostAllQueues() }
+            shard.lossRecovery.removeOrphans()
         case .replaced:
             shard.followMembers()
         default:

@@ -36,13 +36,14 @@ extension Shard {
         guard !(peers[node]?.isForeign ?? true) else { return }
         if isMain { histories.peerLinkUp(node) }
         balancer.updateConnectivity(newLink: node)
+        // A transfer to the preferred leader may have been lost with the previous link.
+        if !isNewProcess { balancer.scheduleReturn(of: node) }
         stores.peerLinkUp(node, on: identity.store)
         // A new connection starts without backpressure.
         setBackedUp(node, false, now: now)
         idle.broadcast(.linkUp(node, isNewProcess: isNewProcess, isSameStore: isSameStore))
         stores.checkStore(of: node)
         metadataProposer.raiseFeatureLevelIfPossible()
-        if isMain { lossRecovery.peerLinkUp(node) }
         leaders.announceAll(to: node)
         metadataProposer.peerLinkUp(node)
     }

@@ -61,6 +61,7 @@ extension Shard {
         let message = try SnapshotMessage(decoding: content, group: group)
         guard let replica = replicas[group] else { return }
         idle.wake(replica)
+        lossRecovery.skipForgottenTerms(replica)
         switch message {
         case .offer(let offer): snapshotReceiver.receiveOffer(offer, replica, from: node)
         case .request(let name, let after, let offset):

@@ -126,6 +126,11 @@ final class Replica {
     var hasJoined: Bool { isVoter || isNamed && descriptor.hasChosenVoters(in: group) }
     var isAlone: Bool { isVoter && raft.configuration.voters.count == 1 }
 
+    /// Whether the group still has members that an operator has declared lost.
+    var hasOpenLosses: Bool {
+        losses.contains { loss in descriptor.member(loss.node)?.store == loss.store }
+    }
+
     var isLeader: Bool { raft.role == .leader }
     /// Whether this replica leads and has applied its term's no-op, and thus all entries committed in earlier terms.
     var isServing: Bool {
@@ -155,6 +160,20 @@ final class Replica {
     func entry(at index: LogIndex, for purpose: ReadPurpose) -> Entry? {
         tail[index] ?? readBuffers[purpose]?[index]
     }
+
+    #if TEST_HOOKS
+        /// Returns the first broken invariant between the replica's parts; nil if all hold. Call it between ticks.
+        func checkInvariants() -> String? {
+            if (leadership != nil) != isLeader { return "the leader's state exists exactly on a leader" }
+            if isLeader != (knownLeader == node) { return "only a leader names itself as the leader" }
+            if applied > raft.commit || raft.commit > raft.lastIndex { return "applied ≤ commit ≤ last index" }
+            if applied < raft.baseIndex { return "the state includes the snapshot" }
+            if tail.end != raft.lastIndex.next { return "the cached entries end with the log" }
+            if configurationIndex != raft.configurationIndex { return "the members are those of the Raft core" }
+            return peers == descriptor.members.map(\.node).filter { $0 != node }
+                ? nil : "the peers are the other members"
+        }
+    #endif
 
     /// Frees what only speeds up further work. The replica behaves as before.
     func releaseMemory() {

@@ -98,7 +98,7 @@ package final class ReplicaLifecycle {
                 restored.mayLead = false
             }
         }
-        let metadata = Self.storedMetadata(recovered)
+        let metadata = recovered.flatMap { $0.configuration == nil ? nil : ReplicaMetadata(storedIn: $0) }
         let noted = metadata?.unverified ?? .none
         // If the disk lost acknowledged entries, the replica may not vote until its commit index has passed them.
         var unverified = UnverifiedLogRange(
@@ -155,10 +155,6 @@ package final class ReplicaLifecycle {
         shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
     }
 
-    private static func storedMetadata(_ recovered: RecoveredGroup?) -> ReplicaMetadata? {
-        recovered?.configuration.map { (try? ReplicaMetadata(decoding: $0)) ?? ReplicaMetadata(.everything) }
-    }
-
     /// Counts applied entries that recovery found, and ends the replica's replay after the last one.
     func noteReplay(_ replica: Replica, _ count: Int) {
         recovery.replayed(replica.group, count)
@@ -193,7 +189,6 @@ package final class ReplicaLifecycle {
         let replica = makeReplica(group, founding, stateType, restored, known, losses: losses)
         shard.addReplica(replica)
         if !shard.isMetadataCurrent || known != nil { shard.readiness.noteMissed(replica) }
-        if !shard.isMetadataCurrent && shard.lossRecovery.isOnAcceptedCopy { shard.readiness.noteRestored(replica) }
         shard.write(.groupCreated(group: group, founding.encoded()), of: replica)
         shard.output.events.append(.replicaCreated(group))
         writeRestored(replica)

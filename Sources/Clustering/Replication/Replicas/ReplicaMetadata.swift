@@ -1,3 +1,4 @@
+import LogStore
 package import Primitives
 
 /// Metadata that a replica stores about its log: the payload of the group's configuration record.
@@ -20,6 +21,7 @@ package import Primitives
 /// - Version 4, written if there are `losses`: a u8 count, then for each u16 node, u64 high and u64 low half of the
 ///   store ID, and u8 role.
 /// - Version 5, written for the metadata group once all nodes support it: `histories`. `losses` may be empty.
+/// - Version 6, written for the metadata group from its first forced recovery on: u8 `awaitsEpoch`, then `epoch`.
 package struct ReplicaMetadata: Hashable, Sendable {
     /// The members that a configuration entry sets.
     package struct Configuration: Hashable, Sendable {
@@ -60,8 +62,20 @@ package struct ReplicaMetadata: Hashable, Sendable {
 
     /// The list of each node's past starts, used to detect a data directory that was restored from a backup.
     package var histories: StartHistories?
+    package var epoch = ClusterEpoch.first
+    /// Whether `warren recover` has ordered a recovery, for which no epoch has been founded yet.
+    package var awaitsEpoch = false
 
     package init(_ unverified: UnverifiedLogRange) { self.unverified = unverified }
+
+    /// Reads a group's record. If it is unreadable, the whole log counts as unverified.
+    init(storedIn group: RecoveredGroup) {
+        guard let bytes = group.configuration else {
+            self.init(.none)
+            return
+        }
+        self = (try? ReplicaMetadata(decoding: bytes)) ?? ReplicaMetadata(.everything)
+    }
 
     /// Returns the configurations that are valid for a log that starts after `base`.
     /// - Parameter term: returns the term of a log entry, or nil if the log lacks it.
@@ -82,7 +96,8 @@ package struct ReplicaMetadata: Hashable, Sendable {
 extension ReplicaMetadata {
     package func encoded() -> Bytes {
         var writer = ByteWriter(capacity: 32)
-        writer.write(UInt8(histories != nil ? 5 : losses.isEmpty ? 3 : 4))
+        let version: UInt8 = awaitsEpoch || !epoch.isFirst ? 6 : histories != nil ? 5 : losses.isEmpty ? 3 : 4
+        writer.write(version)
         writer.write(unverified.transferredThrough.rawValue)
         writer.writeVarint(UInt64(configurations.count))
         for configuration in configurations {
@@ -97,14 +112,17 @@ extension ReplicaMetadata {
             writer.writeLengthPrefixed(installation.descriptor.encoded())
         }
         writer.write(unverified.lostThrough.rawValue)
-        guard !losses.isEmpty || histories != nil else { return writer.take() }
+        guard version > 3 else { return writer.take() }
         writer.write(UInt8(losses.count))
         for member in losses {
             writer.write(member.node.rawValue)
             writer.write(store: member.store)
             writer.write(member.role.rawValue)
         }
-        histories?.encode(into: &writer)
+        if version > 4 { (histories ?? StartHistories()).encode(into: &writer) }
+        guard version > 5 else { return writer.take() }
+        writer.write(UInt8(awaitsEpoch ? 1 : 0))
+        epoch.encode(into: &writer)
         return writer.take()
     }
 
@@ -113,7 +131,7 @@ extension ReplicaMetadata {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             let version = try reader.read(UInt8.self)
-            guard (1...5).contains(version) else { throw .invalid("replica note version") }
+            guard (1...6).contains(version) else { throw .invalid("replica note version") }
             var metadata = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(try reader.read())))
             if version > 1 { try metadata.decodeMembers(&reader) }
             metadata.unverified.lostThrough =
@@ -121,6 +139,10 @@ extension ReplicaMetadata {
             if version > 3 { try metadata.decodeLosses(&reader) }
             if version == 4 && metadata.losses.isEmpty { throw .invalid("loss count") }
             if version > 4 { metadata.histories = try StartHistories(decoding: &reader) }
+            if version > 5 {
+                metadata.awaitsEpoch = try reader.read(UInt8.self) == 1
+                metadata.epoch = try ClusterEpoch(decoding: &reader)
+            }
             guard reader.isAtEnd else { throw .invalid("replica note length") }
             return metadata
         }

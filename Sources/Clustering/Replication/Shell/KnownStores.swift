@@ -23,9 +23,7 @@ package enum KnownStores {
         return stores
     }
 
-    static func remove(from disk: FileDisk) throws(DiskFailure) {
-        if try disk.list().contains(fileName) { try disk.remove(fileName) }
-    }
+    static func remove(from disk: FileDisk) throws(DiskFailure) { try disk.removeIfPresent(fileName) }
 
     /// Replaces the file atomically. A power failure may restore the previous version, which is a few seconds older.
     package static func write(_ stores: [StoreID: ProcessFrame], to disk: FileDisk) throws(DiskFailure) {

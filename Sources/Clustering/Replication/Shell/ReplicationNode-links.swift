@@ -5,72 +5,24 @@ package import Primitives
 import Topology
 
 extension ReplicationNode: PeerLinksDelegate {
-    /// Returns why a peer is refused; nil if it may connect. Replaced data directories and those of removed nodes are
-    /// refused, as are releases below the cluster's feature level, which could not decode its messages. An unknown
-    /// directory may replace a lost one, so it may connect, but counts towards no quorum until the metadata admits it.
     package func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? {
-        let node = peer.identity.node
-        if let reason = retirement(of: peer.identity.store, node) { return PeerRefusal(.retired, reason) }
-        guard FeatureLevel(bits: peer.features) >= shard.topology.featureLevel else {
-            return PeerRefusal(
-                .retired,
-                "node \(node.rawValue) runs an older release than the rest of the cluster: start it with the "
-                    + "newer release")
-        }
         // A detected rollback may invalidate the peer's earlier acknowledgements, which the worker shards must learn.
         setNeedsFlush()
-        syncPeerFrames(of: peer.identity)
-        let level = FeatureLevel(bits: peer.features)
-        if peer.found == nil && level >= ClusterFeature.returningStores.level {
-            shard.rollbacks.accepted(peer.identity)
-        }
-        if peerLinks?.isRewound(peer.identity) ?? false { shard.rollbacks.rewound(peer.identity) }
-        let older = "the data directory of node \(node.rawValue) was rolled back to an older copy"
-        switch shard.rollbacks.verdict(on: peer.identity, found: peer.found, knowing: level) {
-        case .welcome, .awaitsHistory: return nil
-        case .isOutrun(let known): return .outrun(peer.identity, by: known)
-        case .isReplaceable: return PeerRefusal(.wentBack, older)
-        case .isOlder:
-            return PeerRefusal(
-                peer.found == nil ? .stale : .older,
-                "\(older), and there is no majority without it: start all other nodes. Only if their data is "
-                    + "lost or restored too, see 'warren recover --help'; recovery can lose confirmed messages")
-        }
+        return admission.refusal(
+            of: peer.identity, found: peer.found, level: FeatureLevel(bits: peer.features),
+            heard: peerLinks?.frames(of: peer.identity.store) ?? [],
+            isRewound: peerLinks?.isRewound(peer.identity) ?? false)
     }
 
     /// Gives the rollback detector the latest log positions that heartbeats have reported for a data directory.
     private func syncPeerFrames(of peer: PeerIdentity) {
-        for heard in peerLinks?.frames(of: peer.store) ?? [] {
-            var process = peer
-            process.incarnation = heard.incarnation
-            shard.rollbacks.heard(process, frame: heard.frame)
-        }
+        shard.rollbacks.heard(peerLinks?.frames(of: peer.store) ?? [], of: peer)
     }
 
     func syncPeerFrames() {
         for peer in shard.peerNodes {
             if let identity = peerLinks?.linkedPeer(peer) { syncPeerFrames(of: identity) }
         }
-    }
-
-    /// Returns why a retired data directory is refused; nil if the directory may connect.
-    private func retirement(of store: StoreID, _ node: NodeID) -> String? {
-        guard shard.stores.isRetired(store, of: node) else { return nil }
-        guard let current = shard.topology.store(of: node) else {
-            // A removed node may connect as long as it is still a member of the metadata group.
-            if shard.isMetadataMember(node) { return nil }
-            return
-                "node \(node.rawValue) was removed from the cluster. To add it again, delete its data "
-                + "directory and start it"
-        }
-        guard !current.isAwaited, current != store else {
-            return
-                "this data directory was declared lost with 'warren recover' and can never rejoin. Delete it "
-                + "and start the node, which then copies all data from the other nodes"
-        }
-        return
-            "this data directory was replaced: node \(node.rawValue) now uses directory ID \(current), and "
-            + "this directory has ID \(store). Start the node with that directory or with an empty one"
     }
 
     /// Decides whether an unknown node may connect. A cluster member may, because this node's member list can be
@@ -85,36 +37,27 @@ extension ReplicationNode: PeerLinksDelegate {
         return false
     }
 
-    /// Proposes to add connected peers that the metadata does not list. Such a peer could connect because it is in the
-    /// configuration file, or because it learned of the cluster from a node with stale metadata.
     func admitUnknownPeers() {
         guard formation == nil else { return }
-        for peer in shard.peerNodes where shard.clusterStore(of: peer) == nil {
+        for peer in admission.unlistedPeers {
             if let identity = peerLinks?.linkedPeer(peer), let address = peerLinks?.endpoint(of: peer)?.address {
                 proposeJoin(for: identity, at: address)
             }
         }
     }
 
-    /// Proposes to add a node to the metadata, at most once per `joinRequestInterval`.
     private func proposeJoin(for peer: PeerIdentity, at address: PeerAddress) {
-        let node = peer.node
-        guard shard.topologyLeader != nil else { return }
-        if let last = joinRequests[node], Instant.now - last < ReplicationNode.joinRequestInterval { return }
-        joinRequests[node] = .now
-        if let reason = shard.admissionObstacle {
+        switch admission.join(peer, host: address.host, address: "\(address)", now: .now) {
+        case .proposed?:
             logger.notice(
-                "a node asked to join the cluster, but cannot be admitted yet: \(reason)", metadata: ["node": "\(node)"]
-            )
-            return
+                "a node asked to join the cluster", metadata: ["node": "\(peer.node)", "address": "\(address)"])
+            setNeedsFlush()
+        case .postponed(let reason)?:
+            logger.notice(
+                "a node asked to join the cluster, but cannot be admitted yet: \(reason)",
+                metadata: ["node": "\(peer.node)"])
+        case nil: break
         }
-        logger.notice(
-            "a node asked to join the cluster", metadata: ["node": "\(node)", "address": "\(address)"])
-        _ = propose(
-            .admitNode(
-                NodeRecord(
-                    id: node, name: "node-\(node.rawValue)@\(address.host)", store: peer.store,
-                    peerAddress: "\(address)", clientAddress: "", managementAddress: "")))
     }
 
     /// Adjusts the peer links after a change of the cluster's members or of their addresses.
@@ -159,24 +102,18 @@ extension ReplicationNode: PeerLinksDelegate {
     package func name(of node: NodeID) -> String? { shard.topology.node(node)?.name }
 
     package func notAdmitted(_ refusal: PeerRefusal) {
-        if refusal.code == .wentBack { return setAside(refusal.text) }
-        if refusal.code == .older { return suspendVoting(refusal.text) }
-        // When a peer refuses the connection, a cluster member only logs the error. The node exits if it has not joined
-        // the cluster yet, or if the refusal is permanent, as for a replaced data directory.
-        guard formation != nil || refusal.code == .retired else {
-            logger.error("a peer refused this node: \(refusal.text)")
-            return
-        }
-        delegate?.failed(refusal.text)
+        if let action = admission.refused(refusal, isMember: formation == nil, now: .now) { perform(action) }
+        setNeedsFlush()
     }
 
-    /// Stops this node from voting because its data directory lacks acknowledged writes. Otherwise it could form a
-    /// majority with other rolled-back nodes.
-    private func suspendVoting(_ reason: String) {
-        guard !shard.rollbacks.isVotingSuspended else { return }
-        logger.error("this node will not vote until this is resolved: \(reason)")
-        shard.rollbacks.suspendVoting(now: .now)
-        setNeedsFlush()
+    private func perform(_ action: PeerAdmission.Action) {
+        switch action {
+        case .setAside(let reason): setAside(reason)
+        case .restart(let known): outrun(by: known)
+        case .exit(let reason): delegate?.failed(reason)
+        case .resetLink(let node, _): peerLinks?.reset(node, .closed)
+        case .logError(let text): logger.error("\(text)")
+        }
     }
 
     /// Restarts the node with an empty data directory, because the current one was rolled back or has diverged. The old
@@ -204,16 +141,9 @@ extension ReplicationNode: PeerLinksDelegate {
     func report(_ event: ShardEvent) {
         event.log(to: logger, of: shard)
         leaderships.add(event, at: .now)
-        switch event {
-        // Disconnect a peer on a replaced or rolled-back disk. The next handshake tells it to exit or to resync.
-        case .foreignStore(let node, _), .wentBack(let node, _): peerLinks?.reset(node, .closed)
-        case .historiesAgree(let node): peerLinks?.reset(node, .closed)
-        case .outrun(let known): outrun(by: known)
-        case .copyVerified: rollbackFiles.renewStamp()
-        case .historyAbandoned:
-            setAside("the cluster has continued without this data directory, which may hold confirmed messages")
-        default: break
-        }
+        if event == .segmentWanted { io.writer.lendSegment() }
+        if event == .copyVerified { rollbackFiles.renewStamp() }
+        if let action = PeerAdmission.action(for: event) { perform(action) }
     }
 
     /// Handles a new data connection to a peer. `bootstrap` is the peer's encoded `StoreReport`.

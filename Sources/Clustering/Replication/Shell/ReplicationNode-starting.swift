@@ -57,12 +57,12 @@ package final class OpenedStore: Sendable {
     /// Nil once the node has taken them. They grow with the queues, and this object can live as long as the process.
     private let contents: Mutex<(NodeLog<FileDisk>, RecoveredStore)?>
     let opening: StoreOpening
-    /// The end of the log at startup, which peers check for a rollback; nil if an operator approved a restored backup.
-    let found: StoreMark?
     /// The log positions of the peers' data directories, as saved by an earlier process.
     let knownStores: [StoreID: ProcessFrame]
     /// Whether the data directory is a file-level copy; see `DirectoryStamp`.
     let isCopy: Bool
+    /// Whether an operator has run `warren recover` since the last start.
+    let isTrusted: Bool
 
     /// Opens the data directory and recovers the log. Logs the progress every second, and then the result. This call
     /// blocks, so it must not run on an event loop.
@@ -93,6 +93,8 @@ package final class OpenedStore: Sendable {
                     metadata: ["directory": "\(configuration.directory)/\(name)"])
             }
             var randomness = SystemRandomNumberGenerator()
+            isTrusted = order.isTrusted
+            if order.acceptsOlderCopy { try OpenedStore.orderRecovery(on: disk) }
             (log, recovered) = try NodeLog.open(
                 disk: disk, configuration: configuration.log,
                 firstIncarnation: max(
@@ -103,13 +105,7 @@ package final class OpenedStore: Sendable {
                 nextLine = .now + OpenedStore.progressInterval
                 logger.info("opening the data directory", metadata: OpenedStore.metadata(progress))
             }
-            found =
-                order.acceptsOlderCopy
-                ? nil : StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
-            // Keep the operator's approval of a restored backup on disk until the metadata has recorded this start.
-            var left = NextStart()
-            left.acceptsOlderCopy = order.acceptsOlderCopy
-            do throws(DiskFailure) { try left.write(to: disk) } catch { throw .disk(error) }
+            do throws(DiskFailure) { try NextStart().write(to: disk) } catch { throw .disk(error) }
             knownStores = KnownStores.read(from: disk)
             // Check whether the data directory was copied, as from a backup. One that was just emptied counts as new.
             isCopy = order.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
@@ -123,6 +119,17 @@ package final class OpenedStore: Sendable {
             startedAt: startedAt, duration: .now - began, incarnation: recovered.incarnation, report: recovered.report)
         logger.info(
             "data directory opened", metadata: OpenedStore.metadata(opening, directory: configuration.directory))
+    }
+
+    /// Continues a recovery that `warren recover --older-copy` of an earlier release has ordered.
+    private static func orderRecovery(on disk: FileDisk) throws(LogStoreFailure) {
+        var randomness = SystemRandomNumberGenerator()
+        do {
+            try NodeLog.amend(disk: disk, randomness: &randomness, RecoveryOrder.olderCopy.records)
+        } catch {
+            // The data may have been set aside since.
+            guard case .identityMissing = error else { throw error }
+        }
     }
 
     fileprivate func takeContents() -> (NodeLog<FileDisk>, RecoveredStore) {
@@ -180,13 +187,13 @@ extension ReplicationNode {
             onRetirement: { reader.forget($0) }, onSpaceChange: { inbox.spaceChanged($0) },
             scrub: store.configuration.scrub, onScrub: { inbox.scrubbed($0) })
         self.init(
-            configuration: store.configuration, opening: store.opening, found: store.found,
+            configuration: store.configuration, opening: store.opening,
             knownStores: store.knownStores, recovered: recovered, disk: log.disk,
             io: ShardIO(writer: writer, reader: reader), services: services, eventLoop: eventLoop,
             otherLoops: otherLoops, workerLoops: workerLoops, logger: logger)
         inbox.workers.withLock { [workers] in $0 = workers }
         inbox.node.withLock { $0 = UncheckedReference(self) }
-        if store.isCopy { shard.histories.startsOnUnverifiedCopy() }
+        shard.copyVerifier.start(isCopy: store.isCopy, isTrusted: store.isTrusted)
     }
 
     /// Listens for peers, connects to them and starts replication.
@@ -209,7 +216,7 @@ extension ReplicationNode {
         link.bindPort = configuration.bindPort
         link.features = FeatureLevel.newest.bits
         link.hasPrivateDescriptors = configuration.ownsProcess
-        link.found = found
+        link.found = shard.histories.found
         link.liveness = configuration.liveness
         link.encryption = configuration.encryption
         link.workers = workers.count
@@ -249,13 +256,16 @@ extension ReplicationNode {
                 "'warren recover' removed permanently lost nodes from the quorum; data that only they had is lost",
                 metadata: ["nodes": "\(lost)"])
         }
-        if !shard.histories.missingVerifiers.isEmpty {
-            logger.warning(
+        if !shard.copyVerifier.missing.isEmpty {
+            let isRoutine = configuration.shard.verifiesEveryStart
+            let cause = isRoutine ? "cluster.verify_every_start is set" : "this data directory is a copy"
+            logger.log(
+                level: isRoutine ? .notice : .warning,
                 """
-                this data directory is a copy. The node does not vote until all other nodes have confirmed that it is \
-                up to date. If it was only moved and one of them cannot be started, stop this node and run \
+                \(cause). The node does not vote until all other nodes have confirmed that its data is up to date. If \
+                you are sure of that and one of them cannot be started, stop this node and run \
                 'warren recover --moved --unsafe DIRECTORY'
-                """, metadata: ["directory": directory, "nodes": "\(shard.histories.missingVerifiers)"])
+                """, metadata: ["directory": directory, "nodes": "\(shard.copyVerifier.missing)"])
         }
         if recovery.tornBytes > 0 {
             logger.notice(

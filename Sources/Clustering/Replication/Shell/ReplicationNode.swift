@@ -21,7 +21,6 @@ package final class ReplicationNode {
     /// The node's other event loops. A stall of any of them is reported to the peers.
     let otherLoops: [any EventLoop]
     let logger: Logger
-    let found: StoreMark?
     package let disk: FileDisk
     let io: ShardIO
     /// The event loops of the worker shards. Worker N is at index N - 1.
@@ -29,14 +28,11 @@ package final class ReplicationNode {
     let digests: DigestBoard
     var peerLinks: PeerLinks?
     var formation: Formation?
+    let admission: PeerAdmission
     /// Whether the data directory has been used, but lacks the record of the cluster that it belongs to.
     let isLost: Bool
     /// The receiver of the node's output and events. It must be set before `start`.
     package weak var delegate: (any ReplicationNodeDelegate)?
-
-    /// When nodes last asked to join the cluster.
-    var joinRequests: [NodeID: Instant] = [:]
-    static let joinRequestInterval = Interval.seconds(2)
 
     /// When this instance was created, which is after log recovery.
     package let startedAt = Instant.now
@@ -48,6 +44,7 @@ package final class ReplicationNode {
     private var nextKnownStores = Instant.zero
     private var isRestarting = false
     private var majorities = MajorityWatch()
+    private var writeFailures = WriteFailureLog()
     private var isFlushScheduled = false
     private var isFlushing = false
     private var needsFlush = false
@@ -55,16 +52,15 @@ package final class ReplicationNode {
     private var ticker: RepeatedTask?
 
     init(
-        configuration: NodeConfiguration, opening: StoreOpening, found: StoreMark?,
+        configuration: NodeConfiguration, opening: StoreOpening,
         knownStores: [StoreID: ProcessFrame], recovered: RecoveredStore,
         disk: FileDisk, io: ShardIO, services: [any MachineService.Type],
         eventLoop: any EventLoop, otherLoops: [any EventLoop], workerLoops: [any EventLoop], logger: Logger
     ) {
         self.configuration = configuration
         self.opening = opening
-        self.found = found
         self.rollbackFiles = RollbackFiles(
-            disk: disk, thread: io.snapshotThread, logger: logger, knownStores: knownStores, isAccepted: found == nil)
+            disk: disk, thread: io.snapshotThread, logger: logger, knownStores: knownStores)
         self.disk = disk
         self.eventLoop = eventLoop
         self.otherLoops = otherLoops + workerLoops
@@ -75,6 +71,7 @@ package final class ReplicationNode {
         self.shard = Shard(
             node: configuration.node, peers: configuration.peers.map(\.node), recovered: recovered,
             configuration: configuration.shard, services: services, seed: .random(in: .min ... .max), now: .now)
+        admission = PeerAdmission(shard)
         isLost = shard.founders.isEmpty && !recovered.isFresh
         precondition(workerLoops.count == shard.layout.workers)
         let unsafe = UncheckedReference(self)
@@ -86,7 +83,6 @@ package final class ReplicationNode {
             return thread
         }
         shard.rollbacks.restore(knownStores)
-        if found == nil { shard.lossRecovery.startsOnAcceptedCopy() }
         if shard.founders.isEmpty {
             formation = Formation(
                 node: configuration.node, store: recovered.storeID,
@@ -236,14 +232,12 @@ package final class ReplicationNode {
             logger.notice("the cluster is not bootstrapped yet: \(formation.waitingFor)")
         }
         watchMajorities()
+        writeFailures.review(disk.writeFailures, now: .now, to: logger)
         for line in leaderships.takeDue(at: .now) { line.log(to: logger, of: shard, at: .now) }
         receiveDigests()
         admitUnknownPeers()
+        shard.copyVerifier.review(isListening: { peerLinks?.isListening($0) ?? false }, now: .now)
         if nextKnownStores <= .now { noteKnownStores() }
-        // After a restart, replicas that have not caught up must still know that they are on an older copy.
-        if rollbackFiles.isAccepted, shard.isMetadataCurrent, shard.readiness.lateReplicas == 0 {
-            rollbackFiles.endAcceptance()
-        }
         setNeedsFlush()
     }
 
@@ -266,7 +260,7 @@ package final class ReplicationNode {
         nextKnownStores = .now + KnownStores.interval
         syncPeerFrames()
         return rollbackFiles.save(
-            shard.rollbacks.knownStores, isUnverifiedCopy: shard.histories.isOnUnverifiedCopy, on: eventLoop)
+            shard.rollbacks.knownStores, isUnverifiedCopy: shard.copyVerifier.isPending, on: eventLoop)
     }
 
     private func watchMajorities() {
@@ -301,12 +295,6 @@ package final class ReplicationNode {
     }
 
     // MARK: Interface for the delegate
-
-    /// Proposes a change of the metadata; the answer is in `ShardOutput.topologyApplied` or `topologyExpired`.
-    func propose(_ command: TopologyCommand) -> TopologyRequestID {
-        defer { setNeedsFlush() }
-        return shard.propose(command, now: .now)
-    }
 
     /// The latency of node log writes, including their syncs, and the number of bytes written.
     package var logTotals: (syncs: BucketHistogram, bytes: UInt64) { io.writer.totals }

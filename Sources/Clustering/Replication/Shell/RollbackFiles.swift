@@ -12,22 +12,6 @@ struct RollbackFiles {
     let logger: Logger
     /// The peers' log positions as last read from or submitted to the file `known-stores`.
     var knownStores: [StoreID: ProcessFrame]
-    /// Whether an operator has approved starting from a restored backup, and the node has yet to catch up.
-    var isAccepted: Bool
-
-    /// Clears the operator's approval of a restored backup, so that peers check the next start for a rollback again.
-    mutating func endAcceptance() {
-        isAccepted = false
-        thread.submit { [disk, logger] _ in
-            do throws(DiskFailure) {
-                var order = try NextStart(on: disk)
-                order.acceptsOlderCopy = false
-                try order.write(to: disk)
-            } catch {
-                logger.warning("cannot update the file 'next-start': \(error)")
-            }
-        }
-    }
 
     /// Rewrites the file `stamp`, which records its own inode so that a copied data directory can be recognized. If the
     /// write fails on a copied directory, the peers have to check it again at the next start.

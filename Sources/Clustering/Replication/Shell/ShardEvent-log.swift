@@ -43,16 +43,24 @@ extension ShardEvent {
                 its disk lost synced data
                 """,
                 metadata: ["node": "\(node)", "store": "\(store)"])
-        case .copyVerified: logger.notice("all nodes have confirmed that this copied data directory is up to date")
+        case .copyVerified:
+            let copied = shard.configuration.verifiesEveryStart ? "" : "copied "
+            logger.notice("all nodes have confirmed that this \(copied)data directory is up to date")
         case .historiesDiverged(let node):
             logger.error(
                 """
                 this node and \(name(of: node)) have diverged histories, because a node was restored from an \
-                older copy while the nodes with newer data were down. They do not replicate to each other; the side \
+                older copy, or recovered, while other nodes were down. They do not replicate to each other; the side \
                 without a majority will set its data aside
                 """, metadata: ["node": "\(node)"])
-        case .historiesAgree(let node):
-            logger.notice("the histories of this node and \(name(of: node)) agree again", metadata: ["node": "\(node)"])
+        case .epochEntered(let number, let founders):
+            logger.notice("a forced recovery has begun epoch \(number)", metadata: ["nodes": "\(founders)"])
+        case .leftOutOfEpoch(let node, _):
+            logger.notice("\(name(of: node)) took no part in the forced recovery", metadata: ["node": "\(node)"])
+        case .orphanRemoved(let group, let index):
+            logger.error(
+                "removing the replica of a queue that the recovered metadata lacks",
+                metadata: ["group": "\(group)", "index": "\(index)"])
         // Events that make the node restart are not logged here, because the restart is.
         case .outrun, .historyAbandoned: break
         case .storeReplaced(let node, let store) where store.isAwaited:
@@ -100,6 +108,7 @@ extension ShardEvent {
                 ])
         case .entryRepaired(let group, let index):
             logger.notice("a log entry was repaired", metadata: ["group": "\(group)", "index": "\(index)"])
+        case .segmentWanted: logger.debug("streams need the space of a log segment to compact their files")
         case .snapshotTaken(let group, let index):
             logger.debug("snapshot taken", metadata: ["group": "\(group)", "index": "\(index)"])
         case .snapshotInstalled(let group, let index, let leader):

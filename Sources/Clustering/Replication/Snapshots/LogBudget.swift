@@ -31,7 +31,7 @@ package final class LogBudget {
 
     private unowned let shard: any LogBudgetHost
     private var releasable = ReleasableBytes()
-    private var hasDiskAlarm = false
+    private(set) var hasDiskAlarm = false
     /// Set from when obsolete log bytes exceed the budget until they fall to three quarters of it. Without this
     /// hysteresis, idle replicas could fill the budget, and a busy one would take a snapshot at every check.
     private var isReleasing = false

@@ -13,7 +13,8 @@ extension Shard {
             peers[peer.node]?.isDistrusted = peer.isDistrusted
         }
         if old.founders.isEmpty && !new.founders.isEmpty { hostQueuesOfMetadata() }
-        guard old.isIsolated && !new.isIsolated else { return }
+        if old.epoch != new.epoch { lossRecovery.enter(new.epoch) }
+        guard old.isIsolated && !new.isIsolated || old.epoch != new.epoch else { return }
         idle.broadcast(.campaignsAllowed)
     }
 }

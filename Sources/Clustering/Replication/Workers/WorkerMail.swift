@@ -46,7 +46,6 @@ enum WorkerInput: Sendable {
     /// The acknowledgements of a peer's earlier process no longer count.
     case peerDistrusted(NodeID)
     case suspendVoting
-    case acceptedCopy
     case handOver
     case revive
     case clock(NodeID, WallTime?, sequence: UInt64)
@@ -69,6 +68,8 @@ enum WorkerRequest: Sendable {
     case histories(StartHistoryNeeds, id: UInt64)
     /// A peer lacks entries that it acknowledged earlier, so its data directory was rolled back.
     case forgot(PeerIdentity)
+    /// An election waits for the peers to report where their logs end.
+    case logEnds
     case note(JournalEvent, at: Instant)
     case leaderless(Bool)
     case recovering(Bool)
@@ -120,6 +121,8 @@ struct MainShardState: Equatable, Sendable {
     var founders: [GroupDescriptor.Member] = []
     var peers: [Peer] = []
     var isIsolated = false
+    var epoch = ClusterEpoch.first
+    var awaitsEpoch = false
     /// Whether the main shard knows of a node restart that it must record on disk before any further log entry.
     var hasUnrecordedStarts = true
 
@@ -129,6 +132,7 @@ struct MainShardState: Equatable, Sendable {
         founders = main.founders
         peers = main.peerNodes.compactMap { node in main.peers[node].map { Peer(node, $0) } }
         isIsolated = main.histories.isIsolated
+        (epoch, awaitsEpoch) = (main.epochs.current, main.epochs.isAwaited)
         hasUnrecordedStarts = main.histories.hasUnrecordedStarts
     }
 }

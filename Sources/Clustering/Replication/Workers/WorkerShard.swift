@@ -76,7 +76,6 @@ package final class WorkerShard {
         case .nodeStalled: shard.nodeStalled(now: now)
         case .peerDistrusted(let peer): shard.distrust(peer)
         case .suspendVoting: shard.rollbacks.suspendVoting(now: now)
-        case .acceptedCopy: shard.lossRecovery.startsOnAcceptedCopy()
         case .handOver: shard.balancer.handOver(now: now)
         case .revive: shard.balancer.revive(now: now)
         case .clock(let peer, let wall, let sequence):

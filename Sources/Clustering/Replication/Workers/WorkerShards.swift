@@ -262,6 +262,7 @@ package final class WorkerShards {
             shard.histories.meet(needs)
             enqueue(.historiesDone(id), to: worker)
         case .forgot(let process): shard.rollbacks.lostWrites(process)
+        case .logEnds: shard.lossRecovery.askForLogEnds()
         case .note(let event, let time): shard.reports.journal.note(event, at: time)
         case .leaderless(let isLeaderless): shard.campaigns.countGroup(isLeaderless: isLeaderless)
         case .recovering(let isRecovering): shard.campaigns.countShard(isRecovering: isRecovering)

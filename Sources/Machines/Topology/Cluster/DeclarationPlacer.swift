@@ -10,20 +10,21 @@ package struct DeclarationPlacer: Sendable {
     package init() {}
 
     /// - Parameters:
-    ///   - anchor: a node that must be a member. It is the preferred leader unless `isBalanced`.
-    ///   - live: the nodes that are up, at least one. Their order breaks ties.
-    ///   - departing: the nodes to leave out, even the anchor, unless the group needs them for a live majority.
+    ///   - anchor: a node that must be a member unless it has an alarm. It is the preferred leader unless `isBalanced`.
+    ///   - nodes: at least one is up. Departing ones are left out, unless the group needs them for a live majority.
     ///   - isBalanced: prefers the live member that the fewest queues prefer.
     package mutating func place(
-        size: Int, anchor: NodeID?, live: [NodeID], down: [NodeID], departing: [NodeID] = [], isBalanced: Bool,
-        in topology: Topology
+        size: Int, anchor: NodeID?, among nodes: EligibleNodes, isBalanced: Bool, in topology: Topology
     ) -> QueuePlacement {
+        let (live, down) = (nodes.live, nodes.down)
+        let anchor = anchor.flatMap { nodes.alarmed.contains($0) ? nil : $0 }
         precondition(!live.isEmpty, "the declaring node is up")
         if generation != topology.generation {
             (generation, replicas, leaders) = (topology.generation, ReplicaPlacer(topology), [:])
         }
-        let stayingUp = live.filter { !departing.contains($0) }
-        let stayingDown = down.filter { !departing.contains($0) }
+        replicas.avoided = nodes.alarmed
+        let stayingUp = nodes.staying
+        let stayingDown = down.filter { !nodes.departing.contains($0) }
         let members: [NodeID]
         if 2 * stayingUp.count > max(1, min(size, TopologyLimit.replicas, stayingUp.count + stayingDown.count)) {
             members = replicas.newGroup(

@@ -107,6 +107,12 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case zones = "zones"
     /// More than seven nodes, of which only some vote on the metadata.
     case largeClusters = "large_clusters"
+    /// A forced recovery founds a new epoch of the cluster.
+    case epochs = "cluster_epochs"
+    /// The metadata records which added replicas are still being copied.
+    case joiningReplicas = "joining_replicas"
+    /// A `drop-head` queue refuses an operator's messages for which it would have to drop others.
+    case fittingInsertions = "fitting_insertions"
 
     package var level: FeatureLevel {
         switch self {
@@ -125,6 +131,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .orderedRetries, .untypedQueueDefaults, .fencedDeletions, .lostStreamRanges, .streamCopies, .staticShovels,
             .mqttStore2, .topicSelectors, .workQueues, .singleMessages, .zones, .largeClusters, .sharedLogSegments:
             FeatureLevel(known: 12)
+        case .epochs, .joiningReplicas, .fittingInsertions: FeatureLevel(known: 13)
         }
     }
 
@@ -171,6 +178,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .singleMessages: "Single messages can be deleted, moved, deduplicated, replaced and cancelled"
         case .zones: "Replicas are spread over the zones of the nodes"
         case .largeClusters: "A cluster can have up to 31 nodes, of which a few vote on the metadata"
+        case .epochs: "A forced recovery begins a new epoch, which reuses no term and no queue ID"
+        case .joiningReplicas: "A new replica counts as online only once it has the queue's data"
+        case .fittingInsertions: "Moving, requeueing and restoring stop at a length limit instead of dropping messages"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
@@ -186,6 +196,7 @@ extension TopologyCommand {
         case .admitNode, .forgetNode, .setQueueMembers, .queueMembersSettled: .membership
         case .storeLeft, .storesReached: .returningStores
         case .setZone: .zones
+        case .releaseLeavingMembers: .joiningReplicas
         case .ifUnchanged: .conditionalChanges
         case .putUser(let user): user.feature
         case .bootstrap(let bootstrap): bootstrap.user.feature

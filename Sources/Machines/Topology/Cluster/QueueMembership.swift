@@ -8,11 +8,14 @@ package struct QueueReplica: Hashable, Sendable {
     package var since: UInt64
     /// The replica is being removed. The node keeps it until the Raft configuration no longer includes it.
     package var isLeaving: Bool
+    /// The replica is not known to have the data and a vote, because the change that concerns it has not finished.
+    package var isJoining: Bool
 
-    package init(node: NodeID, since: UInt64, isLeaving: Bool = false) {
+    package init(node: NodeID, since: UInt64, isLeaving: Bool = false, isJoining: Bool = false) {
         self.node = node
         self.since = since
         self.isLeaving = isLeaving
+        self.isJoining = isJoining
     }
 }
 
@@ -29,6 +32,8 @@ package struct QueueMembership: Hashable, Sendable {
     package var members: [NodeID] { replicas.filter { !$0.isLeaving }.map(\.node) }
     /// The nodes whose replicas are being removed, sorted.
     package var leaving: [NodeID] { replicas.filter(\.isLeaving).map(\.node) }
+    /// Whether the queue's leader has reported the last change as finished.
+    package var isSettled: Bool { !replicas.contains { $0.isLeaving || $0.isJoining } }
 }
 
 extension QueueRecord {
@@ -56,6 +61,13 @@ extension QueueRecord {
     /// All replicas, including those being removed, sorted by node.
     package var replicas: [QueueReplica] { membership?.replicas ?? members.map { QueueReplica(node: $0, since: 0) } }
 
+    /// The nodes that have the data and a vote, sorted. During a change they differ from `members`.
+    package var holders: [NodeID] {
+        guard let replicas = membership?.replicas else { return members }
+        let settled = replicas.filter { !$0.isJoining }
+        return (settled.isEmpty ? replicas : settled).map(\.node)
+    }
+
     package func replica(on node: NodeID) -> QueueReplica? { replicas.first { $0.node == node } }
 }
 
@@ -67,7 +79,7 @@ extension QueueMembership {
         for replica in replicas {
             writer.write(replica.node.rawValue)
             writer.write(replica.since)
-            writer.write(flag: replica.isLeaving)
+            writer.write(UInt8(replica.isLeaving ? 1 : 0) | (replica.isJoining ? 2 : 0))
         }
     }
 
@@ -76,9 +88,12 @@ extension QueueMembership {
         preferredLeader = NodeID(try reader.read())
         replicas = []
         for _ in 0..<(try reader.readCount(limit: TopologyLimit.members)) {
+            let (node, since, flags) = (
+                NodeID(try reader.read()), try reader.read(UInt64.self), try reader.read(UInt8.self)
+            )
+            guard flags < 4 else { throw .invalid("replica flags") }
             replicas.append(
-                QueueReplica(
-                    node: NodeID(try reader.read()), since: try reader.read(), isLeaving: try reader.readFlag()))
+                QueueReplica(node: node, since: since, isLeaving: flags & 1 != 0, isJoining: flags & 2 != 0))
         }
         guard revision <= CounterBound.stored, replicas.allSatisfy({ $0.since <= revision }),
             zip(replicas, replicas.dropFirst()).allSatisfy({ $0.node < $1.node }), members.contains(preferredLeader)

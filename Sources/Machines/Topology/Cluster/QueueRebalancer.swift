@@ -27,8 +27,10 @@ package struct QueueRebalancer: Sendable {
 
     private let queues: [QueueRecord]
     private let nodes: [NodeID]
-    /// The nodes that are up and can therefore receive replicas.
+    private let eligible: EligibleNodes
     private let liveNodes: [NodeID]
+    /// The nodes to which replicas are spread. The other live ones only replace a replica.
+    private let preferredHosts: [NodeID]
     private let sizes: [Int]
     private var members: [[NodeID]]
     private var leaders: [NodeID]
@@ -37,19 +39,21 @@ package struct QueueRebalancer: Sendable {
 
     /// - Parameters:
     ///   - queues: the queues to rebalance; transient queues are ignored.
-    ///   - nodes: the eligible nodes. Replicas elsewhere move to them, or are dropped if there are too few nodes.
-    ///   - down: the eligible nodes that are unreachable; they receive no new replicas.
+    ///   - nodes: replicas on other nodes move to these, or are dropped if too few are up.
     ///   - zones: see `Topology.zonesByNode`.
     ///   - replicas: the minimum number of replicas of a queue; by default its current number.
     package init(
-        _ queues: [QueueRecord], over nodes: [NodeID], down: Set<NodeID> = [], zones: [NodeID: String] = [:],
+        _ queues: [QueueRecord], over nodes: EligibleNodes, zones: [NodeID: String] = [:],
         replicas: (QueueRecord) -> Int = { $0.members.count }
     ) {
         self.queues = queues.filter { !$0.isTransient }
-        self.nodes = nodes.sorted()
-        liveNodes = self.nodes.filter { !down.contains($0) }
+        self.nodes = (nodes.live + nodes.down).sorted()
+        eligible = nodes
+        liveNodes = nodes.live.sorted()
+        preferredHosts = nodes.preferred.sorted()
         sizes = self.queues.map { max($0.members.count, min(replicas($0), TopologyLimit.replicas)) }
         placer = ReplicaPlacer(zones: zones)
+        placer.avoided = nodes.alarmed + nodes.departing
         members = self.queues.map(\.members)
         leaders = self.queues.map(\.preferredLeader)
     }
@@ -61,7 +65,7 @@ package struct QueueRebalancer: Sendable {
         for group in members { for node in group { placer.count(1, on: node) } }
         for index in queues.indices { replaceRemovedMembers(index) }
         for index in queues.indices {
-            while placer.improve(&members[index], among: liveNodes, evensLoad: false) {}
+            while placer.improve(&members[index], among: preferredHosts, evensLoad: false) {}
         }
         for _ in 0..<QueueRebalancer.passLimit { guard balanceReplicas() else { break } }
         for index in queues.indices { chooseLeader(index) }
@@ -73,12 +77,31 @@ package struct QueueRebalancer: Sendable {
         }
     }
 
+    /// Assigns the replicas that queues lack to nodes that are down, which copy them when they return. A queue with a
+    /// leaving replica gets none, because that replica would have to wait for the copy.
+    package mutating func reservations() -> [Move] {
+        let absent = eligible.down.filter { !eligible.departing.contains($0) }.sorted()
+        for group in members { for node in group { placer.count(1, on: node) } }
+        return queues.indices.compactMap { index in
+            guard queues[index].membership?.leaving.isEmpty ?? true else { return nil }
+            while members[index].count < sizes[index], let next = placer.addReplica(to: members[index], among: absent) {
+                members[index] = (members[index] + [next]).sorted()
+            }
+            guard members[index] != queues[index].members else { return nil }
+            return Move(of: queues[index], to: members[index], preferredLeader: leaders[index])
+        }
+    }
+
     /// The number of queues that stay under-replicated because there are too few nodes. Valid after `moves`.
     package var underReplicatedCount: Int { queues.indices.count { members[$0].count < sizes[$0] } }
 
     /// Removes the members that are not in `nodes`, then adds members up to the queue's target size.
     private mutating func replaceRemovedMembers(_ index: Int) {
-        members[index].removeAll { [nodes] in !nodes.contains($0) }
+        if !members[index].allSatisfy(nodes.contains) {
+            // A leaving replica would have to wait for a copy to a node that is down.
+            let stuck = queues[index].replicas.filter { $0.isJoining && !liveNodes.contains($0.node) }.map(\.node)
+            members[index].removeAll { [nodes] in !nodes.contains($0) || stuck.contains($0) }
+        }
         while members[index].count < sizes[index] {
             guard let next = placer.addReplica(to: members[index], among: liveNodes) else { break }
             members[index].append(next)
@@ -89,7 +112,7 @@ package struct QueueRebalancer: Sendable {
     /// One pass over all queues, moving at most one replica of each to a node that has fewer.
     private mutating func balanceReplicas() -> Bool {
         var isChanged = false
-        for index in queues.indices where placer.improve(&members[index], among: liveNodes, evensLoad: true) {
+        for index in queues.indices where placer.improve(&members[index], among: preferredHosts, evensLoad: true) {
             isChanged = true
         }
         return isChanged

@@ -6,6 +6,8 @@ package struct ReplicaPlacer: Sendable {
     /// Zones are numbered, because a rebalance compares them millions of times. Both lists are indexed by node number.
     private var zones: [Int?] = []
     private var loads: [Int] = []
+    /// The nodes that are chosen only if no other candidate is left.
+    var avoided: [NodeID] = []
 
     package init(_ topology: Topology) {
         self.init(zones: topology.box.state.zones, loads: topology.box.state.placements.replicaCounts)
@@ -73,9 +75,9 @@ package struct ReplicaPlacer: Sendable {
 
     private func bestAddition(to members: [NodeID], among candidates: [NodeID]) -> NodeID? {
         var best: NodeID?
-        var lowest = (Int.max, Int.max)
+        var lowest = (Int.max, Int.max, Int.max)
         for node in candidates where !members.contains(node) {
-            let rank = (neighbors(of: node, in: members), load(of: node))
+            let rank = (avoided.contains(node) ? 1 : 0, neighbors(of: node, in: members), load(of: node))
             if rank < lowest { (best, lowest) = (node, rank) }
         }
         return best

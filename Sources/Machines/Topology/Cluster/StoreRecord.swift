@@ -34,6 +34,8 @@ extension Topology {
     /// Whether a node was removed from the cluster and has not rejoined.
     package func isForgotten(_ node: NodeID) -> Bool { !box.state.isMember(node) }
 
+    package var hasForgottenNodes: Bool { box.state.stores.keys.contains(where: isForgotten) }
+
     /// The nodes whose data directories are known, sorted.
     package var members: [NodeID] { box.state.stores.keys.filter { box.state.isMember($0) }.sorted() }
 

@@ -73,7 +73,7 @@ extension TopologyCommand {
             writer.write(id)
             writer.write(nodes: members)
             writer.write(leader.rawValue)
-        case .queueMembersSettled(let id, let revision):
+        case .queueMembersSettled(let id, let revision), .releaseLeavingMembers(let id, let revision):
             writer.write(id)
             writer.write(revision)
         case .raiseFeatureLevel(let level): writer.write(level.rawValue)
@@ -130,6 +130,7 @@ extension TopologyCommand {
         case .storesReached: 31
         case .ifUnchanged: 32
         case .setZone: 33
+        case .releaseLeavingMembers: 34
         }
     }
 
@@ -205,6 +206,7 @@ extension TopologyCommand {
             self = .setQueueMembers(
                 try reader.read(), try reader.readNodes(), preferredLeader: NodeID(try reader.read()))
         case 28: self = .queueMembersSettled(try reader.read(), revision: try reader.read())
+        case 34: self = .releaseLeavingMembers(try reader.read(), revision: try reader.read())
         case 29:
             guard let level = FeatureLevel(try reader.read()) else { throw .invalid("feature level") }
             self = .raiseFeatureLevel(level)

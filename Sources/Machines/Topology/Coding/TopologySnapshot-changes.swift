@@ -20,7 +20,9 @@ extension Topology {
             }
             guard known.membership != queue.membership else { continue }
             let left = known.replicas.filter { queue.replica(on: $0.node)?.since != $0.since }
-            if !left.isEmpty { changes.append(.queueLeft(queue, by: left.map(\.node))) }
+            if !left.isEmpty || queue.membership?.isSettled == true {
+                changes.append(.queueLeft(queue, by: left.map(\.node)))
+            }
             changes.append(.queueMembersChanged(queue))
         }
         return changes

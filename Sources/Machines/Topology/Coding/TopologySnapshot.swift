@@ -11,6 +11,7 @@ package import Primitives
 // on, a snapshot ends with the applied requests of nodes (u16 node, `AppliedRequests`), their log high-water marks
 // (`StoreHighWaterMark`), and the replaced stores that may rejoin (store, varint count, u64 queue ids). Version 9,
 // which is written only if a node has a zone, is version 8 followed by the zones (varint count; u16 node, name).
+// From feature level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`.
 
 extension Topology {
     package func encodeSnapshot(into writer: inout ByteWriter) { state.encode(into: &writer) }

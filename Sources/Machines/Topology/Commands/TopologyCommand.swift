@@ -53,6 +53,8 @@ package enum TopologyCommand: Hashable, Sendable {
     case setQueueMembers(UInt64, [NodeID], preferredLeader: NodeID)
     /// Reports that a queue's Raft group has exactly the members of this revision, so removed replicas can be deleted.
     case queueMembersSettled(UInt64, revision: UInt64)
+    /// Gives up a queue's leaving replicas before its new ones have the data.
+    case releaseLeavingMembers(UInt64, revision: UInt64)
 
     /// Deletes the exclusive queues of a closed connection.
     case connectionClosed(ConnectionOwner)

@@ -76,7 +76,7 @@ package enum TopologyChange: Hashable, Sendable {
     case queueDefaultsChanged(QueueRecord)
     /// The queue's desired members or preferred leader changed.
     case queueMembersChanged(QueueRecord)
-    /// These nodes have left the queue's Raft group, so their replicas can be deleted.
+    /// A change of the queue's members has finished. These nodes have left, so their replicas can be deleted.
     case queueLeft(QueueRecord, by: [NodeID])
     /// Reported after the deletion of the queue's bindings.
     case queueDeleted(QueueRecord)

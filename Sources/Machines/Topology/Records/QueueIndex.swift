@@ -6,6 +6,8 @@ package struct QueueIndex: Sendable {
         package let group: GroupID
         package let name: String
         package let members: [NodeID]
+        /// Nil unless the members are changing.
+        fileprivate let change: QueueMembership?
         /// The position in `vhosts`.
         fileprivate let host: Int32
         package let isTransient: Bool
@@ -29,7 +31,9 @@ package struct QueueIndex: Sendable {
             guard let queue = topology.queue(group: group), !queue.isMQTTStore, let host = hosts[Bytes(queue.vhost)]
             else { return nil }
             return Item(
-                group: group, name: queue.name, members: queue.members, host: host, isTransient: queue.isTransient,
+                group: group, name: queue.name, members: queue.members,
+                change: queue.membership?.isSettled == false ? queue.membership : nil, host: host,
+                isTransient: queue.isTransient,
                 isTemporary: queue.isExclusive || queue.autoDelete)
         }
         self.vhosts = vhosts
@@ -69,8 +73,13 @@ extension [QueueIndex.Item] {
 
     package func haveMember(_ node: NodeID) -> Bool { allSatisfy { $0.members.contains(node) } }
 
-    /// The number of replicated queues that have each list of members.
-    package var placementCounts: [[NodeID]: Int] {
-        reduce(into: [:]) { if !$1.isTransient { $0[$1.members, default: 0] += 1 } }
+    /// The number of replicated queues that have each list of replicas. Their `since` is ignored.
+    package var placementCounts: [[QueueReplica]: Int] {
+        reduce(into: [:]) { counts, queue in
+            guard !queue.isTransient else { return }
+            var replicas = queue.change?.replicas ?? queue.members.map { QueueReplica(node: $0, since: 0) }
+            for position in replicas.indices { replicas[position].since = 0 }
+            counts[replicas, default: 0] += 1
+        }
     }
 }

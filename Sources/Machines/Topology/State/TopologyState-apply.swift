@@ -6,6 +6,7 @@ import Primitives
 extension TopologyState {
     mutating func apply(_ entry: Entry) -> [TopologyApplied] {
         lastApplied = entry.index
+        lastID = max(lastID, EpochRange(containing: entry.term).idFloor)
         guard entry.header.kind == .commands else { return [] }
         var applied: [TopologyApplied] = []
         entry.headers.withUnsafeBytes { headers in
@@ -81,7 +82,9 @@ extension TopologyState {
         case .forgetNode(let node, let store): forgetNode(node, store, &changes)
         case .setQueueMembers(let id, let members, let leader):
             setQueueMembers(id, members, preferredLeader: leader, &changes)
-        case .queueMembersSettled(let id, let revision): queueMembersSettled(id, revision: revision, &changes)
+        case .queueMembersSettled(let id, let revision): endChange(of: id, revision: revision, isCopied: true, &changes)
+        case .releaseLeavingMembers(let id, let revision):
+            endChange(of: id, revision: revision, isCopied: false, &changes)
         case .nodeIncarnation(let node, let incarnation): observe(node, incarnation, &changes)
         case .nodeLost(let node, let incarnation): nodeLost(node, incarnation, &changes)
         case .raiseFeatureLevel(let level): raiseFeatureLevel(to: level, &changes)

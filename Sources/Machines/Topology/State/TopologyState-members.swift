@@ -77,9 +77,16 @@ extension TopologyState {
             return .queue(record, created: false)
         }
         lastID = max(lastApplied.rawValue, lastID + 1)
-        let known = record.replicas
-        let kept = known.map { QueueReplica(node: $0.node, since: $0.since, isLeaving: !members.contains($0.node)) }
-        let new = members.filter { record.replica(on: $0) == nil }.map { QueueReplica(node: $0, since: lastID) }
+        let marksJoining = featureLevel >= ClusterFeature.joiningReplicas.level
+        // A replica that was already leaving may have lost its vote by now.
+        let kept = record.replicas.map {
+            QueueReplica(
+                node: $0.node, since: $0.since, isLeaving: !members.contains($0.node),
+                isJoining: marksJoining && ($0.isJoining || $0.isLeaving))
+        }
+        let new = members.filter { record.replica(on: $0) == nil }.map {
+            QueueReplica(node: $0, since: lastID, isJoining: marksJoining)
+        }
         preferredLeaders[record.preferredLeader, default: 0] -= 1
         preferredLeaders[preferredLeader, default: 0] += 1
         placements.remove(record)
@@ -91,15 +98,17 @@ extension TopologyState {
         return .queue(record, created: false)
     }
 
-    /// Drops the leaving replicas once the queue's Raft group has exactly the members of `revision`.
-    mutating func queueMembersSettled(
-        _ id: UInt64, revision: UInt64, _ changes: inout [TopologyChange]
+    /// Drops the leaving replicas of `revision`, and counts the new ones if they have the data.
+    mutating func endChange(
+        of id: UInt64, revision: UInt64, isCopied: Bool, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
         guard var record = queue(id: id), let membership = record.membership, membership.revision == revision else {
             return .stale
         }
-        guard !membership.leaving.isEmpty else { return .done }
-        record.membership?.replicas.removeAll(where: \.isLeaving)
+        guard !membership.isSettled else { return .done }
+        record.membership?.replicas = membership.replicas.filter { !$0.isLeaving }.map {
+            QueueReplica(node: $0.node, since: $0.since, isJoining: $0.isJoining && !isCopied)
+        }
         hosts[Bytes(record.vhost)]?.update(record)
         changes.append(.queueLeft(record, by: membership.leaving))
         return .done

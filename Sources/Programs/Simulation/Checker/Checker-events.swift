@@ -66,9 +66,8 @@ extension Checker {
         case .historiesDiverged(let node):
             guard simulation.plan.disks.unwitnessedCopies == nil || simulation.strays.putBack.isEmpty else { break }
             fail("older copies", "\(process.node) and \(node) diverge, although no witness was absent")
-        case .historiesAgree(let node):
-            fail("older copies", "\(process.node) and \(node) agree again, although no copy was accepted")
-        case .copyVerified, .healing, .historyAbandoned: break
+        case .orphanRemoved(let group, _): simulation.trace.log("\(process.node) removes the orphan \(group)")
+        case .epochEntered, .leftOutOfEpoch, .segmentWanted, .copyVerified, .healing, .historyAbandoned: break
         case .steppedDown, .replicaCreated, .replicaRemoved, .featureLevelRaised, .outrun: break
         }
     }

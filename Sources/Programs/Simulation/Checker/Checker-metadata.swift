@@ -15,6 +15,9 @@ extension Checker {
                 checkReplacement(of: node, by: store)
                 simulation.storeReplaced(of: node)
             }
+            for case .queueCreated(let queue) in applied.changes where simulation.options.operatorRole != nil {
+                simulation.cluster.operatorChecks.created(queue, at: entry.index, in: simulation)
+            }
             for case .queueDeleted(let queue) in applied.changes where LeasedQueues.contains(queue) {
                 checkEnd(of: queue)
             }

@@ -38,10 +38,10 @@ extension Checker {
         return false
     }
 
-    /// A data directory was restored while its only witness was down, and these logs are left for the others.
-    func restoredWithoutWitness(_ store: StoreID, _ surviving: SurvivingReplicas) {
-        forgetPromises(of: store)
-        votes = votes.filter { $0.key.voter.store != store }
+    /// Data directories were restored with no witness left, and the cluster goes on with the surviving logs.
+    func restored(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
+        for store in stores { forgetPromises(of: store) }
+        votes = votes.filter { !stores.contains($0.key.voter.store) }
         lostMajority([], surviving)
         forgetMessages(lostWith: surviving)
     }
@@ -99,13 +99,13 @@ extension Checker {
     }
 
     /// Checks that no group needs a data directory that is permanently refused.
-    func checkRetirement(of store: StoreID, at node: NodeID, by peer: NodeID) {
+    func checkRetirement(of store: StoreID, at node: NodeID) {
         for group in simulation.expectedGroups {
             guard let member = configurations[group]?.last?.descriptor.member(node), member.store == store,
                 member.role == .voter
             else { continue }
             let isKept = isKept(group) { $0.node != node && simulation.volume(of: $0.node).store == $0.store }
-            if !isKept { fail("retirement", "\(peer) refuses \(node) with its disk, which \(group) needs") }
+            if !isKept { fail("retirement", "\(node) is refused with its disk, which \(group) needs") }
         }
     }
 

@@ -1,6 +1,7 @@
 import LogStore
 import PeerLink
 import Primitives
+import QueueHost
 import Raft
 import Replication
 import Topology
@@ -201,7 +202,14 @@ final class Checker {
             guard let state = shard.replicaState(of: group), !state.isVolatile else { continue }
             let replica = Replica(node: process.node, group: group)
             let before = seen.updateValue(state, forKey: replica)
-            if state != before { advance(process, state, from: before) }
+            guard state != before else { continue }
+            advance(process, state, from: before)
+            if let broken = shard.inspector.checkInvariants(of: group) ?? shard.queues.checkInvariants(of: group) {
+                fail("internal state", "\(process.node), \(group): \(broken)")
+            }
+        }
+        if shard.number == 0, let broken = shard.histories.checkInvariants() {
+            fail("internal state", "\(process.node): \(broken)")
         }
         forgetRestarted(at: process, shard)
     }

@@ -79,7 +79,7 @@ final class VirtualNetwork {
             guard let refusal else { continue }
             process.loop(after: delay(other.node, process.node)) { process.refused(refusal, by: other.node) }
         }
-        return refusals == [nil, nil]
+        return refusals.allSatisfy { $0 == nil }
     }
 
     // MARK: Sending

@@ -17,6 +17,10 @@ struct Volume {
     var damagedIdentities: Set<VirtualDisk.File> = []
     /// The lowest number for the next start, which a server keeps in `NextStart`.
     var leastIncarnation = Incarnation(1)
+    /// Whether the files were copied from another disk, which a server tells by its `DirectoryStamp`.
+    var isCopy = false
+    /// Whether `warren recover` has run since the last start.
+    var isTrusted = false
     /// The last known log position of other nodes' data directories, which a server keeps in `KnownStores`.
     var knownStores: [StoreID: ProcessFrame] = [:]
 

@@ -332,9 +332,11 @@ struct DiskFaults: Equatable {
 
     /// A disk is put back while the only node that could notice is down.
     var unwitnessedCopies: Interval?
+    /// An operator restores all disks from older copies.
+    var areAllRestored = false
 
     /// Whether committed entries may leave the cluster's history.
-    var losesEntries: Bool { majority != nil || unwitnessedCopies != nil }
+    var losesEntries: Bool { majority != nil || unwitnessedCopies != nil || areAllRestored }
     /// Whether nothing else may be wrong with a disk.
     var needsOthersWhole: Bool { losesAnother || renewal != nil || losesEntries }
 }

@@ -21,6 +21,7 @@ extension FaultPlan {
             drawLoad(seed: options.seed)
         }
         if options.choosesLayout { drawLayout(options) }
+        if let role = options.operatorRole { prepare(for: role, options) }
         if options.hasWorkQueues { drawWorkQueues(options) }
         if options.hasSingleMessages { drawJobQueues(options) }
         // A group of one or two members does not survive the damage of its logs.

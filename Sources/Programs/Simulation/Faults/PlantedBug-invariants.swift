@@ -82,6 +82,10 @@ extension PlantedBug {
         case .healedByShrinking: "healing keeps fault tolerance"
         case .healedDuringPartition: "no healing in a partition"
         case .missedEventsSkipped: "zone loss"
+        case .learnerLogIgnored: "leader completeness"
+        case .queueIDsReused: OperatorChecks.uniqueIDs
+        case .emptyReplicaCounted: OperatorChecks.trueTolerance
+        case .alarmedNodeChosen: OperatorChecks.placement
         }
     }
 

@@ -226,6 +226,14 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case healedDuringPartition = "healed-during-partition"
     /// An idle replica never learns of the failures that it has missed.
     case missedEventsSkipped = "missed-events-skipped"
+    /// After a forced recovery, the log of a learner cannot win.
+    case learnerLogIgnored = "learner-log-ignored"
+    /// A forced recovery begins no new range of queue IDs.
+    case queueIDsReused = "queue-ids-reused"
+    /// Added replicas count before they have the data.
+    case emptyReplicaCounted = "empty-replica-counted"
+    /// New replicas are placed on nodes that have an alarm.
+    case alarmedNodeChosen = "alarmed-node-chosen"
 }
 
 extension PlantedBug {
@@ -265,8 +273,14 @@ extension PlantedBug {
         case .healedByShrinking: .healsByShrinking
         case .healedDuringPartition: .healsDuringPartition
         case .missedEventsSkipped: .skipsMissedEvents
+        case .learnerLogIgnored: .ignoresLearnerLogs
+        case .queueIDsReused: .reusesQueueIDs
+        case .emptyReplicaCounted: .settlesAtOnce
         case .survivorsNotHeard: .skipsSurvivorReports
-        case .historiesMerged, .olderCopyTrusted, .lostRecordsVote: .mergesHistories
+        case .historiesMerged: .mergesHistories
+        // A data directory that has lost records also looks rolled back.
+        case .olderCopyTrusted, .lostRecordsVote: .trustsRollbacks
+        case .awayDiskRetired: .retiresAtOnce
         default: nil
         }
     }
@@ -321,6 +335,7 @@ extension PlantedBug {
 
     var brokerBug: BrokerBug? {
         switch self {
+        case .alarmedNodeChosen: .placesOnAlarmedNodes
         case .oldMetadataTrusted: .trustsOwnMetadata
         case .refusalForgotten: .forgetsRefusals
         case .settledBeforeStored: .settlesBeforeStored

@@ -71,7 +71,8 @@ extension Simulation {
             keptDown.insert(node)
             scheduler.after(some(.milliseconds(10), .seconds(5))) { [unowned self] in keptDown.remove(node) }
         }
-        for node in survivors.sorted() { notify(node, of: lost) }
+        let order = RecoveryOrder.lost(lost, foundsEpoch: checker.topology.isEnabled(.epochs))
+        for node in survivors.sorted() { recover(node, by: order) }
         checker.lostMajority(gone, surviving)
         rounds.restart()
         abandoned.formUnion(
@@ -80,15 +81,14 @@ extension Simulation {
         deleteOrphans()
     }
 
-    /// Records the lost nodes in a survivor's log, as `RecoverCommand` does.
-    private func notify(_ node: NodeID, of lost: Set<NodeID>) {
+    /// Runs `warren recover` on the disk of a stopped node.
+    func recover(_ node: NodeID, by order: RecoveryOrder) {
         var entropy = SeededRandom(seed: random.next())
+        setVolume(of: node) { ($0.isCopy, $0.isTrusted) = (false, true) }
         do throws(LogStoreFailure) {
-            try NodeLog.amend(disk: disk(of: node), randomness: &entropy) { store in
-                store.groups.compactMap { GroupLosses($0, store: store.storeID, lost: lost)?.record }
-            }
+            try NodeLog.amend(disk: disk(of: node), randomness: &entropy, order.records)
         } catch {
-            fail("recovery", "cannot record the lost nodes on \(node): \(error)")
+            fail("recovery", "cannot recover \(node): \(error)")
         }
     }
 

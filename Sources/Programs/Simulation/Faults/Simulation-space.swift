@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import QueueHost
 import Replication
 import StreamLog
 
@@ -20,9 +21,25 @@ extension Simulation {
             // The end of an earlier fault may clear the alarm.
             for process in sound where !process.log.hasDiskAlarm { process.setDiskAlarm(true) }
             return sound.compactMap { process in
-                obsoleteExcess(of: process, limit: limit).map { "\(process.node): \($0)" }
+                (obsoleteExcess(of: process, limit: limit) ?? linkedExcess(of: process)).map {
+                    "\(process.node): \($0)"
+                }
             }.first
         }
+    }
+
+    /// Streams may keep the log's retired files only for data that they still need.
+    private func linkedExcess(of process: SimulatedProcess) -> String? {
+        let names = (try? process.disk.list()) ?? []
+        let files = { (names: [String]) in Set(names.compactMap(process.disk.find)) }
+        let isLink = { (name: String) in name.hasSuffix(".shared") }
+        let retired = files(names.filter(isLink)).subtracting(files(names.filter { !isLink($0) }))
+        let kept = retired.reduce(0) { $0 + process.disk.count(of: $1) }
+        let used = process.replicaGroups.reduce(0) {
+            $0 + Int(process.shard(of: $1).queues.streamSummary(of: $1)?.diskBytes ?? 0)
+        }
+        guard kept * SharingPolicy().percentToKeepInAlarm > used * 100 else { return nil }
+        return "streams of \(used) bytes keep \(kept) bytes of log segments"
     }
 
     /// Beyond the node's limit, a group may keep only those obsolete entries that are cheaper than its snapshot.

@@ -227,9 +227,9 @@ extension Simulation {
     }
 
     /// Restarts a node whose data directory is permanently refused on the replacement directory, as an operator would.
-    func giveUp(_ process: SimulatedProcess, refusedBy peer: NodeID) {
+    func giveUp(_ process: SimulatedProcess) {
         let node = process.node
-        checker.checkRetirement(of: process.shard.store, at: node, by: peer)
+        checker.checkRetirement(of: process.shard.store, at: node)
         crash(node, isMachine: false)
         trace.note(node, "given up", 0, 0)
         coverage.add(.retiredStore)
@@ -288,7 +288,7 @@ extension Simulation {
         let identity = PeerIdentity(node: node, store: store, incarnation: next)
         return nodes.allSatisfy { other in
             guard !few.contains(other) else { return true }
-            process(other)?.hearFrames(of: node, on: store)
+            process(other)?.hearFrames(of: identity)
             // The peer may restart before it meets the node, so its stored evidence must suffice too.
             var memory = StoreHighWaterMarks()
             memory.restore(volume(of: other).knownStores)

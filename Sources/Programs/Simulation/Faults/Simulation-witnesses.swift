@@ -53,7 +53,7 @@ extension Simulation {
         strays.stranded = roles.witness
         keptDown.insert(roles.witness)
         let stores = [(node: roles.restored, contents: restored), (node: roles.absent, contents: absent)]
-        checker.restoredWithoutWitness(store, SurvivingReplicas(stores, lost: [roles.witness], hasOlderCopy: true))
+        checker.restored([store], SurvivingReplicas(stores, lost: [roles.witness], hasOlderCopy: true))
         rounds.restart()
         let committed = checker.committed[.topology]?.count ?? 0
         wait(for: .seconds(15)) { [unowned self] in

@@ -5,82 +5,75 @@ import QueueHost
 import Replication
 import Topology
 
-enum PeerLinkRefusal: Hashable {
-    /// The process's data directory was replaced, and no group needs it any more.
-    case retired
-    /// The data directory was rolled back, and the other nodes can replace all of its data.
-    case wentBack
-    /// The data directory was rolled back, and the other nodes may be unable to replace its data.
-    case older
-    /// Another process of the same node is running on another data directory.
-    case twice
-    /// A process of the same node with a higher start number is known.
-    case outrun(by: Incarnation)
-}
-
-// Admits peers and tracks peer links, as `PeerLinks` and `ReplicationNode` do.
+// Opens and closes the peer links of a process, in place of `PeerLinks`.
 extension SimulatedProcess {
     var identity: PeerIdentity { PeerIdentity(node: node, store: shard.store, incarnation: shard.incarnation) }
 
     // MARK: Admission
 
     /// Returns the reason to refuse a peer, or nil to admit it.
-    func refusal(of far: SimulatedProcess) -> PeerLinkRefusal? {
-        let judgement = judgement(of: far)
-        refused[far.shard.store] = judgement == nil ? nil : far.shard.incarnation
-        if let judgement { return judgement }
+    func refusal(of far: SimulatedProcess) -> PeerRefusal? {
+        let refusal = admission.refusal(
+            of: far.identity, found: far.shard.histories.found, level: simulation.plan.featureLevel,
+            heard: heartbeats.witness.frames(of: far.shard.store), isRewound: heartbeats.witness.isRewound(far.identity)
+        )
+        refused[far.shard.store] = refusal == nil ? nil : far.shard.incarnation
+        if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(far.identity) {
+            // The node's earlier acknowledgements no longer count.
+            simulation.checker.restarted(far, at: self)
+            setNeedsFlush()
+        }
+        if let refusal { return refusal }
+        if !shard.peerNodes.contains(far.node) {
+            setNeedsFlush()
+            if far.formation == nil {
+                shard.addPeer(far.node)
+            } else if formation == nil {
+                _ = admission.join(far.identity, host: "", address: "", now: now)
+            }
+            return PeerRefusal(.unknownNode, "")
+        }
         if let link = peerLinks[far.node], link.other(than: self).shard.store != far.shard.store,
             case .up = liveness.status(of: far.node)
         {
-            return .twice
+            return .twice(far.node)
         }
-        if let known = liveness.incarnation(of: far.node), known > far.shard.incarnation { return .outrun(by: known) }
-        return nil
-    }
-
-    /// Mirrors `ReplicationNode.refusal(of:)`.
-    private func judgement(of far: SimulatedProcess) -> PeerLinkRefusal? {
-        let store = far.shard.store
-        let isReplaced = simulation.plant == .awayDiskRetired && shard.topology.isReplaced(store, of: far.node)
-        if isReplaced || shard.stores.isRetired(store, of: far.node) { return .retired }
-        // A data directory that has lost records also looks rolled back.
-        if simulation.plant == .olderCopyTrusted || simulation.plant == .lostRecordsVote { return nil }
-        hearFrames(of: far.node, on: store)
-        if heartbeats.witness.isRewound(far.identity) { shard.rollbacks.rewound(far.identity) }
-        let verdict = shard.rollbacks.verdict(on: far.identity, found: far.found, knowing: simulation.plan.featureLevel)
-        if case .isOutrun(let known) = verdict { return .outrun(by: known) }
-        guard verdict != .welcome else { return nil }
-        // The refused node's earlier acknowledgements no longer count.
-        simulation.checker.restarted(far, at: self)
-        setNeedsFlush()
-        if verdict == .awaitsHistory { return nil }
-        return verdict == .isReplaceable ? .wentBack : .older
+        guard let known = liveness.incarnation(of: far.node), known > far.shard.incarnation else { return nil }
+        return .outrun(far.identity, by: known)
     }
 
     /// Passes the log positions from a peer's heartbeats to the shard's rollback detection.
-    func hearFrames(of peer: NodeID, on store: StoreID) {
-        for heard in heartbeats.witness.frames(of: store) {
-            shard.rollbacks.heard(
-                PeerIdentity(node: peer, store: store, incarnation: heard.incarnation), frame: heard.frame)
-        }
+    func hearFrames(of peer: PeerIdentity) {
+        shard.rollbacks.heard(heartbeats.witness.frames(of: peer.store), of: peer)
     }
 
     /// Handles a peer's refusal of this process.
-    func refused(_ refusal: PeerLinkRefusal, by peer: NodeID) {
+    func refused(_ refusal: PeerRefusal, by peer: NodeID) {
         guard !isEnding else { return }
         simulation.trace.log("\(node) is refused by \(peer): \(refusal)")
-        switch refusal {
-        case .retired: end { $0.giveUp($1, refusedBy: peer) }
-        case .wentBack: end { $0.setAside($1) }
-        case .outrun(let known): outrun(by: known)
-        case .older:
-            shard.rollbacks.suspendVoting(now: now)
-            setNeedsFlush()
-        case .twice: break
+        if let action = admission.refused(refusal, isMember: formation == nil, now: now) { perform(action) }
+        if refusal.code == .older { setNeedsFlush() }
+    }
+
+    func perform(_ action: PeerAdmission.Action) {
+        switch action {
+        case .exit: end { $0.giveUp($1) }
+        case .setAside: end { $0.setAside($1) }
+        case .restart(let known): end { $0.startAgain($1, after: known) }
+        case .resetLink(let peer, let store):
+            guard let link = peerLinks[peer], link.other(than: self).shard.store == store else { return }
+            loop(after: .zero) { [unowned self] in simulation.network.close(link, by: link.end(of: self)) }
+        case .logError(let text): simulation.trace.log("\(node): \(text)")
         }
     }
 
-    func outrun(by known: Incarnation) { end { $0.startAgain($1, after: known) } }
+    func admitUnknownPeers() {
+        guard simulation.plan.layout.isChosen, formation == nil else { return }
+        for peer in admission.unlistedPeers {
+            guard let far = peerLinks[peer]?.other(than: self) else { continue }
+            if admission.join(far.identity, host: "", address: "", now: now) == .proposed { setNeedsFlush() }
+        }
+    }
 
     /// Lets `successor` replace this process after the current pass of the loop.
     private func end(_ successor: @escaping (Simulation, SimulatedProcess) -> Void) {
@@ -99,18 +92,6 @@ extension SimulatedProcess {
         guard met[far.node] != far.identity else { return }
         met[far.node] = far.identity
         simulation.checker.restarted(far, at: self)
-    }
-
-    /// Ends the process if an event requires it, or closes a peer link so that the next handshake can refuse the peer.
-    func heed(_ event: ShardEvent) {
-        switch event {
-        case .foreignStore(let peer, let store), .wentBack(let peer, let store):
-            guard let link = peerLinks[peer], link.other(than: self).shard.store == store else { return }
-            loop(after: .zero) { [unowned self] in simulation.network.close(link, by: link.end(of: self)) }
-        case .outrun(let known): outrun(by: known)
-        case .historyAbandoned: end { $0.setAside($1) }
-        default: break
-        }
     }
 
     // MARK: Links
@@ -184,7 +165,7 @@ extension SimulatedProcess {
         if peerLinks[far] === link { peerLinks[far] = nil }
         simulation.trace.note(node, "link down", UInt64(far.rawValue), 0)
         formation?.forget(far)
-        hearFrames(of: far, on: link.ends[1 - end].shard.store)
+        hearFrames(of: link.ends[1 - end].identity)
         shard.peerLinkDown(far, now: now)
         shard.workers.peerLinkClosed(to: far)
         broker.handle(.peerLinkReset(far))

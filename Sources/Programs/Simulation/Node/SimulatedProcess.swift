@@ -37,10 +37,9 @@ final class SimulatedProcess {
     private lazy var streamFiles = SimulatedStreamFiles(self)
     var liveness: NodeLiveness
     var formation: Formation?
+    let admission: PeerAdmission
     /// The encoded `StoreReport` that the handshake of a peer link sends.
     var bootstrap: Bytes
-    /// The log position that recovery found, which the handshake also sends.
-    let found: StoreMark
     var peerLinks: [NodeID: VirtualPeerLink] = [:]
     /// The process of each node with which this one last had a peer link.
     var met: [NodeID: PeerIdentity] = [:]
@@ -104,10 +103,10 @@ final class SimulatedProcess {
             node: node, peers: peers, recovered: recovered, configuration: configuration,
             services: [QueueService.self, MQTTStoreService.self],
             seed: self.random.next(), now: now)
+        admission = PeerAdmission(shard)
         shard.rollbacks.restore(simulation.volume(of: node).knownStores)
         liveness = NodeLiveness(configuration: simulation.options.liveness, nodes: peers, now: now)
         bootstrap = StoreReport(members: shard.founders).encoded()
-        found = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
         if shard.founders.isEmpty {
             formation = Formation(node: node, store: recovered.storeID, configured: peers + [node])
         }
@@ -120,6 +119,11 @@ final class SimulatedProcess {
     }
 
     func start() {
+        if simulation.options.operatorRole != nil {
+            let volume = simulation.volume(of: node)
+            shard.copyVerifier.start(isCopy: volume.isCopy, isTrusted: volume.isTrusted)
+            simulation.setVolume(of: node) { $0.isTrusted = false }
+        }
         simulation.checker.takeovers.watchAllPeers(of: node)
         loop(after: .milliseconds(100)) { [unowned self] in ticked() }
         thread(after: .milliseconds(random.next(below: 25))) { [unowned self] in pulse() }
@@ -136,6 +140,18 @@ final class SimulatedProcess {
         shard.addPeer(peer)
         simulation.checker.takeovers.watchAllPeers(of: node)
         setNeedsFlush()
+    }
+
+    /// Follows the removal and the admission of nodes.
+    private func followPeers() {
+        guard peers != shard.peerNodes else { return }
+        for peer in peers where !shard.peerNodes.contains(peer) {
+            if let link = peerLinks[peer] { simulation.network.close(link, by: link.end(of: self)) }
+            liveness.remove(peer)
+        }
+        for peer in shard.peerNodes where !peers.contains(peer) { liveness.add(peer, now: now) }
+        peers = shard.peerNodes
+        simulation.checker.takeovers.watchAllPeers(of: node)
     }
 
     // MARK: Threads
@@ -232,6 +248,7 @@ final class SimulatedProcess {
             deliver(output, queueOutput)
             if !needsFlush { break }
         }
+        followPeers()
         broker.wiring.flushed()
         isFlushing = false
         if shard.leaders.takeDigestChange() {
@@ -286,7 +303,8 @@ final class SimulatedProcess {
         }
         output.forEachEvent(with: queueOutput) { broker.handle($0) }
         for (ticket, answer) in queueOutput.pieces { broker.pieceRequests.removeValue(forKey: ticket)?(answer) }
-        for event in output.events { heed(event) }
+        if output.events.contains(.copyVerified) { simulation.setVolume(of: node) { $0.isCopy = false } }
+        for action in output.events.compactMap(PeerAdmission.action) { perform(action) }
     }
 
     func setTimer() {
@@ -310,7 +328,12 @@ final class SimulatedProcess {
         broker.handle(.tick(now))
         clients.tick()
         receiveDigests()
-        simulation.cluster.admitUnknownPeers(of: self)
+        admitUnknownPeers()
+        if simulation.options.operatorRole != nil {
+            shard.copyVerifier.review(isListening: { simulation.process($0) != nil }, now: now)
+            let free: UInt64 = simulation.cluster.alarmed == node ? 0 : 1 << 40
+            broker.loop.alarms.observe(ResourceReading(memoryUsed: nil, diskFree: free))
+        }
         setNeedsFlush()
         loop(after: .milliseconds(100)) { [unowned self] in ticked() }
     }

@@ -4,16 +4,15 @@ import Topology
 
 /// The nodes that exist so far, and which of them vote on the metadata.
 final class VirtualCluster {
-    private static let joinRequestInterval = Interval.seconds(2)
-
     private unowned let simulation: Simulation
     private let layout: ClusterLayout
     private(set) var nodes: [NodeID]
     var healing = HealingCheck()
+    var operatorChecks = OperatorChecks()
+    /// The node whose disk is too full, as an operator's runs have it now and then.
+    var alarmed: NodeID?
     /// The configuration with which the simulator has most recently removed a healthy member from each group.
     var dismissals: [GroupID: GroupConfiguration] = [:]
-    /// When each node may next propose the admission of each peer.
-    private var nextJoinRequests: [NodeID: [NodeID: Instant]] = [:]
 
     init(_ simulation: Simulation) {
         let layout = simulation.plan.layout
@@ -51,22 +50,6 @@ final class VirtualCluster {
             nodes.append(node)
             simulation.coverage.add(.joinedNode)
             simulation.start(node)
-        }
-    }
-
-    /// Mirrors `ReplicationNode.admitUnknownPeers()`.
-    func admitUnknownPeers(of process: SimulatedProcess) {
-        let shard = process.shard
-        guard layout.isChosen, process.formation == nil, shard.topologyLeader != nil else { return }
-        for peer in process.peers where shard.clusterStore(of: peer) == nil {
-            guard let far = process.peerLinks[peer]?.other(than: process), shard.admissionObstacle == nil,
-                nextJoinRequests[process.node]?[peer] ?? .zero <= process.now
-            else { continue }
-            nextJoinRequests[process.node, default: [:]][peer] = process.now + Self.joinRequestInterval
-            let record = NodeRecord(
-                id: peer, name: "\(peer)", store: far.shard.store, peerAddress: "", clientAddress: "",
-                managementAddress: "")
-            _ = process.propose(.admitNode(record))
         }
     }
 

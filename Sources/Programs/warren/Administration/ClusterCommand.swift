@@ -6,7 +6,7 @@ import ManagementFormat
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cluster", abstract: "Shows and changes the cluster's membership.",
-        subcommands: [Status.self, Join.self, Forget.self, Transfer.self])
+        subcommands: [Status.self, Join.self, ForgetCommand.self, Transfer.self])
 
     struct Status: NodeCommand {
         static let configuration = CommandConfiguration(
@@ -66,79 +66,7 @@ struct ClusterCommand: AsyncParsableCommand {
         }
     }
 
-    struct Forget: NodeCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "forget", abstract: "Moves all replicas off a node and removes the node from the cluster.",
-            discussion: """
-                The node may be running or permanently lost. Its queues first get replicas on other nodes, if there \
-                are enough of them. A running node exits once it has been removed. Its data directory can never be \
-                used again: delete it before you add the node back.
-                """)
-
-        @Argument(help: "The node's name or number.")
-        var name: String
-
-        @Option(help: "Seconds to wait for the queues to move.")
-        var timeout = 3_600
-
-        @OptionGroup var removal: ForcedRemoval
-        @OptionGroup var connection: NodeOptions
-
-        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let nodes = try await client.get(["nodes"]).array ?? []
-            guard let node = nodes.first(where: { $0.isNode(name) }) else {
-                complain("there is no node '\(name)' in the cluster")
-                return false
-            }
-            var reason = ""
-            var moved: Int64 = 0
-            var short: Int64 = 0
-            let isDone = try await Polling.wait(seconds: timeout) { () async throws(ManagementFailure) in
-                do throws(ManagementFailure) {
-                    try await client.delete(["nodes", name])
-                    return true
-                } catch .refused(status: 404, _) {
-                    // The removed node exited before it responded, and the next node no longer knows it.
-                    return true
-                } catch {
-                    // Status 400 means that the node cannot be removed yet, usually because it still has replicas.
-                    guard case .refused(400, let text) = error else { throw error }
-                    reason = text
-                    // Each call keeps new queues off the node for a while, and moves those that got there before.
-                    let plan = try await client.post(
-                        ["rebalance", "queues"], ["without": [.string(name)], "departing": .bool(true)],
-                        query: removal.query)
-                    moved += plan["queues"]?.integer ?? 0
-                    short = plan["short"]?.integer ?? 0
-                    return false
-                }
-            }
-            guard isDone else {
-                complain("node '\(name)' is still in the cluster after \(timeout) s: \(reason)")
-                return false
-            }
-            let shown = NodeNames(nodes)[node["name"]?.text ?? name]
-            if try await !awaitEndOfVote(of: node, client) {
-                complain("\(shown) still votes on the metadata; if it is running, let it run until it exits")
-            }
-            if moved > 0 { print("Reassigned the replicas or the leader of \(plural(moved, "queue")).") }
-            print("Removed \(shown) from the cluster. Delete its data directory before you add it again.")
-            print(ClusterCommand.membership(nodes.filter { $0 != node }))
-            if short > 0 { print("Too few nodes remain to fully replicate \(plural(short, "queue")).") }
-            return true
-        }
-
-        /// Stopping several removed nodes that still vote could leave the metadata without a majority.
-        private func awaitEndOfVote(of node: JSON, _ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await Polling.wait(seconds: 30) { () async throws(ManagementFailure) in
-                // The node that was asked may be the removed one, which exits.
-                let nodes: [JSON] = (try? await client.get(["nodes"]))?.array ?? []
-                return !nodes.contains { $0["id"] == node["id"] && $0["metadata_voter"]?.bool == true }
-            }
-        }
-    }
-
-    private static func membership(_ nodes: [JSON]) -> String {
+    static func membership(_ nodes: [JSON]) -> String {
         let names = NodeNames(nodes).list(nodes.compactMap { $0["name"]?.string })
         return "The cluster has \(nodes.count) \(nodes.count == 1 ? "node" : "nodes"): \(names)."
     }
@@ -210,7 +138,7 @@ enum Polling {
 
 extension JSON {
     /// Whether this item of `/api/nodes` has the given name or number.
-    fileprivate func isNode(_ name: String) -> Bool {
+    func isNode(_ name: String) -> Bool {
         self["name"]?.string?.isNode(name) ?? false || self["id"]?.integer.map { "\($0)" } == name
     }
 }

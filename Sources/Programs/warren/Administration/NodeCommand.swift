@@ -165,7 +165,7 @@ enum StandardError {
     static func write(_ line: String) { try? FileHandle.standardError.write(contentsOf: Data("\(line)\n".utf8)) }
 }
 
-extension ParsableCommand {
+extension ParsableArguments {
     /// Prints one line on standard error, with the credentials of the command line's URIs redacted.
     func complain(_ reason: String) { StandardError.write("warren: \(reason.withoutLogins)") }
 }

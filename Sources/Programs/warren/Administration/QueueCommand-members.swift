@@ -19,14 +19,16 @@ extension QueueCommand {
 
     struct AddMember: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "add-member", abstract: "Adds a replica of a queue on a node.")
+            commandName: "add-member", abstract: "Adds a replica of a queue on a node, and waits for the copy.")
 
         @OptionGroup var queue: Name
         @OptionGroup var node: Node
+        @OptionGroup var wait: MoveWait
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             _ = try await client.post(queue.membersPath + ["replicas", "add"], ["node": .string(node.node)])
+            await wait.run(client, for: queue)
             return true
         }
     }
@@ -38,11 +40,13 @@ extension QueueCommand {
         @OptionGroup var queue: Name
         @OptionGroup var node: Node
         @OptionGroup var removal: ForcedRemoval
+        @OptionGroup var wait: MoveWait
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             try await client.delete(
                 queue.membersPath + ["replicas", "delete"], ["node": .string(node.node)], query: removal.query)
+            await wait.run(client, for: queue)
             return true
         }
     }
@@ -79,6 +83,7 @@ extension QueueCommand {
         @Option(help: "A regular expression for the virtual hosts' names.")
         var vhostPattern = ".*"
 
+        @OptionGroup var wait: MoveWait
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -89,6 +94,7 @@ extension QueueCommand {
                     "vhost_pattern": .string(vhostPattern),
                 ])
             print("adding a replica on \(node.node) for \(plural(answer["queues"]?.integer ?? 0, "queue"))")
+            await wait.run(client)
             return true
         }
     }
@@ -99,11 +105,13 @@ extension QueueCommand {
 
         @OptionGroup var node: Node
         @OptionGroup var removal: ForcedRemoval
+        @OptionGroup var wait: MoveWait
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             _ = try await client.delete(
                 ["queues", "quorum", "replicas", "on", node.node, "shrink"], query: removal.query)
+            await wait.run(client)
             return true
         }
     }
@@ -113,13 +121,14 @@ extension QueueCommand {
             commandName: "rebalance", abstract: "Spreads replicas and leaders evenly over the nodes.",
             discussion: """
                 Queues with too few replicas get more, if there are enough nodes. A node that is down keeps its \
-                replicas and gets no new ones.
+                replicas and gets no new ones. A node with an alarm gets one only if no other node can.
                 """)
 
         @Option(help: "Move all replicas off this node. May be repeated.")
         var without: [String] = []
 
         @OptionGroup var removal: ForcedRemoval
+        @OptionGroup var wait: MoveWait
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -130,6 +139,7 @@ extension QueueCommand {
                 let queues = short == 1 ? "1 queue has" : "\(short) queues have"
                 complain("\(queues) fewer replicas than configured, because there are too few nodes")
             }
+            await wait.run(client)
             return true
         }
     }

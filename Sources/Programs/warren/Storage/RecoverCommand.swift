@@ -75,10 +75,10 @@ struct RecoverCommand: StoreUsing {
         guard writes else { return print("Nothing was written; add --unsafe to apply the recovery") }
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
         defer { giveToOwner() }
-        let count = try attempt { () throws(LogStoreFailure) in try write(lostNodes: report.lost) }
+        try attempt { () throws(LogStoreFailure) in try write(report.order) }
         print(
-            "\(count) Raft groups will continue without the lost nodes. Run this command on every surviving "
-                + "node, then start them all")
+            "\(report.recoverable) Raft groups will continue without the lost nodes. Run this command on every "
+                + "surviving node, then start them all")
         if report.hasDamage { throw ExitCode.failure }
     }
 
@@ -89,7 +89,7 @@ struct RecoverCommand: StoreUsing {
         guard writes else { return }
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
         defer { giveToOwner() }
-        _ = try attempt { () throws(LogStoreFailure) in try opened() }
+        try attempt { () throws(LogStoreFailure) in try write(.olderCopy) }
         print("The node will use this restored data directory at its next start")
     }
 
@@ -186,8 +186,7 @@ struct RecoverCommand: StoreUsing {
         do throws(DiskFailure) {
             disk = try FileDisk(path: directory)
             order = try NextStart(on: disk)
-            order.setAside = nil
-            if olderCopy { order.acceptsOlderCopy = true }
+            (order.setAside, order.isTrusted) = (nil, true)
             try order.write(to: disk)
             try DirectoryStamp.renew(on: disk)
         } catch {
@@ -196,17 +195,9 @@ struct RecoverCommand: StoreUsing {
         return disk
     }
 
-    /// - Returns: the number of Raft groups that regain a quorum.
-    private func write(lostNodes: Set<NodeID>) throws(LogStoreFailure) -> Int {
-        let disk = try opened()
+    private func write(_ order: RecoveryOrder) throws(LogStoreFailure) {
         var randomness = SystemRandomNumberGenerator()
-        var count = 0
-        try NodeLog.amend(disk: disk, randomness: &randomness) { store in
-            let groups = store.groups.compactMap { GroupLosses($0, store: store.storeID, lost: lostNodes) }
-            count = groups.count { $0.quorumState == .needsRecovery }
-            return groups.compactMap(\.record)
-        }
-        return count
+        try NodeLog.amend(disk: try opened(), randomness: &randomness, order.records)
     }
 }
 
@@ -215,7 +206,7 @@ struct LossReport {
     private let groups: [GroupLosses]
     private let undescribed: [GroupID]
     private let topology: Topology
-    let lost: Set<NodeID>
+    private let lost: Set<NodeID>
 
     /// - Parameter undescribed: the groups whose members are unknown, because their local record is damaged.
     init(_ groups: [GroupLosses], undescribed: [GroupID], topology: Topology, lost: Set<NodeID>) {
@@ -225,6 +216,9 @@ struct LossReport {
         self.lost = lost
     }
 
+    var order: RecoveryOrder { .lost(lost, foundsEpoch: topology.isEnabled(.epochs)) }
+    /// The number of Raft groups that regain a quorum.
+    var recoverable: Int { groups.count { $0.quorumState == .needsRecovery } }
     var isEmpty: Bool { groups.isEmpty }
     var needsRecovery: Bool { groups.contains { $0.quorumState != .goesOn } }
     var hasDamage: Bool { !undescribed.isEmpty || groups.contains { $0.quorumState == .isDamaged } }

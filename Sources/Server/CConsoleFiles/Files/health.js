@@ -115,6 +115,7 @@ function banner(health) {
   const faults = health.configuration_faults ?? []
   const isDegraded = !!health.failed_links || hasNodeTrouble(health) || incomplete.length > 0 || faults.length > 0
     || !!health.dropping_queues || !!health.parked_queues || !!health.zone_critical_queues
+    || !!health.metadata_critical_zones
     || (health.nodes > 1 && (!health.fault_tolerance || health.queue_fault_tolerance === 0))
   return h("div", { class: isGrave ? "grave" : isDegraded ? "troubled" : "calm" },
     health.in_majority ? majority(health) : minority(health),
@@ -127,6 +128,8 @@ function banner(health) {
     health.dropping_queues && droppingNote(health.dropping_queues),
     health.parked_queues && parkedNote(health.parked_queues),
     health.zone_critical_queues && zoneNote(health.zone_critical_queues),
+    health.metadata_critical_zones && h("p", { key: "voters" }, h("b", null, "The loss of zone ",
+      joined(health.metadata_critical_zones, "or"), " would stop the cluster: "), "it has too many of the voters."),
     failedNote(health.failed_links),
     unstartedNote(health.unstarted_links))
 }

@@ -34,9 +34,16 @@ struct Membership {
         group.post("rebalance/queues") { request, context in
             let body = try await request.json(context)
             let avoided = body["without"]?.array?.compactMap(\.string) ?? []
-            let count = try await rebalance(without: avoided, removalCheck(request), context.principal)
-            if body["departing"]?.bool == true { try await recordDepartures(of: avoided) }
+            try context.principal.checkAdministrator()
+            let isDeparture = body["departing"]?.bool == true
+            if isDeparture { try await checkDepartures(of: avoided) }
+            let count = try await rebalance(without: avoided, removalCheck(request))
+            if isDeparture { try await recordDepartures(of: avoided) }
             return count
+        }
+        group.post("warren/moves/reserve") { _, context in
+            try context.principal.checkAdministrator()
+            return try await reserve()
         }
         group.delete("nodes/:name") { _, context in
             try context.principal.checkAdministrator()
@@ -242,22 +249,51 @@ struct Membership {
 
     /// Spreads replicas and leaderships over all nodes except `avoided`, and replaces lost replicas. A node that is
     /// down keeps its replicas, because it may return soon.
-    private func rebalance(
-        without avoided: [String], _ check: RemovalCheck, _ principal: Principal
-    ) async throws -> Count {
-        try principal.checkAdministrator()
-        return try await perform(check, returnsLeaders: true) { records in
-            let (nodes, down, left) = try await view.read { broker in
-                let left = try avoided.map { try Membership.node(named: $0, broker) }
-                let nodes = broker.shard.clusterMembers.filter { !left.contains($0) }
-                return (nodes, nodes.filter { !broker.isUp($0) }, left)
-            }
-            guard down.count < nodes.count else { throw HTTPError(.badRequest, message: "no other node is up") }
-            let intended = try await view.inSlices(records) { $1.loop?.targetReplicaCount(of: $0) ?? 0 }
-            let copies = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), intended))
-            let zones = try await view.read { $0.topology.zonesByNode }
-            var spread = QueueRebalancer(records, over: nodes, down: Set(down), zones: zones) { copies[$0.id] ?? 0 }
+    private func rebalance(without avoided: [String], _ check: RemovalCheck) async throws -> Count {
+        try await perform(check, returnsLeaders: true) { records in
+            let left = try await view.read { broker in try avoided.map { try Membership.node(named: $0, broker) } }
+            var spread = try await rebalancer(of: records, without: left)
             return Plan(moves: spread.moves(), short: spread.underReplicatedCount, vacated: left)
+        }
+    }
+
+    /// Assigns the replicas that queues lack to nodes that are down.
+    private func reserve() async throws -> Count {
+        try await perform(nil) { records in
+            var spread = try await rebalancer(of: records, without: [])
+            return Plan(moves: spread.reservations(), short: spread.underReplicatedCount)
+        }
+    }
+
+    private func rebalancer(of records: [QueueRecord], without left: [NodeID]) async throws -> QueueRebalancer {
+        let (nodes, zones) = try await view.read { broker in
+            let members = broker.shard.clusterMembers.filter { !left.contains($0) }
+            return (broker.loop?.eligibleNodes(among: members), broker.topology.zonesByNode)
+        }
+        guard let nodes, !nodes.live.isEmpty else { throw HTTPError(.badRequest, message: "no other node is up") }
+        let intended = try await view.inSlices(records) { $1.loop?.targetReplicaCount(of: $0) ?? 0 }
+        let copies = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), intended))
+        return QueueRebalancer(records, over: nodes, zones: zones) { copies[$0.id] ?? 0 }
+    }
+
+    /// Refuses to remove a node that is not online if some queue can never have a quorum without it.
+    private func checkDepartures(of names: [String]) async throws {
+        for name in names {
+            let (node, topology) = try await view.read { (try Membership.node(named: name, $0), $0.topology) }
+            let stuck = try await view.inSlices(topology.groups) { queue, broker -> String? in
+                let voters = topology.voters(among: queue.holders)
+                guard !queue.isTransient, voters.count <= 2, voters.contains(node), !broker.isOnline(node, for: queue),
+                    !broker.hasQuorum(queue)
+                else { return nil }
+                return TopologyResource.queue(queue.name, vhost: queue.vhost).description
+            }.compactMap { (name: String?) in name }
+            guard !stuck.isEmpty else { continue }
+            throw HTTPError(
+                .conflict,
+                message:
+                    "without node '\(name)', there is no quorum to move \(stuck.prefix(10).joined(separator: ", "))"
+                    + (stuck.count > 10 ? " and \(stuck.count - 10) more" : "")
+                    + ": start the node with its data, recover with 'warren recover --lost', or delete those queues")
         }
     }
 

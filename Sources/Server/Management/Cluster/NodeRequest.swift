@@ -38,6 +38,7 @@ private struct RequestName: Decodable {
         ConnectionHistoryRequest.self, HeapRequest.self, StreamsRequest.self, StreamPublishersRequest.self,
         LinksRequest.self, LinkRestartRequest.self, AuthAttemptsRequest.self, StreamHoldingsRequest.self,
         FailedLinksRequest.self, MissedReportsRequest.self, RaftStateRequest.self, ClockRequest.self,
+        CopyingRequest.self,
     ]
 
     /// The request type with this name; nil if this release does not know it.

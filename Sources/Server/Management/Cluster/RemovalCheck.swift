@@ -65,8 +65,11 @@ struct RemovalCheck {
             guard let record, record.members == removal.members,
                 record.replicas.allSatisfy({ removal.record.replica(on: $0.node) != nil || !$0.isLeaving })
             else { continue }
-            let settled = TopologyCommand.queueMembersSettled(record.id, revision: record.membershipRevision)
-            try await view.propose { _ -> TopologyCommand in settled }.check()
+            let (id, revision) = (record.id, record.membershipRevision)
+            try await view.propose { broker -> TopologyCommand in
+                broker.topology.isEnabled(.joiningReplicas)
+                    ? .releaseLeavingMembers(id, revision: revision) : .queueMembersSettled(id, revision: revision)
+            }.check()
         }
     }
 }

@@ -170,7 +170,7 @@ struct QueueDiagnoses {
             ["", name(shared.node)].compactMap { since(.lost, node, $0) }.max()
         }
         var facts = QueueFacts(now: shared.now)
-        let voters = topology.voters(among: record.members)
+        let voters = topology.voters(among: record.holders)
         facts.members = voters.count
         facts.lostReplicas = voters.filter { topology.isReplicaLost(ofQueue: record.id, on: $0) }.map(name)
         // Prefer the event journal: the metrics history lags by seconds, and may still show an earlier outage.

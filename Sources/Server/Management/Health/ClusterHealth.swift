@@ -48,6 +48,8 @@ struct ClusterHealth {
         var dropping_queues: DroppingQueues?
         var parked_queues: ParkedQueues?
         var zone_critical_queues: ZoneCriticalQueues?
+        /// The zones whose loss would leave the metadata's voters no majority.
+        var metadata_critical_zones: [String]?
         var configuration_faults: [ConfigurationFault]
     }
 
@@ -98,6 +100,7 @@ struct ClusterHealth {
                 .map { Alarm(node: node.name, resource: $0.0) }
         }
         let (name, isInMajority) = try await view.read { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.isInMajority) }
+        let zones = try await view.read { $0.metadataCriticalZones }
         return Answer(
             node: name, nodes: nodes.count, in_majority: isInMajority, foreign_nodes: await view.foreignNodes.names,
             unreachable: nodes.filter { !$0.running }.map(\.name), not_ready: unready.map(\.name),
@@ -110,6 +113,7 @@ struct ClusterHealth {
             unstarted_links: UnstartedLinks(in: topology, for: principal), failed_links: try await failedLinks,
             dropping_queues: DroppingQueues(await view.keeper.history, in: topology, for: principal),
             parked_queues: try await parked, zone_critical_queues: ZoneCriticalQueues(in: topology, for: principal),
+            metadata_critical_zones: zones.isEmpty ? nil : zones,
             configuration_faults: principal.seesEverything
                 ? faults : faults.map { ConfigurationFault(node: $0.node, kind: $0.kind) })
     }
@@ -124,12 +128,13 @@ struct ClusterHealth {
         var health = QueueHealth(leaderlessCount: leaderless.count)
         health.leaderless = leaderless.prefix(ClusterHealth.namedQueues).compactMap { topology.queue(group: $0) }
             .map { Name(name: $0.name, vhost: $0.vhost) }
-        for (members, count) in queues.placementCounts {
-            let names = members.map { Nodes.name(of: $0, in: topology) }
-            health.tolerances[tolerance.failures(amongMembers: names), default: 0] += count
+        for (replicas, count) in queues.placementCounts {
+            health.tolerances[tolerance.failures(of: ReplicaSet(replicas, in: topology)), default: 0] += count
         }
         for store in try await view.read({ MQTTStoreHealth.all($0, for: principal) ?? [] }) {
-            health.tolerances[tolerance.failures(amongMembers: store.members), default: 0] += 1
+            let replicas = ReplicaSet(
+                members: store.members, joining: store.joining ?? [], leaving: store.leaving ?? [])
+            health.tolerances[tolerance.failures(of: replicas), default: 0] += 1
             guard !store.has_leader else { continue }
             health.leaderlessCount += 1
             health.leaderless.append(Name(name: QueueRecord.mqttStoreName, vhost: store.vhost))

@@ -61,10 +61,10 @@ extension NotReadyReason: CustomStringConvertible {
                 + "nodes form a majority without it, so start all of them. Only if their data is lost or restored "
                 + "too, see 'warren recover --help'; recovery can lose confirmed messages"
         case .unverifiedCopy(let nodes) where nodes.isEmpty:
-            "the node's data directory is a copy, and other nodes get a moment to connect"
+            "the node's data directory may be a copy, and other nodes get a moment to connect"
         case .unverifiedCopy(let nodes):
-            "the node's data directory is a copy, and \(NotReadyReason.list(nodes)) must confirm that it is up to "
-                + "date: start all nodes. If the directory was only moved and that is impossible, "
+            "the node's data directory may be a copy, and \(NotReadyReason.list(nodes)) must confirm that it is up to "
+                + "date: start all nodes. If that is impossible and the data is the node's latest, "
                 + "stop the node and run 'warren recover --moved --unsafe DIRECTORY'"
         case .diverged(let nodes):
             "the node's history differs from that of \(NotReadyReason.list(nodes)), because a node was restored from "

@@ -1,4 +1,6 @@
 import Gateway
+import GatewayHost
+import NodeRuntime
 import Primitives
 import Topology
 
@@ -34,7 +36,11 @@ struct ZoneCriticalQueues: Encodable, Sendable {
 
 extension Exposition {
     /// Every node reports the whole cluster, so that the figures do not depend on leaders.
-    mutating func zones(in topology: Topology) {
+    mutating func zones(of view: NodeView) async throws {
+        let (topology, metadataZones) = try await view.read { ($0.topology, $0.metadataCriticalZones) }
+        family(
+            .gauge, "warren_metadata_critical_zones", "Zones whose loss would stop the whole cluster",
+            Double(metadataZones.count))
         let critical = ZoneCriticalQueues(in: topology)
         family(
             .gauge, "warren_queues_without_zone_tolerance",

@@ -1,5 +1,6 @@
 import Gateway
 import GatewayHost
+import ManagementFormat
 import NodeRuntime
 import Topology
 
@@ -7,6 +8,8 @@ import Topology
 struct MQTTStoreHealth: Encodable, Sendable {
     var vhost: String
     var members: [String]
+    var joining: [String]?
+    var leaving: [String]?
     var has_leader: Bool
 
     /// The stores of the virtual hosts that a user may see; nil if there are none.
@@ -15,10 +18,10 @@ struct MQTTStoreHealth: Encodable, Sendable {
         let stores = topology.virtualHosts.compactMap { host -> MQTTStoreHealth? in
             guard let store = topology.mqttStore(vhost: host.name), principal.sees(vhost: host.name, in: topology)
             else { return nil }
-            let online = store.members.filter { broker.isOnline($0, for: store) }
+            let replicas = ReplicaSet(store.replicas, in: topology)
             return MQTTStoreHealth(
-                vhost: host.name, members: store.members.map { Nodes.name(of: $0, in: topology) },
-                has_leader: broker.hasOnlineLeader(store.group) && 2 * online.count > store.members.count)
+                vhost: host.name, members: replicas.members, joining: replicas.joining, leaving: replicas.leaving,
+                has_leader: broker.hasOnlineLeader(store.group) && broker.hasQuorum(store))
         }
         return stores.isEmpty ? nil : stores
     }

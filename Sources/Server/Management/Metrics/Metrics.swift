@@ -86,7 +86,8 @@ struct Metrics {
         links.addCounts(to: &metrics)
         links.addTotals(to: &metrics)
         try await MQTTMetrics(view).add(to: &metrics, perVirtualHost: false)
-        metrics.zones(in: try await view.read { $0.topology })
+        try await metrics.zones(of: view)
+        try await metrics.setAsideData(of: view)
         queues.raft.write(to: &metrics)
         let slowest = queues.slowestCommit
         metrics.family(
@@ -112,7 +113,8 @@ struct Metrics {
         links.addCounts(to: &metrics)
         links.addEach(to: &metrics)
         try await MQTTMetrics(view).add(to: &metrics, perVirtualHost: true)
-        metrics.zones(in: try await view.read { $0.topology })
+        try await metrics.zones(of: view)
+        try await metrics.setAsideData(of: view)
         return Metrics.answer(metrics)
     }
 

@@ -1,6 +1,7 @@
 import Foundation
 import Gateway
 import GatewayHost
+import LogStore
 import NodeRuntime
 import PeerLink
 import Primitives
@@ -25,6 +26,7 @@ struct NodeFigures: Sendable {
     var times: ShardTimes
     var syncs: BucketHistogram
     var writtenBytes: UInt64
+    var failedWrites: UInt64
     /// The directory of the node's log.
     private var directory: String
     var repairs: RepairTotals
@@ -75,6 +77,7 @@ struct NodeFigures: Sendable {
         let log = replication.logTotals
         syncs = log.syncs
         writtenBytes = log.bytes
+        failedWrites = broker.replication.disk.writeFailures.count
         directory = replication.configuration.directory
         repairs = shard.repair.nodeTotals
         var quorum = RemovalCounts()

@@ -214,6 +214,9 @@ extension Exposition {
             node.times.failovers, unit: seconds)
         family(.counter, "warren_log_written_bytes_total", "Bytes written to the log", Double(node.writtenBytes))
         family(
+            .counter, "warren_disk_failed_writes_total", "Writes and syncs in the data directory that failed",
+            Double(node.failedWrites))
+        family(
             .gauge, "warren_queues_without_leader", "Replicas on this node that have no known leader",
             Double(node.leaderlessGroups))
         family(.gauge, "warren_shards", "Threads that run this node's queues", Double(node.shards))

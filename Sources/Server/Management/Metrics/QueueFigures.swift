@@ -61,8 +61,8 @@ extension NodeView {
                     details: isLeader && sizes == .summed
                         ? shard.queues.details(of: queue.group, readsHead: false) : nil,
                     stream: shard.queues.streamSummary(of: queue.group),
-                    isCritical: status.members.count > 1
-                        && status.members.count(where: broker.isUp) <= status.members.count / 2 + 1,
+                    isCritical: queue.members.count > 1
+                        && queue.holders.count { broker.isOnline($0, for: queue) } <= queue.holders.count / 2 + 1,
                     delivery: DeliveryNumbers(shard.queues.deliveryStatus(of: queue.group), broker),
                     parked: isLeader ? shard.queues.parkedMessages(of: queue.group) : 0,
                     jobKeys: shard.queues.jobKeyCount(of: queue.group))

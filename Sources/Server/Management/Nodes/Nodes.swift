@@ -139,6 +139,8 @@ package struct NodeOwnFigures: Codable, Hashable, Sendable {
     package var set_aside: [String]?
     /// The number of the node's replicas that cannot vote, including the metadata replica.
     package var voteless_copies: Int?
+    /// Whether majorities can count on the node's data.
+    package var reliable: Bool?
     /// The number of the node's replicas that lack confirmed entries.
     package var late_copies: Int?
     /// Milliseconds by which the node's clock is ahead of the majority's; negative if it is behind.
@@ -180,7 +182,7 @@ struct NodeStatsRequest: NodeRequest {
                 proc_total: threads.limit, cluster_links: Nodes.peerLinks(broker),
                 not_ready: notReady?.description,
                 rejoining: RejoinView(notReady?.obstacle), set_aside: setAside,
-                voteless_copies: broker.shard.readiness.votelessReplicas,
+                voteless_copies: broker.shard.readiness.votelessReplicas, reliable: broker.shard.readiness.isReliable,
                 late_copies: lateReplicas,
                 clock_error: broker.shard.clock.error, configuration_faults: view.faults.list(broker))
         }
@@ -290,6 +292,8 @@ package struct NodeProcess: Encodable, Sendable {
     package var set_aside: [String]?
     /// The number of the node's replicas that cannot vote, including the metadata replica.
     package var voteless_copies: Int?
+    /// Whether majorities can count on the node's data.
+    package var reliable: Bool?
     /// The number of the node's replicas that lack confirmed entries.
     package var late_copies: Int?
     /// Milliseconds by which the node's clock is ahead of the majority's; negative if it is behind.
@@ -313,6 +317,7 @@ package struct NodeProcess: Encodable, Sendable {
         rejoining = own.rejoining
         set_aside = own.set_aside
         voteless_copies = own.voteless_copies
+        reliable = own.reliable
         late_copies = own.late_copies
         clock_error = own.clock_error
     }

@@ -63,7 +63,7 @@ struct QueueSelection {
             }
             let queues =
                 QueueSelection.summaryFields.isSuperset(of: fields)
-                ? try await view.inSlices(records(of: batch)) { QueueView(QueueSummary($0, $1)) }
+                ? try await view.inSlices(records(of: batch)) { QueueView(withoutStatistics: $0, $1) }
                 : try await reader.describe(records(of: batch))
             values += queues.map { queue in fields.map { queue.value(at: $0) } }
         }

@@ -10,6 +10,7 @@ import Topology
 @dynamicMemberLookup
 struct QueueView: ResponseEncodable, Sendable {
     var summary: QueueSummary
+    let replicas: ReplicaSet
     var usage = QueueUsage()
     var stream = StreamUsage()
     var delivery = DeliveryNumbers()
@@ -21,17 +22,20 @@ struct QueueView: ResponseEncodable, Sendable {
     var blockedLetters: QueueFacts.Blockage?
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
-        summary = QueueSummary(record, broker)
+        self.init(withoutStatistics: record, broker)
         if let numbers = QueueNumbers(of: record.group, broker) { show(numbers) }
     }
 
-    /// A view without statistics.
-    init(_ summary: QueueSummary) { self.summary = summary }
+    init(withoutStatistics record: QueueRecord, _ broker: NodeBroker) {
+        summary = QueueSummary(record, broker)
+        replicas = ReplicaSet(record.replicas, in: broker.topology)
+    }
 
     subscript<Value>(dynamicMember member: KeyPath<QueueSummary, Value>) -> Value { summary[keyPath: member] }
 
     func encode(to encoder: any Encoder) throws {
         try summary.encode(to: encoder)
+        try replicas.encode(to: encoder)
         try usage.encode(to: encoder)
         try stream.encode(to: encoder)
         try DeliveryView(delivery).encode(to: encoder)
@@ -109,7 +113,7 @@ struct QueueSummary: Encodable, Sendable {
     var state: String
     var node: String?
     var leader: String?
-    var members: [String]
+    /// The members that are up and have the data.
     var online: [String]
     /// The zones whose loss would leave a replicated queue without a majority.
     var critical_zones: [String]
@@ -145,13 +149,12 @@ struct QueueSummary: Encodable, Sendable {
         policy = topology.policy(.user, of: record).map { .string($0.name) } ?? .null
         operator_policy = topology.policy(.operator, of: record).map { .string($0.name) } ?? .null
         effective_policy_definition = JSON(topology.effectivePolicy(of: record))
-        members = record.members.map(name)
-        let up = record.members.filter { broker.isOnline($0, for: record) }
-        critical_zones = record.isTransient ? [] : topology.criticalZones(of: record.members)
-        online = up.map(name)
+        let zones = [record.members, record.holders].flatMap(topology.criticalZones)
+        critical_zones = record.isTransient ? [] : Set(zones).sorted()
+        online = record.members.filter { broker.isOnline($0, for: record) }.map(name)
         leader = broker.knownLeader(of: record).map(name)
         node = leader
-        if !record.isTransient && up.count <= topology.voters(among: record.members).count / 2 {
+        if !record.isTransient && !broker.hasQuorum(record) {
             state = "minority"
         } else {
             state = leader == nil ? "down" : "running"

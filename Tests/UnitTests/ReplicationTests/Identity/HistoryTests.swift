@@ -12,30 +12,6 @@ import Topology
     private let two = NodeID(2)
     private let three = NodeID(3)
 
-    /// Node 3 is down while nodes 1 and 2 store 20 messages. Then both go down, and node 2 is restored to its state
-    /// before these messages.
-    ///
-    /// - Parameter elections: how many elections nodes 1 and 2 hold after the copy is taken.
-    private func restoredWithoutWitness(elections: Int) throws -> (ToyNodes, QueueRecord) {
-        let nodes = ToyNodes.withHost()
-        let queue = try nodes.queue()
-        nodes.cut(three)
-        let copy = nodes.records[two]
-        for _ in 0..<elections {
-            let leader = try #require(nodes.server(of: queue))
-            nodes[leader].inspector.transfer(queue.group, to: NodeID(3 - leader))
-            nodes.advance(milliseconds: 50)
-        }
-        nodes.fill(queue, messages: 10)
-        nodes.advance(milliseconds: 1_100)
-        nodes.fill(queue, messages: 10, generation: 2)
-        #expect(nodes.messages(in: queue, on: 1) == 20)
-        for node in [one, two] { nodes.cut(node) }
-        nodes.records[two] = copy
-        for node in ToyNodes.nodes { nodes.restart(node) }
-        return (nodes, queue)
-    }
-
     private func has(_ event: ShardEvent, on node: NodeID, in nodes: ToyNodes) -> Bool {
         nodes.events[node, default: []].contains(event)
     }
@@ -43,7 +19,7 @@ import Topology
     /// The three cases are those in which the restored branch has a later, the same or an earlier term.
     @Test(arguments: [0, 1, 4], [false, true])
     func aReturningWitnessSetsItsDataAsideInsteadOfMerging(elections: Int, restartsAgain: Bool) throws {
-        let (nodes, queue) = try restoredWithoutWitness(elections: elections)
+        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: elections)
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
         let leader = try #require(nodes.server(of: queue))
@@ -69,7 +45,7 @@ import Topology
     }
 
     @Test func branchesWithoutAMajorityWait() throws {
-        let (nodes, queue) = try restoredWithoutWitness(elections: 1)
+        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 1)
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
         nodes.cut(two)
@@ -81,7 +57,7 @@ import Topology
     }
 
     @Test func aWitnessThatReturnsBeforeAnyElectionKeepsItsMessages() throws {
-        let (nodes, queue) = try restoredWithoutWitness(elections: 0)
+        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
         nodes.link(two, three)
         nodes.link(one, three)
         nodes.advance(milliseconds: 1_000)
@@ -91,8 +67,8 @@ import Topology
     }
 
     @Test func aCopiedDirectoryDoesNotVoteWhileANodeIsMissing() throws {
-        let (nodes, queue) = try restoredWithoutWitness(elections: 0)
-        nodes[2].histories.startsOnUnverifiedCopy()
+        let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
+        nodes[2].copyVerifier.begin()
         nodes.link(two, three)
         nodes.advance(milliseconds: 2_000)
         #expect(nodes.server(of: queue) == nil && nodes[2].histories.obstacle == .unverifiedCopy([one]))
@@ -108,12 +84,12 @@ import Topology
         nodes.cut(one)
         nodes.advance(milliseconds: 100)
         nodes.restart(one)
-        nodes[1].histories.startsOnUnverifiedCopy()
+        nodes[1].copyVerifier.begin()
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes[1].topologyLeader == nil && nodes[1].histories.missingVerifiers == [two, three])
+        #expect(nodes[1].topologyLeader == nil && nodes[1].copyVerifier.missing == [two, three])
         nodes.heal(one)
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes[1].topologyLeader == one && !nodes[1].histories.isOnUnverifiedCopy)
+        #expect(nodes[1].topologyLeader == one && !nodes[1].copyVerifier.isPending)
     }
 
     @Test(arguments: [false, true]) func onlyAMajorityOfCopiesWaitsForAConfiguredStranger(isMajority: Bool) {
@@ -123,17 +99,17 @@ import Topology
         for node in copies { nodes.cut(node) }
         for node in copies {
             nodes.restart(node)
-            nodes[node.rawValue].histories.startsOnUnverifiedCopy()
+            nodes[node.rawValue].copyVerifier.begin()
         }
         nodes[2].addPeer(NodeID(4))
         for node in copies { nodes.link(one, node) }
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
-        #expect(nodes[2].histories.missingVerifiers == (isMajority ? [NodeID(4)] : []))
+        #expect(nodes[2].copyVerifier.missing == (isMajority ? [NodeID(4)] : []))
         // Node 3 knows of no stranger, and only gives one the time to connect.
-        #expect(nodes[3].histories.isOnUnverifiedCopy == isMajority)
+        #expect(nodes[3].copyVerifier.isPending == isMajority)
         nodes.advance(milliseconds: 500)
-        #expect(!nodes[3].histories.isOnUnverifiedCopy)
+        #expect(!nodes[3].copyVerifier.isPending)
     }
 
     @Test func aMovedDirectoryIsVerifiedByAllNodes() throws {
@@ -143,149 +119,13 @@ import Topology
         nodes.advance(milliseconds: 1_100)
         nodes.cut(two)
         nodes.restart(two)
-        nodes[2].histories.startsOnUnverifiedCopy()
+        nodes[2].copyVerifier.begin()
         nodes.heal(two)
         nodes.advance(milliseconds: 500)
         #expect(has(.copyVerified, on: two, in: nodes) && nodes.messages(in: queue, on: 2) == 5)
         nodes.cut(one)
         nodes.advance(milliseconds: 300)
         #expect(nodes.server(of: queue) != nil)
-    }
-
-    @Test func anAcceptedCopyJoinsItsWitness() throws {
-        let (nodes, queue) = try restoredWithoutWitness(elections: 0)
-        nodes[2].lossRecovery.startsOnAcceptedCopy()
-        nodes.link(one, two)
-        nodes.advance(milliseconds: 1_000)
-        #expect(nodes.messages(in: queue, on: 2) == 20 && nodes[2].histories.obstacle == nil)
-    }
-
-    private func hasDiverged(_ nodes: ToyNodes) -> Bool {
-        nodes.events.values.joined().contains { if case .historiesDiverged = $0 { true } else { false } }
-    }
-
-    /// All nodes store ten messages. Then all restart without links, `restored` on accepted copies from before.
-    private func accepting(_ restored: [NodeID]) throws -> (ToyNodes, QueueRecord) {
-        let nodes = ToyNodes.withHost()
-        let queue = try nodes.queue()
-        let copies = nodes.records
-        nodes.fill(queue, messages: 5)
-        nodes.advance(milliseconds: 1_100)
-        nodes.fill(queue, messages: 5, generation: 2)
-        for node in ToyNodes.nodes { nodes.cut(node) }
-        for node in restored { nodes.records[node] = copies[node] }
-        for node in ToyNodes.nodes { nodes.restart(node) }
-        for node in restored { nodes[node.rawValue].lossRecovery.startsOnAcceptedCopy() }
-        return (nodes, queue)
-    }
-
-    @Test(arguments: [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]], [0, 1_500])
-    func twoAcceptedCopiesJoinTheirWitnessInAnyOrder(linksWithout: [Int], pause: Int) throws {
-        let (nodes, queue) = try accepting([one, two])
-        for third in linksWithout {
-            let pair = ToyNodes.nodes.filter { $0.rawValue != third }
-            nodes.link(pair[0], pair[1])
-            nodes.advance(milliseconds: pause)
-        }
-        nodes.advance(milliseconds: 1_500)
-        #expect(!hasDiverged(nodes))
-        #expect(ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) } == [10, 10, 10])
-    }
-
-    @Test(arguments: [1, 3] as [UInt16]) func anAcceptedCopyDoesNotSplitTheRunningNodes(first: UInt16) throws {
-        let (nodes, queue) = try accepting([two])
-        nodes.link(one, three)
-        nodes.advance(milliseconds: 1_500)
-        nodes.link(two, NodeID(first))
-        nodes[try #require(nodes.server(of: queue))].propose(QueueMachine.tick, to: queue.group)
-        nodes.advance(milliseconds: 1_500)
-        nodes.link(two, NodeID(4 - first))
-        nodes.advance(milliseconds: 1_500)
-        #expect(!hasDiverged(nodes) && nodes.messages(in: queue, on: 2) == 10)
-    }
-
-    /// The witness's disk stalls, so that only node 3, which lacks the messages, can complete a campaign.
-    @Test(arguments: [false, true]) func anAcceptedCopyElectsNobodyBehindARunningWitness(isDirect: Bool) throws {
-        let (nodes, queue) = try restoredWithoutWitness(elections: 0)
-        nodes[2].lossRecovery.startsOnAcceptedCopy()
-        nodes.stalled = [one]
-        nodes.link(one, isDirect ? two : three)
-        nodes.link(two, three)
-        nodes.advance(milliseconds: 2_000)
-        #expect(nodes.server(of: queue) == nil)
-        nodes.release(one)
-        nodes.link(one, isDirect ? three : two)
-        nodes.advance(milliseconds: 2_000)
-        #expect(ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) } == [20, 20, 20])
-    }
-
-    @Test(arguments: [false, true]) func listsThatCrossAnAcceptanceDoNotDivergeForGood(isNewsLate: Bool) throws {
-        let (nodes, queue) = try accepting([two])
-        nodes.link(one, three)
-        nodes.advance(milliseconds: 1_500)
-        let leader = try #require(nodes.server(of: queue))
-        let follower = NodeID(4 - leader)
-        nodes.delayedLink = isNewsLate ? [NodeID(leader), follower] : [follower, NodeID(leader)]
-        // A closed link makes a node send its list at once.
-        nodes.cutLink(two, follower)
-        nodes.advance(milliseconds: 2)
-        nodes.link(two, NodeID(leader))
-        nodes[leader].propose(QueueMachine.tick, to: queue.group)
-        nodes.advance(milliseconds: 5)
-        nodes.link(two, follower)
-        nodes.deliverDelayed()
-        nodes.advance(milliseconds: 5)
-        #expect(hasDiverged(nodes) == isNewsLate)
-        #expect(has(.historiesAgree(with: follower), on: two, in: nodes) == isNewsLate)
-    }
-
-    @Test func aLaterAcceptanceEndsNoDivergence() throws {
-        let (nodes, _) = try restoredWithoutWitness(elections: 1)
-        nodes.link(two, three)
-        nodes.advance(milliseconds: 500)
-        nodes.cut(two)
-        nodes.link(one, three)
-        nodes.restart(two)
-        nodes[2].lossRecovery.startsOnAcceptedCopy()
-        nodes.heal(two)
-        nodes.advance(milliseconds: 2_500)
-        #expect(hasDiverged(nodes))
-        #expect(!nodes.events.values.joined().contains { if case .historiesAgree = $0 { true } else { false } })
-    }
-
-    @Test func anAcceptedCopyElectsNobodyInATermThatItHasForgotten() throws {
-        let (nodes, queue) = try restoredWithoutWitness(elections: 1)
-        let forgotten = try #require(nodes[1].replicaState(of: queue.group)?.term)
-        nodes[2].lossRecovery.startsOnAcceptedCopy()
-        nodes.link(two, three)
-        nodes.advance(milliseconds: 1_500)
-        #expect(nodes.server(of: queue) == 3)
-        #expect(try #require(nodes[3].replicaState(of: queue.group)?.term) > forgotten)
-    }
-
-    @Test func anAcceptedCopyDoesNotFoundAQueueAgain() throws {
-        let nodes = ToyNodes.withHost()
-        nodes.cut(three)
-        let copy = nodes.records[one]
-        let queue = try nodes.queue()
-        nodes.fill(queue, messages: 5)
-        for node in [one, two] { nodes.cut(node) }
-        nodes.records[one] = copy
-        for node in ToyNodes.nodes { nodes.restart(node) }
-        nodes[1].lossRecovery.startsOnAcceptedCopy()
-        nodes.link(two, three)
-        nodes.heal(one)
-        nodes.advance(milliseconds: 3_000)
-        #expect(ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) } == [5, 5, 5])
-    }
-
-    @Test func aWitnessThatMissesAnAcceptanceStillDiverges() throws {
-        let (nodes, _) = try restoredWithoutWitness(elections: 0)
-        nodes[2].lossRecovery.startsOnAcceptedCopy()
-        nodes.link(two, three)
-        nodes.advance(milliseconds: 1_500)
-        nodes.heal(one)
-        #expect([two, three].allSatisfy { has(.historiesDiverged(from: $0), on: one, in: nodes) })
     }
 
     @Test func aSecondNodeIsNotEmptiedWhileTheFirstIsRefilled() throws {

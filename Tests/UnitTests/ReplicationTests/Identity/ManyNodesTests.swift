@@ -68,11 +68,11 @@ import Topology
         let others = try learners(of: nodes)
         let copy = nodes[others[0].rawValue]
         nodes.cut(copy.node)
-        copy.histories.startsOnUnverifiedCopy()
+        copy.copyVerifier.begin()
         for peer in copy.peerNodes where peer != others[1] { nodes.link(copy.node, peer) }
-        #expect(copy.histories.missingVerifiers == [others[1]])
+        #expect(copy.copyVerifier.missing == [others[1]])
         nodes.link(copy.node, others[1])
-        #expect(!copy.histories.isOnUnverifiedCopy)
+        #expect(!copy.copyVerifier.isPending)
     }
 
     @Test func aCopyWaitsForANodeThatWasAdmittedAfterItWasMade() throws {
@@ -85,12 +85,12 @@ import Topology
         nodes.advance(milliseconds: 600)
         nodes.cut(newcomer)
         try #require(!copy.peerNodes.contains(newcomer))
-        copy.histories.startsOnUnverifiedCopy()
+        copy.copyVerifier.begin()
         for peer in copy.peerNodes { nodes.link(copy.node, peer) }
-        #expect(copy.histories.missingVerifiers == [newcomer])
+        #expect(copy.copyVerifier.missing == [newcomer])
         copy.addPeer(newcomer)
         nodes.link(copy.node, newcomer)
-        #expect(!copy.histories.isOnUnverifiedCopy)
+        #expect(!copy.copyVerifier.isPending)
     }
 
     @Test(arguments: [false, true])
@@ -125,8 +125,7 @@ import Topology
         _ = nodes[1].propose(.setQueueMembers(queue.id, members, preferredLeader: leader), now: nodes.now)
         let group = try #require(nodes.recovered(of: survivor).first { $0.group == queue.group })
         let losses = GroupLosses(group, store: ToyNodes.store(survivor), lost: Set(members.dropFirst()))
-        let record = try #require(losses?.record)
-        nodes.records[survivor]?.append(record)
+        nodes.records[survivor]?.append(.configuration(group: queue.group, try #require(losses?.metadata).encoded()))
         nodes.restart(survivor)
         for node in nodes.shards.map(\.node) where !others.contains(node) { nodes.link(survivor, node) }
         announce(survivor, in: nodes)

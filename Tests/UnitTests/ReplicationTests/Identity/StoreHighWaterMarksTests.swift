@@ -51,9 +51,9 @@ import Testing
     @Test func whatWasAcceptedIsNotRefusedLater() {
         var memory = StoreHighWaterMarks()
         memory.heard(HighWaterMarksTests.process(5), frame: 100)
-        let isNew = [memory.accept(HighWaterMarksTests.process(6)), memory.accept(HighWaterMarksTests.process(6))]
-        #expect(isNew == [true, false])
+        memory.accept(HighWaterMarksTests.process(6))
         memory.heard(HighWaterMarksTests.process(6), frame: 60)
+        memory.accept(HighWaterMarksTests.process(6))
         // What was heard of earlier processes is told again with each handshake.
         memory.heard(HighWaterMarksTests.process(5), frame: 100)
         #expect(!memory.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(60)))

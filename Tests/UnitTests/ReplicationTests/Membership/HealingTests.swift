@@ -87,7 +87,7 @@ import Topology
     @Test func aQueueWithoutAMajorityKeepsItsMembers() throws {
         let topology = cluster(zones: "abcbc")[1].topology
         let live = [NodeID(1), NodeID(4), NodeID(5)]
-        var planner = HealingPlanner(topology, lost: [NodeID(2), NodeID(3)], live: live)
+        var planner = HealingPlanner(topology, lost: [NodeID(2), NodeID(3)], among: EligibleNodes(live: live))
         let members = planner.heal(try #require(topology.queues.first))
         #expect(members == nil)
     }

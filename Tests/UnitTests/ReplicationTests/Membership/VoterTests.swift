@@ -99,7 +99,7 @@ import Topology
         nodes.cut = Set(nodes.shards.map(\.node))
         let group = try #require(nodes.recovered(of: learner).first)
         let losses = GroupLosses(group, store: ToyNodes.store(learner), lost: [NodeID(1), NodeID(4)])
-        let record = try #require(losses?.record)
+        let record = LogRecord.configuration(group: group.group, try #require(losses?.metadata).encoded())
         nodes.records[learner]?.append(record)
         for node in [NodeID(2), NodeID(3), learner] { nodes.restart(node) }
         for voter in [NodeID(2), NodeID(3)] { nodes.link(voter, learner) }
@@ -120,7 +120,7 @@ import Topology
         for node in [NodeID(3), NodeID(4)] {
             let group = try #require(nodes.recovered(of: node).first)
             let losses = GroupLosses(group, store: ToyNodes.store(node), lost: [NodeID(1), NodeID(2)])
-            let record = try #require(losses?.record)
+            let record = LogRecord.configuration(group: group.group, try #require(losses?.metadata).encoded())
             nodes.records[node]?.append(record)
             nodes.restart(node)
         }

@@ -29,11 +29,8 @@ import Topology
         try [GroupID.topology, queue].map { id in
             var group = group(id, of: count)
             let losses = try #require(GroupLossesTests.losses(group, on: node, lost))
-            guard case .configuration(let named, let metadata) = losses.record else {
-                throw DecodingFailure.invalid("record")
-            }
-            #expect(named == id && losses.quorumState == .needsRecovery)
-            group.configuration = metadata
+            #expect(losses.group == id && losses.quorumState == .needsRecovery)
+            group.configuration = try #require(losses.metadata).encoded()
             return group
         }
     }
@@ -58,7 +55,7 @@ import Topology
     @Test func aMajorityIsLeftAsItIs() throws {
         let group = GroupLossesTests.group(.topology, of: 5)
         let losses = try #require(GroupLossesTests.losses(group, on: 1, GroupLossesTests.nodes(4...5)))
-        #expect(losses.quorumState == .goesOn && losses.record == nil)
+        #expect(losses.quorumState == .goesOn && losses.metadata == nil)
         #expect(losses.members.count == 5 && losses.survivors.count == 3)
         // A store of the lost ones has no say, and a stranger's loss is none.
         #expect(GroupLossesTests.losses(group, on: 4, GroupLossesTests.nodes(4...5)) == nil)
@@ -95,7 +92,7 @@ import Topology
         let lost = GroupLossesTests.nodes(2...3)
         func metadata(_ lost: Set<NodeID>) throws -> ReplicaMetadata {
             let losses = try #require(GroupLossesTests.losses(group, on: 1, lost))
-            guard case .configuration(_, let metadata) = losses.record else { throw DecodingFailure.invalid("record") }
+            let metadata = try #require(losses.metadata).encoded()
             group.configuration = metadata
             return try ReplicaMetadata(decoding: metadata)
         }
@@ -165,10 +162,7 @@ import Topology
     @Test func whoLostAnEarlierDiskIsHeardAsWell() throws {
         func told(_ id: GroupID, of count: Int, _ lost: Set<NodeID>) throws -> RecoveredGroup {
             var group = GroupLossesTests.group(id, of: count)
-            guard case .configuration(_, let metadata) = GroupLossesTests.losses(group, on: 1, lost)?.record else {
-                throw DecodingFailure.invalid("record")
-            }
-            group.configuration = metadata
+            group.configuration = try #require(GroupLossesTests.losses(group, on: 1, lost)?.metadata).encoded()
             return group
         }
         let lost = GroupLossesTests.nodes(2...3)

@@ -11,7 +11,7 @@ package struct GroupLosses: Sendable {
     package enum QuorumState: Hashable, Sendable {
         /// The survivors are a majority, and hold elections as usual.
         case goesOn
-        /// The surviving voters are a minority. Each must store ``GroupLosses/record``, which demotes lost voters.
+        /// The surviving voters are a minority. Each must store ``GroupLosses/metadata``, which demotes lost voters.
         case needsRecovery
         /// This replica's log is damaged or may be incomplete, so it cannot take a full part in elections. The other
         /// surviving voters are not a majority without it.
@@ -29,8 +29,8 @@ package struct GroupLosses: Sendable {
     /// The snapshot index, up to which the log is known to be committed. Later entries may be committed too.
     package let committed: LogIndex
     package let quorumState: QuorumState
-    /// The log record that declares members permanently lost; nil if not needed. Write it while the node is stopped.
-    package let record: LogRecord?
+    /// The replica's metadata with the lost members; nil if it needs no change.
+    package let metadata: ReplicaMetadata?
 
     /// - Parameters:
     ///   - recovered: the group's state in the data directory.
@@ -43,8 +43,7 @@ package struct GroupLosses: Sendable {
         else { return nil }
         let restored = RestoredLog(recovered)
         let log = TermLog(restored)
-        let known = recovered.configuration.map { try? ReplicaMetadata(decoding: $0) }
-        var metadata = (known ?? ReplicaMetadata(.none)) ?? ReplicaMetadata(.everything)
+        var metadata = ReplicaMetadata(storedIn: recovered)
         let configurations = metadata.configurations(base: restored.snapshotIndex) { log.term(at: $0) }
         let descriptor = (configurations.last?.descriptor ?? founding)
             .after(metadata.losses, in: recovered.group, on: store)
@@ -70,7 +69,7 @@ package struct GroupLosses: Sendable {
             ? descriptor.lostMembers(on: lost, after: metadata.losses) : descriptor.losses(of: lost) ?? []
         guard !losses.isEmpty || hasNewLosses else {
             quorumState = .goesOn
-            record = nil
+            self.metadata = nil
             return
         }
         // Forget a disk declared lost earlier if it has left the group. Keep declarations that cover a whole node.
@@ -84,7 +83,7 @@ package struct GroupLosses: Sendable {
         let unverifiedEnd = max(metadata.unverified.through, recovered.strayThrough)
         let isWhole = restored.mayVote && restored.mayLead && unverifiedEnd <= restored.snapshotIndex
         quorumState = isWhole ? .needsRecovery : .isDamaged
-        record = .configuration(group: recovered.group, metadata.encoded())
+        self.metadata = metadata
     }
 }
 

@@ -5,30 +5,37 @@ import Topology
 protocol LossRecoveryHost: ShardContext {
     var isMetadataCurrent: Bool { get }
     var clusterMembers: [NodeID] { get }
-    var readiness: ReplicaReadiness { get }
+    var store: StoreID { get }
     var histories: StartHistoryExchange { get }
-    var balancer: LeadershipBalancer { get }
-    var random: SeededRandom { get set }
+    var lifecycle: ReplicaLifecycle { get }
+    var planted: BugSwitch<ShardBug> { get }
 
+    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func clusterStore(of node: NodeID) -> StoreID?
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
 
-/// Lets the surviving nodes go on after a majority of the data directories was permanently lost; see `GroupLosses`.
+/// Makes the most up-to-date log lead each group after a forced recovery; see `GroupLosses` and `EpochFounder`.
 ///
-/// A lagging survivor may have an outdated member list. It could then elect itself and truncate another survivor's
-/// newer entries. A replica therefore campaigns only after all survivors have reported their last index and term.
+/// A recovered replica may have an outdated member list, or may have forgotten what it acknowledged. It could then help
+/// to elect a leader that truncates another survivor's entries, so it first asks all survivors where their logs end.
 package final class LossRecovery {
+    /// How often a report is renewed while an election waits. Its replica may have been removed since.
+    private static let reportInterval = Interval.seconds(2)
+
     private unowned let shard: any LossRecoveryHost
     /// The permanently lost data directories and their nodes, according to the local replicas' stored metadata.
     private var lostStores: [StoreID: NodeID] = [:]
-    /// The last index and term of each peer's logs. They are requested only after data directories were lost.
+    /// The last index and term of each peer's logs.
     private var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
+    private var askedAt: [NodeID: Instant] = [:]
     /// The nodes named in the last "waiting for surviving nodes" log message, kept to avoid repeating the message.
     private var awaited: [NodeID] = []
-    private(set) var isOnAcceptedCopy = false
-    private var groupsInNewTerms: Set<GroupID> = []
+    private var epoch = ClusterEpoch.first
+    /// The epoch for which this directory was last recovered. It takes no part in the terms of earlier ones.
+    private var recovered = EpochRange(number: 0)
+    var termFloor: Term { recovered.termFloor }
     /// Where the local metadata log ended when this process started.
     private var initialMetadataEnd: LogEnd?
 
@@ -38,10 +45,8 @@ package final class LossRecovery {
 
     /// Records the lost data directories that the replica's stored metadata lists.
     func replicaAdded(_ replica: Replica) {
-        if replica.group == .topology {
-            initialMetadataEnd = LogEnd(term: replica.raft.lastTerm, index: replica.raft.lastIndex, mayLead: true)
-        }
-        let isOver = !hasOpenLosses(replica)
+        if replica.group == .topology { initialMetadataEnd = LogEnd(of: replica) }
+        let isOver = !replica.hasOpenLosses
         for member in replica.losses where !isOver || member.store != .anyStore(of: member.node) {
             lostStores[member.store] = member.node
         }
@@ -55,7 +60,7 @@ package final class LossRecovery {
     func isLost(_ store: StoreID, of node: NodeID) -> Bool { lostStores[store] == node }
 
     /// Whether a peer's data is permanently lost. A peer that has rejoined on a new disk may hold newer entries.
-    private func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
+    func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
         // To learn which disk a peer uses, a queue consults the cluster metadata. The Raft group that stores that
         // metadata consults its own member list instead.
         guard replica.group == .topology else {
@@ -68,13 +73,6 @@ package final class LossRecovery {
         let losses = replica.losses.filter { $0.node == peer }.map(\.store)
         guard !losses.isEmpty, !losses.contains(.anyStore(of: peer)) else { return !losses.isEmpty }
         return replica.descriptor.member(peer).map { losses.contains($0.store) } ?? true
-    }
-
-    /// Whether the replica's group still has members that an operator has named as lost.
-    private func hasOpenLosses(_ replica: Replica) -> Bool {
-        replica.descriptor.members.contains { member in
-            replica.losses.contains { $0.node == member.node && $0.store == member.store }
-        }
     }
 
     /// The nodes whose disks were declared lost but are still listed in this node's cluster metadata, ascending.
@@ -92,66 +90,79 @@ package final class LossRecovery {
         }
     }
 
-    /// Records that an operator let this node start from an outdated backup. Nodes with newer data should then lead.
-    package func startsOnAcceptedCopy() {
-        isOnAcceptedCopy = true
-        shard.workers.enqueue(.acceptedCopy)
-        shard.histories.acceptOwnStart()
-        for replica in shard.allReplicas { shard.readiness.noteRestored(replica) }
+    /// Reports and removes the replicas of queues that the recovered metadata lacks.
+    func removeOrphans() {
+        guard !epoch.isFirst else { return }
+        for replica in shard.allReplicas where shard.topology.isDeleted(replica.group) {
+            shard.output.events.append(.orphanRemoved(replica.group, replica.raft.lastIndex))
+        }
+        shard.lifecycle.removeDeleted(at: shard.topology.lastApplied)
     }
 
-    /// Whether a replica was started from an outdated backup with an operator's approval, and has not caught up yet.
-    func isAsAccepted(_ replica: Replica) -> Bool {
-        isOnAcceptedCopy && shard.readiness.isLate(replica.group)
+    // MARK: Elections
+
+    func enter(_ epoch: ClusterEpoch) {
+        (self.epoch, logEnds, askedAt) = (epoch, [:], [:])
+        recovered = epoch.founder(on: shard.store)?.recovery?.range ?? EpochRange(number: 0)
     }
 
-    // MARK: Campaigns
+    /// Whether the replica was recovered, and no leader of the new epoch has brought its log up to date yet.
+    func isAsRecovered(_ replica: Replica) -> Bool {
+        replica.raft.lastTerm < termFloor && replica.group.rawValue < recovered.idFloor && !replica.isVolatile
+    }
 
-    /// Whether a replica may campaign. After nodes were permanently lost, every surviving node must first report its
-    /// last index and term. A queue's replica also waits until the cluster metadata is up to date and shows the lost
-    /// nodes, because this node may no longer be a member of the queue.
+    /// Moves a recovered replica past all terms in which it may have voted. Call it before Raft sees a message.
+    func skipForgottenTerms(_ replica: Replica) {
+        guard replica.raft.term < termFloor, isAsRecovered(replica), !shard.planted(.reusesQueueIDs) else { return }
+        shard.step(replica) { [termFloor] in $0.skip(to: termFloor, into: &$1) }
+    }
+
+    /// Whether the replica may ask for votes. Until a group has committed in the epoch, that includes its learners,
+    /// because one of them may have the longest log.
+    func isCandidate(_ replica: Replica, in epoch: ClusterEpoch? = nil) -> Bool {
+        let epoch = epoch ?? self.epoch
+        guard !epoch.isFirst, !shard.planted(.ignoresLearnerLogs) else { return replica.raft.canCampaign }
+        let voters = replica.descriptor.members.count { $0.role == .voter && epoch.founder(on: $0.store) != nil }
+        replica.raft.eligibility.mayLeadAsLearner =
+            replica.group.rawValue < epoch.range.idFloor && replica.raft.lastIndex > .zero && voters >= replica.quorum
+            && replica.term(at: replica.raft.commit) ?? .zero < epoch.range.termFloor
+        return replica.raft.canCampaign
+    }
+
+    /// Whether a replica may campaign now. A queue also waits until the cluster metadata is up to date and shows the
+    /// lost nodes, because this node may no longer be a member of the queue.
     func allowsCampaign(_ replica: Replica) -> Bool {
-        guard !replica.losses.isEmpty || isAsAccepted(replica) else { return true }
-        guard knowsAllSurvivors(replica) else { return false }
+        guard !shard.histories.awaitsEpoch || replica.isVolatile else { return false }
+        guard !replica.losses.isEmpty || isAsRecovered(replica) else { return true }
+        guard !replica.hasOpenLosses && !isAsRecovered(replica) || isBest(LogEnd(of: replica), for: replica) else {
+            return false
+        }
         guard replica.group != .topology else { return true }
         return shard.isMetadataCurrent && replica.losses.allSatisfy { shard.clusterStore(of: $0.node) != $0.store }
     }
 
-    /// Whether all surviving nodes have sent their last index and term, and no possible leader is ahead of `replica`.
-    private func knowsAllSurvivors(_ replica: Replica) -> Bool {
-        guard hasOpenLosses(replica) || isAsAccepted(replica) else { return true }
+    /// Whether a replica may answer a candidate whose log ends as given.
+    func allowsVote(_ replica: Replica, for candidate: LogEnd) -> Bool {
+        !isAsRecovered(replica) || candidate.term >= termFloor || isBest(candidate, for: replica)
+    }
+
+    /// Whether all survivors have reported where their logs end, and no possible leader is ahead of `end`.
+    private func isBest(_ end: LogEnd, for replica: Replica) -> Bool {
+        askForLogEnds()
         let unheard = unheardSurvivors(of: replica)
         guard unheard.isEmpty else {
-            if awaited != unheard { shard.output.events.append(.awaitsSurvivors(unheard)) }
-            awaited = unheard
+            if !unheard.contains(where: shard.isLinked) { report(awaited: unheard) }
             return false
         }
-        if replica.isAlone, replica.descriptor.hasChosenVoters(in: replica.group) {
-            return hasBestMetadataLog && !canFormerVotersElect(replica)
+        guard replica.isAlone, replica.descriptor.hasChosenVoters(in: replica.group) else {
+            return isBestLog(end, of: replica.group)
         }
-        let own = LogEnd(term: replica.raft.lastTerm, index: replica.raft.lastIndex, mayLead: true)
-        return isBestLog(own, of: replica.group)
+        return hasBestMetadataLog && !canFormerVotersElect(replica)
     }
 
-    /// Whether a replica may vote for a candidate whose log ends as given. An accepted copy has forgotten what it
-    /// acknowledged, so it judges by the logs of all running nodes instead. Nodes that are down are not awaited.
-    func allowsVote(_ replica: Replica, for candidate: LogEnd) -> Bool {
-        guard isAsAccepted(replica) else { return true }
-        let awaitsReport = unheardSurvivors(of: replica).contains { peer in
-            shard.peers[peer]?.historyCheck != .diverged
-                && (shard.isLinked(peer) || shard.balancer.isReachedByPeer(peer))
-        }
-        return !awaitsReport && isBestLog(candidate, of: replica.group)
-    }
-
-    /// Raises an accepted copy's term before its first election. A second leader in a forgotten term would write
-    /// entries that Raft cannot tell from the first one's. The step is random, because a copy can be restored twice.
-    func skipForgottenTerms(_ replica: Replica) {
-        guard isAsAccepted(replica), replica.knownLeader == nil, groupsInNewTerms.insert(replica.group).inserted else {
-            return
-        }
-        let count = UInt32.random(in: 100_000..<200_000, using: &shard.random)
-        shard.step(replica) { $0.skipTerms(count, into: &$1) }
+    func report(awaited nodes: [NodeID]) {
+        if awaited != nodes { shard.output.events.append(.awaitsSurvivors(nodes)) }
+        awaited = nodes
     }
 
     /// Whether no peer that could lead the group has reported a more up-to-date log.
@@ -181,6 +192,7 @@ package final class LossRecovery {
     /// Returns the nodes that may have a log of the replica's group. A large cluster does not wait for an absent node
     /// if the current metadata and the replica agree on the members, and that node is not among them.
     private func possibleHolders(of replica: Replica) -> Set<NodeID> {
+        guard replica.hasOpenLosses else { return Set(epoch.founders.map(\.node)).intersection(shard.peerNodes) }
         let members = Set(replica.descriptor.members.map(\.node))
         guard shard.peers.areMany, shard.isMetadataCurrent,
             let queue = shard.topology.queue(group: replica.group), members == Set(queue.replicas.map(\.node))
@@ -191,7 +203,7 @@ package final class LossRecovery {
     /// Returns the surviving nodes that have not yet sent the last index and term of their Raft logs.
     private func unheardSurvivors(of replica: Replica) -> [NodeID] {
         possibleHolders(of: replica).filter { peer in
-            guard peer != shard.node, !isLost(peer, for: replica) else { return false }
+            guard peer != shard.node, !(replica.hasOpenLosses && isLost(peer, for: replica)) else { return false }
             // An older release cannot report where its logs end, so it only has to be connected.
             if let level = shard.peers[peer]?.featureLevel, level < ClusterFeature.returningStores.level {
                 return !(shard.peers[peer]?.isLinked ?? false)
@@ -202,19 +214,25 @@ package final class LossRecovery {
 
     // MARK: Messages
 
-    /// Asks a newly connected peer where its logs end, if this node is recovering from a loss.
-    func peerLinkUp(_ peer: NodeID) {
-        guard !lostStores.isEmpty || isOnAcceptedCopy,
-            shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
-        else { return }
-        shard.peers.outboxes[peer]?.outbox.append(.logEndsRequest, group: .topology) { _ in }
+    /// Asks the connected peers where their logs end, unless that has just been done.
+    func askForLogEnds() {
+        for peer in shard.peerNodes where shard.linkedPeer(peer, knows: .returningStores) {
+            guard askedAt[peer].map({ shard.now - $0 >= Self.reportInterval }) ?? true else { continue }
+            askedAt[peer] = shard.now
+            if shard.isMain {
+                shard.peers.outboxes[peer]?.outbox.append(.logEndsRequest, group: .topology) { _ in }
+            } else {
+                shard.requests.append(.logEnds)
+            }
+        }
     }
 
-    func peerLinkDown(_ peer: NodeID) { logEnds[peer] = nil }
+    func peerLinkDown(_ peer: NodeID) { (logEnds[peer], askedAt[peer]) = (nil, nil) }
 
     /// Sends for each group: u64 group, u64 term, u64 index, and a u8 that is 1 if this node could lead.
     func sendLogEnds(to peer: NodeID) {
-        let known = shard.workers.fromAll(\.lossRecovery.ownLogEnds).flatMap(\.self)
+        // The workers may not have heard of the epoch yet.
+        let known = shard.workers.fromAll { $0.lossRecovery.ownLogEnds(in: epoch) }.flatMap(\.self)
         shard.peers.outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * known.count) { writer in
             for (group, end) in known {
                 writer.write(group.rawValue)
@@ -225,9 +243,9 @@ package final class LossRecovery {
         }
     }
 
-    private var ownLogEnds: [(GroupID, LogEnd)] {
+    private func ownLogEnds(in epoch: ClusterEpoch) -> [(GroupID, LogEnd)] {
         shard.allReplicas.filter { !$0.isVolatile }.map {
-            ($0.group, LogEnd(term: $0.raft.lastTerm, index: $0.raft.lastIndex, mayLead: $0.raft.canCampaign))
+            ($0.group, LogEnd(of: $0, mayLead: isCandidate($0, in: epoch)))
         }
     }
 

@@ -2,7 +2,7 @@ package import Primitives
 import Raft
 
 /// The term and index of the last entry in a replica's log.
-package struct LogEnd: Hashable, Comparable {
+package struct LogEnd: Hashable, Comparable, Sendable {
     var term: Term
     var index: LogIndex
     /// Whether the node could lead the group with this log.
@@ -27,6 +27,10 @@ package struct LogEnd: Hashable, Comparable {
 }
 
 extension LogEnd {
+    init(of replica: Replica, mayLead: Bool = true) {
+        self.init(term: replica.raft.lastTerm, index: replica.raft.lastIndex, mayLead: mayLead)
+    }
+
     /// Returns nil unless the message asks for a vote or a pre-vote.
     init?(ofCandidate message: RaftMessage) {
         switch message {

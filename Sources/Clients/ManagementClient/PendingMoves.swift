@@ -1,0 +1,37 @@
+import ManagementFormat
+import Primitives
+
+/// The changes of replicas that have not finished, according to `/api/warren/moves`.
+package struct PendingMoves: Sendable, CustomStringConvertible {
+    private let answer: JSON
+
+    /// Returns nil if there are none, or if the node's release cannot tell.
+    package init?(_ client: ManagementClient, for queue: (vhost: String, name: String)?) async throws(ManagementFailure)
+    {
+        let query = queue.map { "vhost=\($0.vhost.percentEncoded)&name=\($0.name.percentEncoded)" }
+        do {
+            answer = try await client.get(["warren", "moves"], query: query ?? "")
+        } catch {
+            guard case .refused(404, _) = error else { throw error }
+            return nil
+        }
+        guard count > 0 else { return nil }
+    }
+
+    private var count: Int64 { answer["count"]?.integer ?? 0 }
+
+    /// Whether none of them can finish until a node returns.
+    package var isBlocked: Bool { answer["blocked_count"]?.integer == count }
+
+    package func hasAdvanced(since earlier: PendingMoves?) -> Bool {
+        answer["copying"]?.bool == true || count != earlier?.count
+    }
+
+    package var description: String {
+        let names = (answer["queues"]?.array ?? []).prefix(3).map { queue in
+            "'\(queue["name"]?.text ?? "")'" + (queue["blocked"]?.string.map { " (\($0))" } ?? "")
+        }
+        let list = names.joined(separator: ", ") + (count > 3 ? ", …" : "")
+        return "the replicas of \(count) \(count == 1 ? "queue" : "queues"): \(list)".printable
+    }
+}

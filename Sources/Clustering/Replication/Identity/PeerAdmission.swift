@@ -1,0 +1,158 @@
+package import PeerLink
+package import Primitives
+package import Topology
+
+protocol PeerAdmissionHost: ShardContext {
+    var topologyLeader: NodeID? { get }
+    var admissionObstacle: String? { get }
+    var rollbacks: RollbackDetector { get }
+    var stores: StoreRegistry { get }
+    var epochs: EpochFounder { get }
+    var planted: BugSwitch<ShardBug> { get }
+
+    func isMetadataMember(_ peer: NodeID) -> Bool
+    func clusterStore(of node: NodeID) -> StoreID?
+    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
+}
+
+/// Decides which processes may connect to this node, and what this node does when it is refused itself.
+package final class PeerAdmission {
+    /// What the process around the shard has to do.
+    package enum Action: Hashable, Sendable {
+        /// Restart on an empty data directory, and keep the old contents.
+        case setAside(reason: String)
+        /// Restart with a start number above the one that the peers have seen.
+        case restart(above: Incarnation)
+        case exit(reason: String)
+        /// Close the peer link, so that the next handshake or comparison judges the peer again.
+        case resetLink(NodeID, StoreID)
+        case logError(String)
+    }
+
+    /// The result of a node's request to join the cluster.
+    package enum Join: Hashable, Sendable {
+        case proposed
+        case postponed(reason: String)
+    }
+
+    private static let joinInterval = Interval.seconds(2)
+
+    private unowned let shard: any PeerAdmissionHost
+    private var nextJoins: [NodeID: Instant] = [:]
+
+    package init(_ shard: Shard) { self.shard = shard }
+
+    // MARK: Other nodes
+
+    /// Returns why a peer is refused; nil if it may connect. Replaced data directories and those of removed nodes are
+    /// refused, as are releases below the cluster's feature level, which could not decode its messages. An unknown
+    /// directory may replace a lost one, so it may connect, but counts towards no quorum until the metadata admits it.
+    ///
+    /// - Parameters:
+    ///   - found: where the peer's log ended at its start; nil during a forced recovery, and for an older release.
+    ///   - heard: the log positions that heartbeats have reported for the peer's data directory.
+    ///   - isRewound: whether the heartbeats of this process have reported a decreasing position.
+    package func refusal(
+        of peer: PeerIdentity, found: StoreMark?, level: FeatureLevel, heard: [ProcessFrame], isRewound: Bool
+    ) -> PeerRefusal? {
+        let node = peer.node.rawValue
+        if let reason = retirement(of: peer.store, peer.node) { return PeerRefusal(.retired, reason) }
+        guard level >= requiredLevel else {
+            return PeerRefusal(
+                .retired,
+                "node \(node) runs an older release than the rest of the cluster: start it with the newer release")
+        }
+        guard !shard.planted(.trustsRollbacks) else { return nil }
+        shard.rollbacks.heard(heard, of: peer)
+        if found == nil && level >= ClusterFeature.returningStores.level { shard.rollbacks.accepted(peer) }
+        if isRewound { shard.rollbacks.rewound(peer) }
+        let older = "the data directory of node \(node) was rolled back to an older copy"
+        switch shard.rollbacks.verdict(on: peer, found: found, knowing: level) {
+        case .welcome, .awaitsHistory: return nil
+        case .isOutrun(let known): return .outrun(peer, by: known)
+        case .isReplaceable: return PeerRefusal(.wentBack, older)
+        case .isOlder:
+            return PeerRefusal(
+                found == nil ? .stale : .older,
+                "\(older), and there is no majority without it: start all other nodes. Only if their data is "
+                    + "lost or restored too, see 'warren recover --help'; recovery can lose confirmed messages")
+        }
+    }
+
+    /// A release without epochs would number new queues differently after a forced recovery.
+    private var requiredLevel: FeatureLevel {
+        max(shard.topology.featureLevel, shard.epochs.current.isFirst ? .first : ClusterFeature.epochs.level)
+    }
+
+    /// Returns why a retired data directory is refused; nil if the directory may connect.
+    private func retirement(of store: StoreID, _ node: NodeID) -> String? {
+        let isEarly = shard.planted(.retiresAtOnce) && shard.topology.isReplaced(store, of: node)
+        guard isEarly || shard.stores.isRetired(store, of: node) else { return nil }
+        guard let current = shard.topology.store(of: node) else {
+            // A removed node may connect as long as it is still a member of the metadata group.
+            if shard.isMetadataMember(node) { return nil }
+            return
+                "node \(node.rawValue) was removed from the cluster. To add it again, delete its data "
+                + "directory and start it"
+        }
+        guard !current.isAwaited, current != store else {
+            return
+                "this data directory was declared lost with 'warren recover' and can never rejoin. Delete it "
+                + "and start the node, which then copies all data from the other nodes"
+        }
+        return
+            "this data directory was replaced: node \(node.rawValue) now uses directory ID \(current), and "
+            + "this directory has ID \(store). Start the node with that directory or with an empty one"
+    }
+
+    /// The connected peers that the metadata does not list. Such a peer could connect because it is in the
+    /// configuration file, or because it learned of the cluster from a node with stale metadata.
+    package var unlistedPeers: [NodeID] {
+        shard.peerNodes.filter { shard.isLinked($0) && shard.clusterStore(of: $0) == nil }
+    }
+
+    /// Proposes to add a node to the metadata. Returns nil without a metadata leader, or if the node has just asked.
+    package func join(_ peer: PeerIdentity, host: String, address: String, now: Instant) -> Join? {
+        guard shard.topologyLeader != nil, nextJoins[peer.node] ?? .zero <= now else { return nil }
+        nextJoins[peer.node] = now + Self.joinInterval
+        if let reason = shard.admissionObstacle { return .postponed(reason: reason) }
+        let record = NodeRecord(
+            id: peer.node, name: "node-\(peer.node.rawValue)@\(host)", store: peer.store, peerAddress: address,
+            clientAddress: "", managementAddress: "")
+        _ = shard.propose(.admitNode(record), now: now)
+        return .proposed
+    }
+
+    // MARK: This node
+
+    /// Handles a peer's refusal of this node. The shard has to be flushed afterwards.
+    ///
+    /// - Parameter isMember: whether this data directory belongs to a cluster already.
+    package func refused(_ refusal: PeerRefusal, isMember: Bool, now: Instant) -> Action? {
+        if let known = refusal.known { return .restart(above: known) }
+        switch refusal.code {
+        case .wentBack: return .setAside(reason: refusal.text)
+        case .retired: return .exit(reason: refusal.text)
+        case .notAdmitted:
+            return isMember ? .logError("a peer refused this node: \(refusal.text)") : .exit(reason: refusal.text)
+        case .older where !shard.rollbacks.isVotingSuspended:
+            // With its vote, the node could form a majority with other rolled-back nodes.
+            shard.rollbacks.suspendVoting(now: now)
+            return .logError("this node will not vote until this is resolved: \(refusal.text)")
+        default: return nil
+        }
+    }
+
+    /// Returns what an event of any shard requires of the process.
+    package static func action(for event: ShardEvent) -> Action? {
+        switch event {
+        case .foreignStore(let node, let store), .wentBack(let node, let store), .leftOutOfEpoch(let node, let store):
+            .resetLink(node, store)
+        case .outrun(let known): .restart(above: known)
+        case .historyAbandoned:
+            .setAside(
+                reason: "the cluster has continued without this data directory, which may hold confirmed messages")
+        default: nil
+        }
+    }
+}

@@ -1,0 +1,98 @@
+import PeerLink
+import Primitives
+package import Topology
+
+/// The time from one forced recovery to the next. Nodes of different epochs do not replicate to each other.
+///
+/// Encoding: u16 number, u64 ID, u8 count, and for each founder the u16 node, its data directory, u32 incarnation, u32
+/// nonce, and the u16 epoch and u32 incarnation of its last recovery, or zeros. Then a u8 that is 1 if `past` follows.
+package struct ClusterEpoch: Hashable, Sendable {
+    /// A run of a node that took part in the recovery.
+    struct Founder: Hashable, Sendable {
+        var node: NodeID
+        var store: StoreID
+        var incarnation: Incarnation
+        var nonce: UInt32
+        /// It carries over to later epochs, because the directory's replicas may not have caught up yet.
+        var recovery: Recovery?
+    }
+
+    /// The last `warren recover` on a directory, which may have forgotten the votes and entries of earlier epochs.
+    struct Recovery: Hashable, Sendable {
+        var range: EpochRange
+        var start: Incarnation
+    }
+
+    package static let first = ClusterEpoch(range: EpochRange(number: 0), id: 0, founders: [])
+
+    package let range: EpochRange
+    /// A random number that tells two recoveries from the same copy apart.
+    let id: UInt64
+    let founders: [Founder]
+    /// The earlier starts of the recovered directories, with which an absent node must agree. Only the first recovery
+    /// admits absent nodes, because entering an epoch discards the evidence against them.
+    var past: StartHistories?
+
+    var isFirst: Bool { range.number == 0 }
+
+    func founder(on store: StoreID) -> Founder? { founders.first { $0.store == store } }
+
+    /// For each recovered directory, the start before which its history no longer counts in rollback checks.
+    var recoveredStarts: [StoreID: Incarnation] {
+        Dictionary(
+            founders.compactMap { founder in founder.recovery.map { (founder.store, $0.start) } }, uniquingKeysWith: max
+        )
+    }
+
+    /// Whether a directory may enter this epoch: it is empty, is in the state in which it took part in the recovery, or
+    /// was absent and has seen no write that the recovered directories lack.
+    ///
+    /// - Parameter state: what its node sends, or would send, to a peer.
+    func admits(_ store: StoreID, in state: StartHistoryMessage) -> Bool {
+        guard state.epoch.range.number < range.number else { return false }
+        guard !state.isEmpty else { return true }
+        guard let founder = founder(on: store) else {
+            guard let past, state.epoch.isFirst, !state.awaitsEpoch else { return false }
+            return state.histories.followed.merged(with: past) != nil
+        }
+        // A crash may have erased the record of that start, but not its number.
+        return state.histories[store].contains { start in
+            start.incarnation == founder.incarnation && start.nonce == founder.nonce
+                || start.found.incarnation == founder.incarnation
+        }
+    }
+}
+
+extension ClusterEpoch {
+    func encode(into writer: inout ByteWriter) {
+        writer.write(range.number)
+        writer.write(id)
+        writer.write(UInt8(founders.count))
+        for founder in founders {
+            writer.write(founder.node.rawValue)
+            writer.write(store: founder.store)
+            writer.write(founder.incarnation.rawValue)
+            writer.write(founder.nonce)
+            writer.write(founder.recovery?.range.number ?? 0)
+            writer.write(founder.recovery?.start.rawValue ?? 0)
+        }
+        writer.write(UInt8(past == nil ? 0 : 1))
+        past?.encode(into: &writer)
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        let range = EpochRange(number: try reader.read())
+        let id = try reader.read(UInt64.self)
+        var founders: [Founder] = []
+        for _ in 0..<(try reader.read(UInt8.self)) {
+            var founder = Founder(
+                node: NodeID(try reader.read()), store: try reader.readStore(),
+                incarnation: Incarnation(try reader.read()), nonce: try reader.read())
+            let last = Recovery(range: EpochRange(number: try reader.read()), start: Incarnation(try reader.read()))
+            if last.range.number > 0 { founder.recovery = last }
+            founders.append(founder)
+        }
+        let past = try reader.read(UInt8.self) == 1 ? try StartHistories(decoding: &reader) : nil
+        self = range.number == 0 ? .first : ClusterEpoch(range: range, id: id, founders: founders, past: past)
+    }
+}

@@ -1,0 +1,142 @@
+import PeerLink
+import Primitives
+import Raft
+import Topology
+
+protocol EpochFounderHost: ShardContext {
+    var identity: PeerIdentity { get }
+    var clusterMembers: [NodeID] { get }
+    var random: SeededRandom { get set }
+    var histories: StartHistoryExchange { get }
+    var rollbacks: RollbackDetector { get }
+    var lossRecovery: LossRecovery { get }
+    var balancer: LeadershipBalancer { get }
+
+    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
+}
+
+/// Keeps the node's epoch, and founds the next one after `warren recover`; see the page "Lost disks".
+///
+/// A recovered node replicates nothing until it is in a new epoch. The one with the lowest number founds it, once all
+/// nodes that are not lost have sent their start histories. It runs on the main shard.
+package final class EpochFounder {
+    private static let reviewInterval = Interval.milliseconds(20)
+    /// How long absent nodes get before a majority with an intact voter goes on without them.
+    private static let absenceDelay = Interval.seconds(3)
+
+    private unowned let shard: any EpochFounderHost
+    package private(set) var current = ClusterEpoch.first
+    /// Whether an operator has ordered a recovery, for which no epoch has been founded yet.
+    private(set) var isAwaited = false
+    private var reports: [NodeID: StartHistoryMessage] = [:]
+    /// The nodes that have run during this wait. One that is down again may only be restarting, so it is awaited.
+    private var seen: Set<NodeID> = []
+    private var lastArrival = Instant.zero
+    private(set) var nextDeadline = Instant.distantFuture
+
+    init(_ shard: any EpochFounderHost) { self.shard = shard }
+
+    func enter(_ epoch: ClusterEpoch, awaitingNext: Bool = false) {
+        (current, isAwaited, reports, seen) = (epoch, awaitingNext, [:], [])
+        nextDeadline = awaitingNext ? shard.now : .distantFuture
+        shard.lossRecovery.enter(epoch)
+    }
+
+    func note(_ report: StartHistoryMessage, from peer: NodeID) {
+        guard isAwaited, shard.linkedPeer(peer, knows: .epochs) else { return }
+        seen.insert(peer)
+        if reports.updateValue(report, forKey: peer) == nil { lastArrival = shard.now }
+    }
+
+    func peerLinkDown(_ peer: NodeID) { reports[peer] = nil }
+
+    func runTimers() {
+        guard nextDeadline <= shard.now, let metadata = shard.replicas[.topology] else { return }
+        nextDeadline = shard.now + Self.reviewInterval
+        // The stored epoch can be lost to damage, but the log's terms show it too.
+        let last = max(current.range.number, EpochRange(containing: metadata.raft.term).number)
+        let range = EpochRange(number: last + 1)
+        let (founders, missing) = (founders(of: metadata, for: range), missingNodes(of: metadata))
+        let voters = founders.filter { metadata.raft.configuration.voters.contains($0.node) }
+        seen.formUnion(missing.filter { shard.isUp($0) || shard.isLinked($0) || shard.balancer.isReachedByPeer($0) })
+        let mayGoOn = voters.contains(where: isIntact) && seen.isDisjoint(with: missing)
+        guard missing.isEmpty || mayGoOn && shard.now - lastArrival >= Self.absenceDelay else {
+            return shard.lossRecovery.report(awaited: missing)
+        }
+        let recovered = founders.filter { $0.recovery?.range == range }
+        let hasAllMembers = members(of: metadata).allSatisfy { node in founders.contains { $0.node == node } }
+        guard voters.count >= metadata.quorum || hasAllMembers, recovered.map(\.node).min() == shard.node else {
+            return
+        }
+        let past = missing.isEmpty || last > 0 ? nil : ownHistories(of: recovered)
+        shard.histories.enter(ClusterEpoch(range: range, id: shard.random.next(), founders: founders, past: past))
+    }
+
+    private func ownHistories(of founders: [ClusterEpoch.Founder]) -> StartHistories {
+        founders.reduce(into: StartHistories()) { all, founder in
+            let list = reports[founder.node]?.histories ?? shard.histories.known
+            all.overwrite(with: list.selecting { store, _ in store == founder.store })
+        }
+    }
+
+    /// A node is briefly outside the metadata group while its directory is replaced, so the applied metadata counts too.
+    func ownMembers(of metadata: Replica) -> [NodeID] {
+        Set(metadata.descriptor.members.map(\.node) + shard.clusterMembers).sorted()
+    }
+
+    /// The members according to the node with the latest log.
+    private func members(of metadata: Replica) -> [NodeID] {
+        let own = LogEnd(of: metadata)
+        return reports.values.compactMap(\.roster).filter { own < $0.end }.max { $0.end < $1.end }?.nodes
+            ?? ownMembers(of: metadata)
+    }
+
+    /// Whether nothing suggests that a peer has forgotten writes.
+    private func isIntact(_ founder: ClusterEpoch.Founder) -> Bool {
+        guard let report = reports[founder.node], let process = shard.histories.process(on: founder.node) else {
+            return false
+        }
+        return founder.recovery == nil && !report.isEmpty && !report.isUnverified && !shard.rollbacks.suspects(process)
+    }
+
+    /// Returns this node and the peers whose data is from the same history. Two peers can both agree with an old copy,
+    /// although they have diverged from each other since.
+    private func founders(of metadata: Replica, for range: EpochRange) -> [ClusterEpoch.Founder] {
+        let own = shard.histories.known
+        var common = own.followed
+        var founders = [founder(shard.identity, in: own, recoveredFor: range)]
+        for (peer, report) in reports.sorted(by: { $0.key < $1.key }) {
+            guard let process = shard.histories.process(on: peer), !isLost(peer, metadata),
+                let merged = common.merged(with: report.histories.followed)
+            else { continue }
+            common = merged
+            founders.append(founder(process, in: report.histories, recoveredFor: report.awaitsEpoch ? range : nil))
+        }
+        return founders.compactMap(\.self)
+    }
+
+    private func founder(_ process: PeerIdentity, in list: StartHistories, recoveredFor range: EpochRange?)
+        -> ClusterEpoch.Founder?
+    {
+        guard let start = list[process.store].last else { return nil }
+        let recovery = range.map { ClusterEpoch.Recovery(range: $0, start: start.incarnation) }
+        return ClusterEpoch.Founder(
+            node: process.node, store: process.store, incarnation: start.incarnation, nonce: start.nonce,
+            recovery: recovery ?? current.founder(on: process.store)?.recovery)
+    }
+
+    /// Returns the nodes that may have data and have not reported. The metadata is not replayed yet, and may lack
+    /// configured nodes that have joined.
+    private func missingNodes(of metadata: Replica) -> [NodeID] {
+        let known = ownMembers(of: metadata)
+        let others = shard.peerNodes.filter { !known.contains($0) || shard.isUp($0) }
+        return Set(members(of: metadata) + others).filter { peer in
+            peer != shard.node && reports[peer] == nil && shard.peers[peer]?.historyCheck != .diverged
+                && !isLost(peer, metadata)
+        }.sorted()
+    }
+
+    private func isLost(_ peer: NodeID, _ metadata: Replica) -> Bool {
+        metadata.hasOpenLosses && shard.lossRecovery.isLost(peer, for: metadata)
+    }
+}

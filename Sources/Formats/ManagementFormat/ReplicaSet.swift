@@ -1,0 +1,32 @@
+/// The replicas of a Raft group by node name, as the API reports them.
+package struct ReplicaSet: Codable, Hashable, Sendable {
+    /// The nodes that should have a replica.
+    package var members: [String]
+    /// The replicas that are not known to have the data yet; nil if there are none.
+    package var joining: [String]?
+    /// The replicas that stay until the members have the data; nil if there are none.
+    package var leaving: [String]?
+
+    package init(members: [String], joining: [String] = [], leaving: [String] = []) {
+        self.members = members
+        self.joining = joining.isEmpty ? nil : joining
+        self.leaving = leaving.isEmpty ? nil : leaving
+    }
+
+    /// Reads the replicas of a queue or an MQTT store.
+    package init(_ group: JSON) {
+        func names(_ key: String) -> [String] { (group[key]?.array ?? []).compactMap(\.string) }
+        self.init(members: names("members"), joining: names("joining"), leaving: names("leaving"))
+    }
+
+    /// The number of further failures that the group survives at every step of its current change. The voters are at
+    /// their weakest before a reliable node is added, or after one was removed.
+    package func failures(reliable: Set<String>) -> Int {
+        let (joining, leaving) = (joining ?? [], leaving ?? [])
+        let all = members + leaving
+        let weakest = [joining, leaving].map { changing in
+            all.filter { !changing.contains($0) || !reliable.contains($0) }
+        }
+        return max(0, weakest.map { $0.count(where: reliable.contains) - ($0.count / 2 + 1) }.min() ?? 0)
+    }
+}

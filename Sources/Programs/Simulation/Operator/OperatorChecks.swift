@@ -1,0 +1,70 @@
+import ManagementFormat
+import Primitives
+import Replication
+import Topology
+
+/// Checks what an operator relies on: IDs that are never reused, and a status that promises no more than is there.
+struct OperatorChecks {
+    static let uniqueIDs = "a group ID names one queue"
+    static let trueTolerance = "reported fault tolerance"
+    static let placement = "no new replica under an alarm"
+
+    /// Every queue that was ever declared, even if a recovery has discarded it.
+    private var declared: [GroupID: QueueRecord] = [:]
+
+    /// The end of the metadata log that the last recovery kept. Its last entries may have been overwritten in the
+    /// discarded history, of which no surviving disk has a trace.
+    var recoveredEnd = LogIndex.zero
+
+    mutating func created(_ queue: QueueRecord, at index: LogIndex, in simulation: Simulation) {
+        guard let earlier = declared.updateValue(queue, forKey: queue.group), earlier != queue, index > recoveredEnd
+        else { return }
+        simulation.fail(Self.uniqueIDs, "\(queue.group) was '\(earlier.name)', and is now '\(queue.name)'")
+    }
+
+    /// A second recovery from the same copies has the same range of IDs. Its nodes refuse those of the first.
+    mutating func forgetQueues(from epoch: EpochRange) {
+        declared = declared.filter { $0.key.rawValue < epoch.idFloor }
+    }
+
+    /// The number of failures that `warren status` says a queue survives.
+    static func reportedTolerance(of queue: QueueRecord, among reliable: Set<String>) -> Int {
+        func names(_ isListed: (QueueReplica) -> Bool) -> [String] {
+            queue.replicas.filter(isListed).map { "\($0.node)" }
+        }
+        return ReplicaSet(members: names { !$0.isLeaving }, joining: names(\.isJoining), leaving: names(\.isLeaving))
+            .failures(reliable: reliable)
+    }
+
+    static func reliableNodes(in simulation: Simulation) -> Set<String> {
+        Set(simulation.processes.filter(\.shard.readiness.isReliable).map { "\($0.node)" })
+    }
+
+    /// Compares the report with the running voters of each queue's committed configuration. A promotion counts as
+    /// soon as the promoted replica has it. A dismissal is a fault that no command can cause.
+    static func checkTolerance(in simulation: Simulation) {
+        guard simulation.checker.topology.isEnabled(.joiningReplicas) else { return }
+        let reliable = reliableNodes(in: simulation)
+        for queue in simulation.checker.topology.groups where !queue.isTransient {
+            guard let members = simulation.checker.configurations[queue.group]?.last?.descriptor.members,
+                !simulation.abandoned.contains(queue.group), simulation.cluster.dismissals[queue.group] == nil
+            else { continue }
+            let voters = members.filter { member in
+                let own = simulation.process(member.node)?.shard(of: queue.group).inspector.configurations(
+                    of: queue.group)
+                let isPromoted = own?.last?.descriptor.members.contains {
+                    $0.store == member.store && $0.role == .voter
+                }
+                return (member.role == .voter || isPromoted == true)
+                    && !simulation.checker.givenUp.contains(member.store)
+            }
+            let running = voters.count { simulation.process($0.node)?.shard.store == $0.store }
+            let (real, reported) = (
+                max(0, running - voters.count / 2 - 1), reportedTolerance(of: queue, among: reliable)
+            )
+            guard reported > real else { continue }
+            return simulation.fail(
+                trueTolerance, "\(queue.name) survives \(real) failures, not \(reported): its members are \(members)")
+        }
+    }
+}

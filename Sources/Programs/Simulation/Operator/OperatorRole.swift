@@ -1,0 +1,38 @@
+import Primitives
+import Replication
+
+/// The procedures that the operator of a run follows. Those that lose entries need runs of their own, because some
+/// workloads cannot take back what was confirmed.
+enum OperatorRole {
+    /// Replacing a disk, moving a directory, `rebalance` during an alarm, and `forget`.
+    case membership
+    /// `recover --older-copy` on all nodes.
+    case olderCopies
+    /// `recover --lost` on the survivors.
+    case lostMajority
+
+    init(seed: UInt64) { self = seed % 4 == 0 ? .olderCopies : seed % 4 == 1 ? .lostMajority : .membership }
+}
+
+extension PlantedBug {
+    var operatorRole: OperatorRole? {
+        switch self {
+        case .learnerLogIgnored, .queueIDsReused: .olderCopies
+        case .emptyReplicaCounted, .alarmedNodeChosen: .membership
+        default: nil
+        }
+    }
+}
+
+extension FaultPlan {
+    /// Leaves the disks and the members to the operator. Crashes, pauses and partitions go on meanwhile.
+    mutating func prepare(for role: OperatorRole, _ options: SimulationOptions) {
+        (damage, misdirection, diskLoss, disks) = (nil, 0, nil, DiskFaults())
+        (move, dismissal, readmission, maintenance, misnaming) = (nil, nil, nil, nil, nil)
+        (layout.joiners, layout.longAbsence, shard.healing.after) = (0, nil, nil)
+        guard role != .membership else { return shard.verifiesEveryStart = options.seed % 5 == 0 }
+        disks = role == .olderCopies ? DiskFaults(areAllRestored: true) : DiskFaults(majority: .seconds(4))
+        (freshQueues, leasedQueues, policies, hasPair, hasMoves) = (nil, nil, nil, false, false)
+        (largestPadding, load.idleQueues, clocks) = (256, 0, ClockFaults())
+    }
+}

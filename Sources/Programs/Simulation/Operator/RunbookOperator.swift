@@ -1,0 +1,251 @@
+import Gateway
+import LogStore
+import Primitives
+import Replication
+import Topology
+
+/// Follows the manual's runbooks one after the other, while the other faults go on.
+final class RunbookOperator {
+    private static let step = Interval.milliseconds(20)
+
+    private unowned let simulation: Simulation
+    private let role: OperatorRole
+    private var declarations = 0
+
+    init(_ simulation: Simulation, _ role: OperatorRole) {
+        self.simulation = simulation
+        self.role = role
+    }
+
+    private var topology: Topology { simulation.checker.topology }
+
+    func run() {
+        while simulation.failure == nil, simulation.now < simulation.end {
+            sleep(simulation.some(.milliseconds(200), .seconds(3)))
+            guard topology.isEnabled(.epochs), topology.members.count == simulation.size else { continue }
+            switch (role, simulation.random.next(below: 4)) {
+            case (.lostMajority, _): declareQueue()
+            case (_, 0): moveDirectory(of: simulation.anyNode)
+            case (.olderCopies, _): recoverFromCopies()
+            case (.membership, 1): replaceOnlyDisk()
+            case (.membership, 2): rebalanceDuringAlarm()
+            case (.membership, _): forgetAndAdd(simulation.anyNode)
+            }
+        }
+    }
+
+    // MARK: Waiting and commands
+
+    private func sleep(_ time: Interval) {
+        let end = simulation.now + time
+        while simulation.failure == nil, simulation.now < end {
+            simulation.advance(to: min(end, simulation.now + Self.step))
+            OperatorChecks.checkTolerance(in: simulation)
+        }
+    }
+
+    /// Repeats a command until `isDone`. If the faults prevent that for a while, they pause, and then it must succeed.
+    private func wait(_ aim: String, repeating command: () -> Void = {}, until isDone: () -> Bool) -> Bool {
+        let began = simulation.now
+        var nextCommand = began
+        while simulation.failure == nil, !isDone() {
+            if simulation.now - began > .seconds(3) { simulation.truceUntil = simulation.now + .milliseconds(100) }
+            if simulation.now - began > .seconds(90) {
+                simulation.fail("liveness", "\(aim): \(simulation.leaderlessGroup ?? simulation.voteless ?? "")")
+            }
+            if simulation.now >= nextCommand {
+                command()
+                nextCommand = simulation.now + .milliseconds(500)
+            }
+            sleep(Self.step)
+        }
+        return simulation.failure == nil
+    }
+
+    /// Runs an HTTP request on a node that serves.
+    private func request(avoiding node: NodeID? = nil, _ handler: @escaping (SimulatedProcess) -> Void) {
+        guard let process = simulation.pick(simulation.processes.filter { $0.isAnnounced && $0.node != node }) else {
+            return
+        }
+        process.loop(after: .zero) { handler(process) }
+    }
+
+    private func propose(_ move: QueueRebalancer.Move, at process: SimulatedProcess) {
+        _ = process.propose(.ifUnchanged(move.basis, move.command))
+    }
+
+    private func setMembers(of group: GroupID, to members: [NodeID]) -> Bool {
+        wait("\(group) moves to \(members)") {
+            request { [self] process in
+                guard let queue = process.shard.topology.queue(group: group) else { return }
+                propose(QueueRebalancer.Move(of: queue, to: members, preferredLeader: members[0]), at: process)
+            }
+        } until: {
+            topology.queue(group: group).map { $0.members == members && $0.membership?.isSettled ?? true } ?? true
+        }
+    }
+
+    private func awaitWholeCluster() -> Bool {
+        wait("the cluster is whole") {
+            topology.members.count == simulation.size && simulation.canSpare([]) && simulation.voteless == nil
+                && topology.groups.allSatisfy { $0.membership?.isSettled ?? true } && topology.returningStores.isEmpty
+                && OperatorChecks.reliableNodes(in: simulation).count == simulation.size
+        }
+    }
+
+    private func declareQueue(size: Int = 3) {
+        declarations += 1
+        request { [self, name = "operator-\(declarations)"] process in
+            let placement = process.broker.loop.placeQuorumQueue(size: size, isBalanced: false)
+            if case .quorum(let members, _) = placement { check(added: members, to: [], by: process) }
+            let queue = QueueDeclaration(vhost: "/", name: name, durable: true, autoDelete: false, placement: placement)
+            _ = process.propose(.declareQueue(queue))
+        }
+    }
+
+    private func rebalance(without node: NodeID? = nil) {
+        request(avoiding: node) { [self] process in
+            let (loop, topology) = (process.broker.loop, process.shard.topology)
+            let nodes = loop.eligibleNodes(among: process.shard.clusterMembers.filter { $0 != node })
+            var spread = QueueRebalancer(
+                topology.groups, over: nodes, zones: topology.zonesByNode, replicas: loop.targetReplicaCount)
+            for move in spread.moves() {
+                check(added: move.members, to: topology.queue(group: GroupID(move.queue))?.members ?? [], by: process)
+                propose(move, at: process)
+            }
+            guard let node, let departure = topology.departure(of: node, at: process.wall) else { return }
+            _ = process.propose(departure)
+        }
+    }
+
+    /// A node with a known alarm may get a replica only if no other live node could.
+    private func check(added members: [NodeID], to old: [NodeID], by process: SimulatedProcess) {
+        let alarmed = process.broker.loop.alarms.alarmedNodes
+        let isFree = { (node: NodeID) in
+            process.shard.isUp(node) && !members.contains(node) && !alarmed.contains(node)
+                && !process.shard.topology.isDeparting(node, at: process.wall)
+        }
+        guard simulation.cluster.alarmed != nil, process.shard.topology.nodes.count > 3,
+            let chosen = members.first(where: { alarmed.contains($0) && !old.contains($0) }),
+            let free = process.shard.clusterMembers.first(where: isFree)
+        else { return }
+        simulation.fail(OperatorChecks.placement, "\(process.node) prefers \(chosen), which has an alarm, to \(free)")
+    }
+
+    // MARK: Runbooks
+
+    /// Runbook 1, for a disk that holds a queue's only replica.
+    private func replaceOnlyDisk() {
+        guard awaitWholeCluster(), let queue = topology.queue("q1", vhost: "/"),
+            let node = simulation.pick(queue.members),
+            setMembers(of: queue.group, to: [node])
+        else { return }
+        let others = simulation.nodes.filter { $0 != node }.shuffled(using: &simulation.random)
+        guard setMembers(of: queue.group, to: ([node] + others.prefix(2)).sorted()) else { return }
+        let isSafe = wait("the status allows a failure") {
+            let reliable = OperatorChecks.reliableNodes(in: simulation)
+            return simulation.canSpare([node])
+                && topology.groups.allSatisfy {
+                    $0.isTransient || OperatorChecks.reportedTolerance(of: $0, among: reliable) > 0
+                }
+        }
+        guard isSafe else { return }
+        simulation.replaceDisk(of: node)
+        if awaitWholeCluster() { simulation.coverage.add(.thinQueueSaved) }
+    }
+
+    /// Runbook 3.
+    private func moveDirectory(of node: NodeID) {
+        simulation.crash(node, isMachine: false)
+        simulation.setVolume(of: node) { $0.isCopy = true }
+        guard wait("\(node) is verified on its copy", until: { !simulation.volume(of: node).isCopy }) else { return }
+        simulation.coverage.add(.movedDirectory)
+    }
+
+    private func rebalanceDuringAlarm() {
+        let node = simulation.anyNode
+        simulation.cluster.alarmed = node
+        for turn in 0..<8 {
+            sleep(simulation.some(.milliseconds(50), .milliseconds(500)))
+            if turn % 2 == 0 { declareQueue() } else { rebalance() }
+        }
+        sleep(Self.step)
+        simulation.cluster.alarmed = nil
+        simulation.coverage.add(.rebalancedDuringAlarm)
+    }
+
+    /// Runbook 2, with the same number for the new machine. The node may be running or lost.
+    private func forgetAndAdd(_ node: NodeID) {
+        guard simulation.size > 3, awaitWholeCluster(), let store = topology.store(of: node) else { return }
+        // With verified starts, the nodes that crash meanwhile would wait for the lost one.
+        let isLost = simulation.random.oneIn(2) && !simulation.plan.shard.verifiesEveryStart
+        if isLost {
+            simulation.keptDown.insert(node)
+            simulation.crash(node, isMachine: true)
+        }
+        let isRemoved = wait("\(node) is removed") {
+            request(avoiding: node) { _ = $0.propose(.forgetNode(node, store)) }
+            rebalance(without: node)
+        } until: {
+            topology.store(of: node) != store
+        }
+        guard isRemoved else { return }
+        if isLost {
+            simulation.replaceDisk(of: node)
+            simulation.keptDown.remove(node)
+        }
+        guard awaitWholeCluster() else { return }
+        rebalance()
+        simulation.coverage.add(.forgottenNode)
+    }
+
+    /// Runbook 6. The copies are taken at different times, and queues are declared in between and afterwards.
+    private func recoverFromCopies() {
+        guard awaitWholeCluster() else { return }
+        let next = EpochRange(number: (simulation.processes.first?.shard.epochs.current.range.number ?? 0) + 1)
+        var copies: [NodeID: Volume] = [:]
+        for node in simulation.nodes.shuffled(using: &simulation.random) {
+            copies[node] = simulation.volume(of: node).snapshot(&simulation.random)
+            guard simulation.random.oneIn(2) else { continue }
+            declareQueue()
+            sleep(simulation.some(.milliseconds(10), .milliseconds(400)))
+        }
+        repeat {
+            declareQueue()
+            sleep(simulation.some(.milliseconds(100), .seconds(2)))
+            simulation.cluster.operatorChecks.forgetQueues(from: next)
+            guard restore(copies), awaitWholeCluster() else { return }
+            simulation.coverage.add(.restoredCluster)
+            declareQueue()
+        } while simulation.random.oneIn(3)
+    }
+
+    private func restore(_ copies: [NodeID: Volume]) -> Bool {
+        simulation.keptDown = Set(simulation.nodes)
+        for node in simulation.nodes { simulation.crash(node, isMachine: true) }
+        // Start numbers come from the clock, which real restores give the time to pass all earlier ones.
+        while simulation.nodes.contains(where: {
+            simulation.seconds(of: $0) <= simulation.strays.newest[$0] ?? Incarnation(0)
+        }) {
+            simulation.advance(to: simulation.now + Self.step)
+            guard simulation.failure == nil else { return false }
+        }
+        var stores: [(node: NodeID, contents: StoreContents)] = []
+        for (node, copy) in copies.sorted(by: { $0.key < $1.key }) {
+            let volume = copy.snapshot(&simulation.random)
+            simulation.count(simulation.exchange(volume, on: node).disk)
+            simulation.recover(node, by: .olderCopy)
+            guard let contents = try? StoreInspection(disk: volume.disk).contents() else {
+                simulation.fail("recovery", "the copy of \(node) cannot be read")
+                return false
+            }
+            stores.append((node, contents))
+            simulation.trace.note(node, "recovered from a copy", 0, 0)
+        }
+        simulation.checker.restored(
+            stores.map(\.contents.storeID), SurvivingReplicas(stores, lost: [], hasOlderCopy: true))
+        simulation.rounds.restart()
+        simulation.keptDown = []
+        return simulation.failure == nil
+    }
+}

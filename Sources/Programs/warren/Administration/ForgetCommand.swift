@@ -1,0 +1,123 @@
+import ArgumentParser
+import Management
+import ManagementClient
+import ManagementFormat
+
+struct ForgetCommand: NodeCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "forget", abstract: "Moves all replicas off a node and removes the node from the cluster.",
+        discussion: """
+            The node may be running or permanently lost. Its queues first get replicas on other nodes, if there are \
+            enough of them. A running node exits once it has been removed. Its data directory can never be used again: \
+            delete it before you add the node back.
+            """)
+
+    @Argument(help: "The node's name or number.")
+    var name: String
+
+    @OptionGroup var removal: ForcedRemoval
+    @OptionGroup var wait: MoveWait
+    @OptionGroup var connection: NodeOptions
+
+    private struct Attempts {
+        var reason = ""
+        var moved: Int64 = 0
+        var short: Int64 = 0
+    }
+
+    func run(_ asked: ManagementClient) async throws(ManagementFailure) -> Bool {
+        let nodes = try await asked.get(["nodes"]).array ?? []
+        guard let node = nodes.first(where: { $0.isNode(name) }) else {
+            complain("there is no node '\(name)' in the cluster")
+            return false
+        }
+        let rest = nodes.filter { $0 != node }
+        let client = try await staying(asked, without: node, among: rest)
+        var attempts = Attempts()
+        var progress = MoveWait.Progress()
+        let isDone = try await Polling.wait(seconds: wait.noWait ? 0 : wait.timeout) {
+            () async throws(ManagementFailure) in
+            if try await remove(client, &attempts) { return true }
+            _ = try? await progress.ask(client)
+            return false
+        }
+        guard isDone || !wait.noWait else {
+            print("Moving the replicas off node '\(name)'. Repeat this command to remove it from the cluster.")
+            return true
+        }
+        guard isDone else {
+            let moves = try await PendingMoves(client, for: nil).map { "; waiting for \($0)" } ?? ""
+            complain("node '\(name)' is still in the cluster after \(wait.timeout) s: \(attempts.reason)\(moves)")
+            return false
+        }
+        let shown = NodeNames(nodes)[node["name"]?.text ?? name]
+        if try await !awaitEndOfVote(of: node, client) {
+            complain("\(shown) still votes on the metadata; if it is running, let it run until it exits")
+        }
+        if attempts.moved > 0 { print("Reassigned the replicas or the leader of \(plural(attempts.moved, "queue")).") }
+        print("Removed \(shown) from the cluster. Delete its data directory before you add it again.")
+        print(ClusterCommand.membership(rest))
+        if attempts.short > 0 { try await reportMissingReplicas(attempts.short, client, among: rest) }
+        return true
+    }
+
+    /// Returns a client of a node that stays, if one answers. The removed node may exit before it has answered.
+    private func staying(
+        _ client: ManagementClient, without node: JSON, among rest: [JSON]
+    ) async throws(ManagementFailure) -> ManagementClient {
+        guard try await client.get(["overview"])["node"] == node["name"] else { return client }
+        for other in rest where other["running"]?.bool == true {
+            guard let address = other["management_address"]?.string,
+                let probe = await client.client(for: address, silenceLimit: .seconds(1)),
+                (try? await probe.get(["overview"]))?["node"] == other["name"]
+            else { continue }
+            return await client.client(for: address, silenceLimit: ManagementClient.silenceLimit) ?? client
+        }
+        return client
+    }
+
+    /// Removes the node if it has no replicas, and otherwise moves them. Returns whether the node is removed.
+    private func remove(_ client: ManagementClient, _ attempts: inout Attempts) async throws(ManagementFailure) -> Bool
+    {
+        do {
+            try await client.delete(["nodes", name])
+            return true
+        } catch .refused(status: 404, _) {
+            // The removed node exited before it responded, and the next node no longer knows it.
+            return true
+        } catch {
+            // Status 400 means that the node cannot be removed yet, usually because it still has replicas.
+            guard case .refused(400, let text) = error else { throw error }
+            attempts.reason = text
+        }
+        // Each call keeps new queues off the node for a while, and moves those that got there before.
+        let plan = try await client.post(
+            ["rebalance", "queues"], ["without": [.string(name)], "departing": .bool(true)], query: removal.query)
+        attempts.moved += plan["queues"]?.integer ?? 0
+        attempts.short = plan["short"]?.integer ?? 0
+        return false
+    }
+
+    /// Stopping several removed nodes that still vote could leave the metadata without a majority.
+    private func awaitEndOfVote(of node: JSON, _ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+        try await Polling.wait(seconds: 30) { () async throws(ManagementFailure) in
+            // The node that was asked may be the removed one, which exits.
+            let nodes: [JSON] = (try? await client.get(["nodes"]))?.array ?? []
+            return !nodes.contains { $0["id"] == node["id"] && $0["metadata_voter"]?.bool == true }
+        }
+    }
+
+    /// Leaves the missing replicas to the nodes that are down, instead of waiting for nodes that may never return.
+    private func reportMissingReplicas(
+        _ count: Int64, _ client: ManagementClient, among nodes: [JSON]
+    ) async throws(ManagementFailure) {
+        let down = nodes.filter { $0["running"]?.bool != true }.compactMap { $0["name"]?.string }
+        let plan = down.isEmpty ? nil : try? await client.post(["warren", "moves", "reserve"], [:])
+        if let reserved = plan?["queues"]?.integer, reserved > 0 {
+            let names = NodeNames(nodes).list(down)
+            print("The missing replicas of \(plural(reserved, "queue")) are copied once \(names) can be reached.")
+        }
+        let short = plan?["short"]?.integer ?? count
+        if short > 0 { print("Too few nodes remain to fully replicate \(plural(short, "queue")).") }
+    }
+}

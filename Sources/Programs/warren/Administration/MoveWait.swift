@@ -1,0 +1,62 @@
+import ArgumentParser
+import ManagementClient
+import ManagementFormat
+
+/// The wait of the commands that change replicas. It ends when the replicas have the data, or when waiting cannot help.
+struct MoveWait: ParsableArguments {
+    /// How long the moves may show no progress before the command stops waiting for them.
+    private static let stallLimit = Duration.seconds(10)
+    private static let reportInterval = Duration.seconds(2)
+
+    @Flag(help: "Return at once, without waiting until the replicas have moved.")
+    var noWait = false
+
+    @Option(help: "Seconds to wait for the replicas to move.")
+    var timeout = 3_600
+
+    /// Waits for the moves of one queue, or of all. What has not finished is reported, but is no failure, because the
+    /// cluster goes on with it.
+    func run(_ client: ManagementClient, for queue: QueueCommand.Name? = nil) async {
+        guard !noWait else { return }
+        var progress = Progress()
+        var pause = Duration.milliseconds(20)
+        do {
+            while let moves = try await progress.ask(client, for: queue.map { ($0.vhost, $0.name) }) {
+                let now = ContinuousClock.now
+                guard !moves.isBlocked, now - progress.advancedAt < Self.stallLimit,
+                    (now - progress.began).components.seconds < timeout
+                else {
+                    return complain("not finished, and continuing in the background: \(moves). See 'warren status'")
+                }
+                try? await Task.sleep(for: pause)
+                pause = min(pause * 2, .milliseconds(500))
+            }
+        } catch {
+            complain("the change was made, but may not have finished: \(error). See 'warren status'")
+        }
+    }
+
+    /// Follows the moves, and prints a line about them every few seconds.
+    struct Progress {
+        fileprivate let began = ContinuousClock.now
+        private var reportedAt = ContinuousClock.now
+        private var last: PendingMoves?
+        fileprivate private(set) var advancedAt = ContinuousClock.now
+
+        /// Returns nil if all moves have finished.
+        @discardableResult
+        mutating func ask(
+            _ client: ManagementClient, for queue: (vhost: String, name: String)? = nil
+        ) async throws(ManagementFailure) -> PendingMoves? {
+            guard let moves = try await PendingMoves(client, for: queue) else { return nil }
+            let now = ContinuousClock.now
+            if moves.hasAdvanced(since: last) { advancedAt = now }
+            last = moves
+            if now - reportedAt >= MoveWait.reportInterval {
+                reportedAt = now
+                StandardError.write("waiting for \(moves) (\((now - began).components.seconds) s)")
+            }
+            return moves
+        }
+    }
+}

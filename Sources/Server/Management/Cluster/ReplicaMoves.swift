@@ -1,0 +1,77 @@
+import Gateway
+import GatewayHost
+import Hummingbird
+import ManagementFormat
+import NodeRuntime
+import Primitives
+import Replication
+import Topology
+
+/// `/api/warren/moves`: the changes of replicas that have not finished, for all queues or for `vhost` and `name`.
+struct ReplicaMoves {
+    private static let namedQueues = 10
+
+    let view: NodeView
+
+    private struct Move: Encodable, Sendable {
+        var name: String
+        var vhost: String
+        /// Why the change cannot finish now.
+        var blocked: String?
+    }
+
+    private struct Answer: ResponseEncodable {
+        var count: Int
+        var blocked_count: Int
+        /// The first few, with those that are not blocked first.
+        var queues: [Move]
+        /// Whether a leader is copying data to a new replica that makes progress.
+        var copying: Bool
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/moves") { request, context in
+            try context.principal.checkAdministrator()
+            guard let name = request.query["name"].map({ String($0) }) else { return try await answer(for: nil) }
+            let vhost = String(request.query["vhost"] ?? "/")
+            return try await answer(for: try await view.read { try Membership.group(name, vhost: vhost, $0) })
+        }
+    }
+
+    private func answer(for queue: QueueRecord?) async throws -> Answer {
+        let topology = try await view.read { $0.topology }
+        let pending = (queue.map { [$0] } ?? topology.groups).filter { $0.membership?.isSettled == false }
+        let moves = try await view.inSlices(pending) { queue, broker in
+            Move(name: queue.name, vhost: queue.vhost, blocked: ReplicaMoves.obstacle(to: queue, broker))
+        }
+        let (blocked, running) = (moves.filter { $0.blocked != nil }, moves.filter { $0.blocked == nil })
+        let copying = running.isEmpty ? [] : try await view.askAll(CopyingRequest(group: queue?.id))
+        return Answer(
+            count: moves.count, blocked_count: blocked.count,
+            queues: Array((running + blocked).prefix(ReplicaMoves.namedQueues)), copying: copying.contains(true))
+    }
+
+    private static func obstacle(to queue: QueueRecord, _ broker: NodeBroker) -> String? {
+        for replica in queue.replicas where replica.isJoining && !replica.isLeaving {
+            let name = Nodes.name(of: replica.node, in: broker.topology)
+            if !broker.isUp(replica.node) { return "\(name) is down" }
+        }
+        guard broker.hasQuorum(queue) else { return "it has no quorum" }
+        return broker.topology.hasMajority(of: queue.members, isUp: broker.isUp) ? nil : "too few members are up"
+    }
+}
+
+/// Asks a node whether it is copying a group, or any group, to a new replica.
+struct CopyingRequest: NodeRequest {
+    static let name = "copying"
+
+    var group: UInt64?
+
+    func answer(_ view: NodeView) async throws -> Bool {
+        try await view.read { [group] broker in
+            broker.shard.workers.fromAll { $0.groupsBeingCopied }.joined().contains {
+                $0.rawValue == group ?? $0.rawValue
+            }
+        }
+    }
+}
