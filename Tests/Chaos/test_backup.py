@@ -170,3 +170,18 @@ def test_a_backup_has_queues_that_its_node_has_not_heard_of(alone, tmp_path):
         assert done.stdout == "1 queue, 1 message\n", done.stderr
     finally:
         run("Chaos/heal")
+
+
+def test_a_restore_says_what_a_length_limit_has_no_room_for(alone, tmp_path):
+    with connect(1) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("short", durable=True, arguments={"x-max-length": 3})
+        for number in range(5):
+            channel.basic_publish("", "short", b"%d" % number)
+            if number < 2:
+                channel.basic_get("short")
+        warren("backup", tmp_path / "backup")
+        channel.queue_delete("short")
+    assert "2 messages" in run_restore(tmp_path / "backup", code=1).stderr
+    assert drain("short") == [b"0", b"1", b"2"]

@@ -138,6 +138,28 @@ def test_parked_messages_are_deleted_requeued_and_moved(channel, declare):
     assert (bodies(channel, source), bodies(channel, target)) == ([b"2"], [b"3"])
 
 
+@pytest.mark.parametrize("route, body", [
+    ("messages/requeue", {"all": True, "state": "parked"}), ("dead-letters/requeue", None)])
+def test_a_requeue_stops_at_the_length_limit(channel, declare, route, body):
+    queue = declare(queue_type="quorum", delivery_limit=0, max_length=2)
+    for number in numbered(0, 5):
+        publish(channel, queue, number)
+        channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=True)
+    wait_for(lambda: len(listed(queue, "parked")) == 5, what="the parked messages")
+    status, answer = GUEST.ask("POST", f"queues/%2F/{queue}/{route}", body)
+    assert status == 400 and "is full" in answer["reason"], answer
+    assert [message["payload"] for message in listed(queue) + listed(queue, "parked")] == list("01234")
+
+
+def test_moved_delayed_messages_must_fit_when_they_are_due(channel, declare):
+    source, target = declare(), declare(max_length=2)
+    publish(channel, source, *numbered(0, 5), **DELAYED)
+    status, answer = GUEST.ask(
+        "POST", f"queues/%2F/{source}/messages/move", {"destination": target, "state": "delayed", "all": True})
+    assert status == 400 and "is full" in answer["reason"], answer
+    assert [len(listed(queue, "delayed")) for queue in (target, source)] == [2, 3]
+
+
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])
 def test_a_move_keeps_pace_with_the_consumer_of_a_short_queue(channel, declare, overflow):
     source, target = declare(12), declare(max_length=2, overflow=overflow)
@@ -325,7 +347,8 @@ def test_only_the_plain_move_makes_a_full_queue_drop_messages(channel, declare, 
         status, answer = GUEST.ask("POST", f"queues/%2F/{source if route == 'move' else target}/messages/{route}", body)
         assert status == 400 and "is full" in answer["reason"]
         assert bodies(channel, target) == [b"0", b"1"]
-    assert do("move", source, destination=target) == {"messages": 3}
+    moved = do("move", source, destination=target)
+    assert moved["messages"] == 3 and "has dropped its oldest messages" in moved["notes"][0]
     assert bodies(channel, target) == [b"3", b"4"]
 
 

@@ -1,6 +1,7 @@
 package import Primitives
 import QueueClient
 package import QuorumQueue
+import Topology
 
 /// Changes single messages of a queue. The caller checks the user's permission and the feature `single_messages`.
 package struct MessageEditor {
@@ -22,13 +23,17 @@ package struct MessageEditor {
     ///   - isAwaited: once it returns false, unanswered commands are withdrawn and `answer` may never be called.
     ///   - answer: gets the changed messages in order; nil if the queue is gone or the result is unknown.
     package func edit(
-        _ action: MessageEdit.Action, in status: MessageStatus, ids: [MessageID],
+        _ action: MessageEdit.Action, in status: MessageStatus, ids: [MessageID], mustFit: Bool = false,
         while isAwaited: @escaping () -> Bool = { true }, _ answer: @escaping ([MessageID]?) -> Void
     ) {
         precondition(ids.count <= MessageEditor.batchLimit)
         guard !ids.isEmpty else { return answer([]) }
         guard let handle = broker.existing(group) else { return answer(nil) }
-        handle.open { EditSession(handle, $0, answer) }.send(action, in: status, ids: ids, while: isAwaited)
+        let mustFit = mustFit && broker.node.topology.isEnabled(.fittingInsertions)
+        let edits = stride(from: 0, to: ids.count, by: MessageEdit.idLimit).map { start in
+            MessageEdit(action, in: status, ids: Array(ids[start...].prefix(MessageEdit.idLimit)), mustFit: mustFit)
+        }
+        handle.open { EditSession(handle, $0, answer) }.send(edits, while: isAwaited)
     }
 
     /// Removes the waiting message with this key. Answers whether there was one, and otherwise behaves like `edit`.
@@ -58,14 +63,11 @@ private final class EditSession: QueueSessionDelegate {
         self.answer = answer
     }
 
-    func send(
-        _ action: MessageEdit.Action, in status: MessageStatus, ids: [MessageID], while isAwaited: @escaping () -> Bool
-    ) {
-        for start in stride(from: 0, to: ids.count, by: MessageEdit.idLimit) {
-            let part = Array(ids[start...].prefix(MessageEdit.idLimit))
-            let sequence = handle.client.edit(session, MessageEdit(action, in: status, ids: part))
+    func send(_ edits: [MessageEdit], while isAwaited: @escaping () -> Bool) {
+        for edit in edits {
+            let sequence = handle.client.edit(session, edit)
             guard sequence != 0 else { return finish(nil) }
-            unanswered[sequence] = part
+            unanswered[sequence] = edit.ids
             handle.limit(sequence, of: session, while: isAwaited) { [handle, session] in handle.close(session) }
         }
     }

@@ -25,9 +25,14 @@ package struct MessageMover {
     private let source: MessageEditor
     private let status: MessageStatus
     private let destination: QueueRecord
+    private let mustFit: Bool
 
-    package init(_ broker: GatewayLoop, from source: QueueRecord, in status: MessageStatus, to destination: QueueRecord)
-    {
+    /// - Parameter mustFit: see `PublishOptions.mustFit`.
+    package init(
+        _ broker: GatewayLoop, from source: QueueRecord, in status: MessageStatus, to destination: QueueRecord,
+        mustFit: Bool = false
+    ) {
+        self.mustFit = mustFit && broker.node.topology.isEnabled(.fittingInsertions)
         self.broker = broker
         self.source = MessageEditor(broker, queue: source.group)
         self.status = status
@@ -62,7 +67,7 @@ package struct MessageMover {
             return settle(MoveOutcome(obstacle: .destinationGone), refused: messages.map(\.id), answer)
         }
         let session = handle.open { id in MoveSession(handle, id) { settle($0, refused: $1, answer) } }
-        session.publish(messages, toStream: destination.type == .stream)
+        session.publish(messages, toStream: destination.type == .stream, mustFit: mustFit)
     }
 
     private func settle(_ outcome: MoveOutcome, refused: [MessageID], _ answer: @escaping (MoveOutcome) -> Void) {
@@ -94,10 +99,11 @@ private final class MoveSession: QueueSessionDelegate {
         self.answer = answer
     }
 
-    func publish(_ messages: [MovingMessage], toStream isStream: Bool) {
+    func publish(_ messages: [MovingMessage], toStream isStream: Bool, mustFit: Bool) {
         for message in messages {
             var options = message.content.options
             options.isKept = true
+            options.mustFit = mustFit && !isStream
             // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
             options.isDeadLetter = true
             options.delay = message.delay

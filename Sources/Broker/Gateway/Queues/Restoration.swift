@@ -93,6 +93,14 @@ package enum RestorationOutcome: Hashable, Sendable {
     case unknownFormat(UInt8)
 }
 
+/// The messages that a `drop-head` queue must refuse instead of dropping others for them.
+package enum RestorationFit: Sendable {
+    case none
+    /// A backup may have more delayed messages than the limit, as its queue had.
+    case ready
+    case all
+}
+
 /// A session that publishes messages from a backup to a queue.
 private final class Restoration: QueueSessionDelegate {
     private let handle: QueueHandle
@@ -108,12 +116,13 @@ private final class Restoration: QueueSessionDelegate {
         self.answer = answer
     }
 
-    func publish(_ messages: [RestoredMessage], adoptsKeys: Bool) {
+    func publish(_ messages: [RestoredMessage], adoptsKeys: Bool, fit: RestorationFit) {
         let rule = adoptsKeys ? handle.workQueue?.jobs : nil
         for message in messages {
             last = message.message.withUnsafeBytes { bytes in
                 var options = message.options
                 options.group = handle.messageGroup(of: bytes)
+                options.mustFit = fit == .all || fit == .ready && options.delay == nil
                 if let job = rule?.header(restoring: bytes) {
                     return handle.client.publish(session, options, job: job, length: bytes.count) {
                         $0.copyMemory(from: bytes)
@@ -140,7 +149,7 @@ extension GatewayLoop {
     ///
     /// - Parameter adoptsKeys: whether they take their deduplication keys. None is discarded in either case.
     package func restore(
-        _ messages: [RestoredMessage], into group: GroupID, adoptsKeys: Bool = false,
+        _ messages: [RestoredMessage], into group: GroupID, adoptsKeys: Bool = false, fit: RestorationFit = .none,
         _ answer: @escaping (RestorationOutcome) -> Void
     ) {
         if let alarm = queueAlarms.reason(for: group) { return answer(.alarm(alarm)) }
@@ -155,6 +164,7 @@ extension GatewayLoop {
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }
         guard let handle = existing(group) else { return answer(.unknown) }
         guard !messages.isEmpty else { return answer(.stored(refused: 0)) }
-        handle.open { Restoration(handle, $0, answer) }.publish(messages, adoptsKeys: adoptsKeys)
+        let fit = node.topology.isEnabled(.fittingInsertions) ? fit : .none
+        handle.open { Restoration(handle, $0, answer) }.publish(messages, adoptsKeys: adoptsKeys, fit: fit)
     }
 }

@@ -57,14 +57,71 @@ struct MessageEdits {
     ) async throws {
         let (ids, group, status) = (messages.map(\.id), change.queue.group, change.selection.state)
         guard !change.isDryRun else { return report.count(messages.filter { !$0.isReserved }.map(\.id), of: ids) }
+        let drops = try await view.read { MoveTarget(change.queue, in: $0.topology).drops }
+        var rest = ids
+        var advancedAt = Instant.now
+        while true {
+            let changed = try await send(action, in: status, ids: rest, to: group)
+            let unfit = action == .makeReady && drops ? try await waiting(among: rest, except: changed, of: change) : []
+            report.count(changed, of: rest.filter { !unfit.contains($0) })
+            guard !unfit.isEmpty else { return }
+            if !changed.isEmpty { advancedAt = .now }
+            // Consumers get a second to make room, but the request must end.
+            guard Instant.now < min(advancedAt + .seconds(1), change.roomDeadline) else {
+                throw HTTPError(
+                    .badRequest,
+                    message: "queue '\(change.queue.name)' is full, and would drop other messages for the rest "
+                        + "(\(report.messages) made ready by this request)")
+            }
+            rest = unfit.sorted()
+            try await view.pause(for: .milliseconds(10))
+        }
+    }
+
+    private func send(_ action: MessageEdit.Action, in status: MessageStatus, ids: [MessageID], to group: GroupID)
+        async throws -> [MessageID]
+    {
         let deadline = Instant.now + NodeView.changeTimeout
         let changed: [MessageID]? = try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             MessageEditor(loop, queue: group).edit(
-                action, in: status, ids: ids, while: { Instant.now < deadline }, { done(.success($0)) })
+                action, in: status, ids: ids, mustFit: true, while: { Instant.now < deadline }, { done(.success($0)) })
         }
         guard let changed else { throw MessageEdits.unconfirmed }
-        report.count(changed, of: ids)
+        return changed
+    }
+
+    /// Returns the messages that an edit has left as they were, although they are still there and not reserved.
+    private func waiting(among ids: [MessageID], except changed: [MessageID], of change: SelectedChange) async throws
+        -> Set<MessageID>
+    {
+        guard changed.count < ids.count else { return [] }
+        var selection = MessageSelection(state: change.selection.state)
+        selection.ids = Set(ids).subtracting(changed).sorted()
+        let page = try await MessageBrowser(view: view).page(
+            of: change.queue, selection, limit: ids.count, withBodies: false, deadline: .now + SelectedChange.timeLimit)
+        return Set(page.messages.filter { !$0.isReserved }.map(\.id))
+    }
+
+    /// Makes all parked messages ready, if the queue would drop others for them. Returns whether that was the case.
+    func requeueParkedWithinLimit(_ context: ManagementContext) async throws -> Bool {
+        let (vhost, name) = (try context.part("vhost"), try context.part("name"))
+        let isLimited = try await view.read { broker in
+            broker.topology.isEnabled(.fittingInsertions)
+                && broker.topology.queue(name, vhost: vhost).map { MoveTarget($0, in: broker.topology).drops } ?? false
+        }
+        guard isLimited else { return false }
+        let queue = try await view.editableQueue(.read, context)
+        var selection = MessageSelection(state: .parked)
+        repeat {
+            let change = SelectedChange(
+                view: view, queue: queue, selection: selection, isDryRun: false, context: context)
+            let report = try await change.run("made ready", withBodies: false) { messages, report in
+                try await apply(.makeReady, to: messages, of: change, &report)
+            }
+            guard let next = report.next.flatMap({ UInt64($0).map(MessageID.init(rawValue:)) }) else { return true }
+            (selection.after, selection.end) = (next, report.end.flatMap { UInt64($0).map(MessageID.init(rawValue:)) })
+        } while true
     }
 
     private func cancel(_ asked: ChangeRequest, _ context: ManagementContext) async throws -> ChangeReport {

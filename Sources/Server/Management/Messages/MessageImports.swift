@@ -166,7 +166,7 @@ struct MessageImports {
             // A publish cannot be withdrawn, so repeated requests must not pile up at a queue without a leader.
             loop.counts(of: queue) { answer in
                 guard answer != .timeout else { return done(.success(.unknown)) }
-                loop.restore(messages, into: queue.group, adoptsKeys: true) { done(.success($0)) }
+                loop.restore(messages, into: queue.group, adoptsKeys: true, fit: .all) { done(.success($0)) }
             }
         }
         switch outcome {

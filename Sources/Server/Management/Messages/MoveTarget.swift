@@ -53,7 +53,7 @@ struct MoveTarget: Sendable {
                 bytes -= length
                 count += 1
             }
-            if count > 0 || drops && mayDrop { return max(count, 1) }
+            if count > 0 || drops && mayDrop { return count }
             guard numbers.consumers > 0, numbers.messages_ready > 0, Instant.now < deadline else {
                 return drops ? 0 : 1
             }

@@ -19,6 +19,8 @@ struct SelectedChange {
     let isDryRun: Bool
     let context: ManagementContext
     var pageLimit = MessageEditor.batchLimit
+    /// Until then, the request may wait for consumers to make room.
+    let roomDeadline = Instant.now + Interval.seconds(10)
 
     /// - Parameter change: counts or skips each message of a page in the report.
     func run(_ verb: String, _ details: Logger.Metadata = [:], withBodies: Bool, _ change: Change) async throws

@@ -23,7 +23,6 @@ struct SelectedMove {
     let mayDrop: Bool
     /// Whether the client takes an answer without `left` to mean that no message remains.
     let takesAll: Bool
-    private let patience = Instant.now + Interval.seconds(10)
 
     private var view: NodeView { change.view }
     private var source: QueueRecord { change.queue }
@@ -151,8 +150,12 @@ struct SelectedMove {
         var rest = messages[...]
         while !rest.isEmpty {
             let lengths = rest.lazy.map { $0.bodyLength }
-            let count = try await target.batchSize(of: lengths, mayDrop: mayDrop, patience: patience, view)
-            guard count > 0 else { throw failure(.full, at: target.queue.name, moved: report.messages) }
+            var count = try await target.batchSize(of: lengths, mayDrop: mayDrop, patience: change.roomDeadline, view)
+            if count == 0 {
+                guard mayDrop else { throw failure(.full, at: target.queue.name, moved: report.messages) }
+                report.note("Queue '\(target.queue.name)' is at its length limit, and has dropped its oldest messages.")
+                count = 1
+            }
             try await send(batch: Array(rest.prefix(count)), to: target, &report)
             rest = rest.dropFirst(count)
         }
@@ -160,11 +163,12 @@ struct SelectedMove {
 
     private func send(batch: [MovingMessage], to target: MoveTarget, _ report: inout ChangeReport) async throws {
         let (source, status, deadline) = (source, change.selection.state, Instant.now + NodeView.changeTimeout)
+        let mustFit = !mayDrop
         let outcome: MoveOutcome
         do {
             outcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
-                MessageMover(loop, from: source, in: status, to: target.queue).move(
+                MessageMover(loop, from: source, in: status, to: target.queue, mustFit: mustFit).move(
                     batch, while: { Instant.now < deadline }, { done(.success($0)) })
             }
         } catch is NodeView.Timeout {

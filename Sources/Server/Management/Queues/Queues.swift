@@ -47,7 +47,10 @@ struct Queues {
             try await perform(.purgeDeadLetters, on: try QueuePath(context), context.principal)
         }
         group.post("queues/:vhost/:name/dead-letters/requeue") { _, context in
-            try await perform(.reviveDeadLetters, on: try QueuePath(context), context.principal)
+            if try await MessageEdits(view: view).requeueParkedWithinLimit(context) {
+                return Response(status: .noContent)
+            }
+            return try await perform(.reviveDeadLetters, on: try QueuePath(context), context.principal)
         }
     }
 
