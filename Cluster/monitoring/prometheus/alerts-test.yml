@@ -185,6 +185,45 @@ tests:
             exp_annotations: {summary: Queue q in virtual host / has parked messages.}
       - {alertname: WarrenMessagesParked, eval_time: 20m}
 
+  - name: Voters in one zone are reported once
+    interval: 1m
+    input_series:
+      - {series: 'warren_metadata_critical_zones{job="warren", instance="a"}', values: 1x17 0}
+      - {series: 'warren_metadata_critical_zones{job="warren", instance="b"}', values: 1x17 0}
+    alert_rule_test:
+      - {alertname: WarrenMetadataNeedsOneZone, eval_time: 14m}
+      - alertname: WarrenMetadataNeedsOneZone
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren}
+            exp_annotations:
+              summary: The loss of one zone would stop the cluster, because at least half of its voters are there.
+      - {alertname: WarrenMetadataNeedsOneZone, eval_time: 19m}
+
+  - name: Failed writes are reported for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'warren_disk_failed_writes_total{job="warren", instance="a"}', values: 0 0 3x20}
+    alert_rule_test:
+      - alertname: WarrenDiskWritesFail
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren, instance: a}
+            exp_annotations: {summary: Writes to the data directory of a have failed; its log says why.}
+      - {alertname: WarrenDiskWritesFail, eval_time: 15m}
+
+  - name: Data that was set aside is reported until it is deleted
+    interval: 1m
+    input_series:
+      - {series: 'warren_set_aside_directories{job="warren", instance="a"}', values: 0 1x5 0}
+    alert_rule_test:
+      - alertname: WarrenDataSetAside
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren, instance: a}
+            exp_annotations: {summary: 'a has set data aside, which may hold the only copies of confirmed messages.'}
+      - {alertname: WarrenDataSetAside, eval_time: 7m}
+
   - name: Queues that need one zone are counted once and named
     interval: 1m
     input_series:

@@ -32,6 +32,28 @@ groups:
             {{- range query "max by (vhost, queue) (warren_queue_critical_zones)" | sortByLabel "queue" -}}
             ; {{ .Labels.queue }} in {{ .Labels.vhost }}{{ end }}.
 
+      - alert: WarrenMetadataNeedsOneZone
+        expr: max without (instance) (warren_metadata_critical_zones{job="warren"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The loss of one zone would stop the cluster, because at least half of its voters are there.
+
+      - alert: WarrenDiskWritesFail
+        expr: increase(warren_disk_failed_writes_total{job="warren"}[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes to the data directory of {{ $labels.instance }} have failed; its log says why."
+
+      - alert: WarrenDataSetAside
+        expr: warren_set_aside_directories{job="warren"} > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has set data aside, which may hold the only copies of confirmed messages."
+
       - alert: WarrenQueueWithoutLeader
         expr: warren_queues_without_leader{job="warren"} > 0
         for: 1m
