@@ -7,7 +7,8 @@ import pytest
 from cluster_state import after, log_of
 from data_directories import await_new_number, directory, keep_copy, put_back
 from last_node import recover
-from local_cluster import NODES, ask, exchange, run, wait_for, warren
+from local_cluster import NODES, ask, exchange, http_port, run, wait_for, warren
+from scraping import scrape_port, total
 from traffic import count, declare, publish
 
 
@@ -67,11 +68,58 @@ def test_a_witness_sets_its_history_aside_after_a_block_level_restore(alone, ele
     aside = pathlib.Path(directory(1)) / "set-aside-1"
     assert any(b"00000019" + b"." * 92 in segment.read_bytes() for segment in aside.glob("segment-*"))
     assert "messages may exist only there" in " ".join(warren("status", check=False).stdout.split())
-    assert not any(pathlib.Path(directory(node), "set-aside-1").exists() for node in (2, 3))
+    assert [total(scrape_port(http_port(node))[0], "warren_set_aside_directories") for node in NODES] == [1, 0, 0]
     for stopped in NODES:
         run("Cluster/node", stopped, "stop")
         wait_for(lambda asked=stopped % 3 + 1: count(asked, "q") == 30, what=f"30 messages without node {stopped}")
         run("Cluster/node", stopped, "start")
+
+
+def test_a_snapshot_loses_nothing_if_every_start_is_verified(new_cluster):
+    new_cluster(3, settings={"cluster.verify_every_start": "true"})
+    declare(1, "q")
+    wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="the feature level")
+    run("Cluster/node", 3, "stop")
+    run("Cluster/node", 2, "pause")
+    shutil.copytree(directory(2), directory(2) + ".copy")
+    run("Cluster/node", 2, "resume")
+    publish(1, "q", 20)
+    for node in (1, 2):
+        run("Cluster/node", node, "kill")
+    await_new_number(2)
+    put_back(2)
+    (pathlib.Path(directory(2)) / "stamp").unlink()
+    for node in (2, 3):
+        run("Cluster/node", node, "start", "--no-wait")
+    for node in (2, 3):
+        wait_for(lambda node=node: "node 1 must confirm that it is up to date" in readiness(node), what="the reason")
+    run("Cluster/up")
+    assert [count(node, "q") for node in NODES] == [20, 20, 20]
+
+
+def test_restored_nodes_do_not_overrule_a_paused_witness(alone):
+    declare(1, "q")
+    wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="the feature level")
+    for node in (2, 3):
+        keep_copy(node)
+    run("Cluster/up")
+    publish(1, "q", 20)
+    for node in (2, 3):
+        run("Cluster/node", node, "kill")
+    offsets = {node: len(log_of(node)) for node in (2, 3)}
+    for node in (2, 3):
+        await_new_number(node)
+        put_back(node)
+        (pathlib.Path(directory(node)) / "stamp").unlink()
+    run("Cluster/node", 1, "pause")
+    for node in (2, 3):
+        run("Cluster/node", node, "start", "--no-wait")
+    with pytest.raises(AssertionError):
+        wait_for(lambda: "became leader" in log_of(2)[offsets[2]:] + log_of(3)[offsets[3]:], 1.5, "an election")
+    run("Cluster/node", 1, "resume")
+    for node in (2, 3):
+        after(node, offsets[node], "this node will not vote until this is resolved")
+    assert not (pathlib.Path(directory(1)) / "set-aside-1").exists()
 
 
 def test_a_witness_sets_its_last_burst_aside(alone):
@@ -125,6 +173,19 @@ def test_directories_can_be_moved(alone, nodes):
     run("Cluster/node", 2, "start")
     wait_for(lambda: count(2, "q") == 10, what="the messages without node 1")
     assert not (pathlib.Path(directory(2)) / "set-aside-1").exists()
+
+
+def test_a_moved_directory_does_not_wait_for_a_forgotten_node(new_cluster):
+    new_cluster(5)
+    declare(1, "q", arguments={"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
+    publish(1, "q", 10)
+    move(2)
+    run("Cluster/node", 4, "kill")
+    run("Cluster/node", 2, "start", "--no-wait")
+    wait_for(lambda: "node 4 must confirm" in readiness(2), what="the reason")
+    warren("cluster", "forget", 4, node=1, timeout=100)
+    run("Cluster/node", 2, "wait")
+    assert count(2, "q") == 10
 
 
 @pytest.mark.long
