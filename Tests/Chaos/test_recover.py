@@ -53,7 +53,7 @@ def test_the_last_node_goes_on(alone):
     order = pathlib.Path(directory(3), "next-start")
     order.write_text("set-aside set-aside-1\n")
     recover("--lost", 1, "--lost", 2, "--unsafe", "--yes")
-    assert not order.exists()
+    assert order.read_text() == "trust data\n"
     offset = len(log_of(3))
     run("Cluster/node", 3, "start")
     after(3, offset, "'warren recover' removed permanently lost nodes")

@@ -6,6 +6,7 @@ protocol CopyVerifierHost: ShardContext {
     var histories: StartHistoryExchange { get }
     var lossRecovery: LossRecovery { get }
 
+    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func clusterStore(of node: NodeID) -> StoreID?
 }
 
@@ -29,6 +30,12 @@ package final class CopyVerifier {
     private var roster: StartHistoryMessage.Roster?
     /// The nodes that run on a copy or on a new directory, and so may have forgotten an admission.
     private var forgetful: Set<NodeID> = []
+    /// The peers that have reported where their logs end, and the confirmed ones that have yet to.
+    private var reporters: Set<NodeID> = []
+    private var owingReports: Set<NodeID> = []
+    /// The best log of each group at this start. A peer may have confirmed entries with this node's forgotten writes
+    /// before it had recorded them, so the start histories alone prove nothing.
+    private var bestLogs: [GroupID: LogEnd] = [:]
     /// The second review ends the time in which members that no configuration names can connect.
     private var reviews = 0
     private(set) var nextDeadline = Instant.distantFuture
@@ -80,7 +87,7 @@ package final class CopyVerifier {
         let unknown = shard.peerNodes.filter { shard.clusterStore(of: $0) == nil && !shard.topology.isForgotten($0) }
         let lost = metadata.descriptor.members.filter { shard.lossRecovery.isLost($0.store) }.map(\.node)
         let needed = (roster?.nodes ?? metadata.peers) + (hasWitnesses ? [] : unknown)
-        return Set(needed).subtracting(confirmed).subtracting(lost).sorted()
+        return Set(needed).subtracting(confirmed.subtracting(owingReports)).subtracting(lost).sorted()
     }
 
     /// Whether every majority of the voters has a node that would remember an admission.
@@ -98,20 +105,40 @@ package final class CopyVerifier {
         if silenceLimit != nil { return review(isListening: { _ in !isAtWork }, now: shard.now) }
         guard isPending else { return }
         if isForgetful { forgetful.insert(peer) }
+        let canReport = shard.histories.hasAdmitted(peer) && shard.linkedPeer(peer, knows: .returningStores)
+        if shard.configuration.verifiesEveryStart, canReport, !reporters.contains(peer) {
+            owingReports.insert(peer)
+            shard.lossRecovery.askForLogEnds()
+        } else {
+            owingReports.remove(peer)
+        }
         if let named, let own = shard.replicas[.topology], roster?.end ?? LogEnd(of: own) < named.end { roster = named }
         finish()
     }
 
-    /// Counts a peer that was rolled back itself, and can be replaced only with this node's vote. Two copies of files are
-    /// left to an operator.
+    /// Counts a peer that was rolled back itself, and can be replaced only with this node's vote. Two copies of files
+    /// are left to an operator.
     func confirm(byRolledBack peer: NodeID) {
         if !isCopy { confirm(by: peer, isForgetful: true, isAtWork: false) }
     }
+
+    func note(_ ends: [GroupID: LogEnd], from peer: NodeID) {
+        guard shard.configuration.verifiesEveryStart, reporters.insert(peer).inserted else { return }
+        bestLogs.merge(ends.filter(\.value.mayLead), uniquingKeysWith: max)
+        if owingReports.remove(peer) != nil && isPending { finish() }
+    }
+
+    /// Whether this node may help a log that ends like this to lead its group.
+    func allowsLeader(of group: GroupID, endingAt end: LogEnd) -> Bool { bestLogs[group].map { $0 <= end } ?? true }
+
+    /// A forced recovery may have discarded the best logs.
+    func forgetLogs() { bestLogs = [:] }
 
     func runTimers() {
         guard nextDeadline <= shard.now else { return }
         reviews += 1
         nextDeadline = shard.now + Self.listeningTime
+        if !owingReports.isEmpty { shard.lossRecovery.askForLogEnds() }
         finish()
     }
 

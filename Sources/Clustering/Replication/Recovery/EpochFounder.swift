@@ -79,7 +79,7 @@ package final class EpochFounder {
         }
     }
 
-    /// A node is briefly outside the metadata group while its directory is replaced, so the applied metadata counts too.
+    /// The applied metadata counts too, because a node briefly leaves the group when its directory is replaced.
     func ownMembers(of metadata: Replica) -> [NodeID] {
         Set(metadata.descriptor.members.map(\.node) + shard.clusterMembers).sorted()
     }

@@ -7,6 +7,7 @@ protocol LossRecoveryHost: ShardContext {
     var clusterMembers: [NodeID] { get }
     var store: StoreID { get }
     var histories: StartHistoryExchange { get }
+    var copyVerifier: CopyVerifier { get }
     var lifecycle: ReplicaLifecycle { get }
     var planted: BugSwitch<ShardBug> { get }
 
@@ -103,6 +104,7 @@ package final class LossRecovery {
 
     func enter(_ epoch: ClusterEpoch) {
         (self.epoch, logEnds, askedAt) = (epoch, [:], [:])
+        shard.copyVerifier.forgetLogs()
         recovered = epoch.founder(on: shard.store)?.recovery?.range ?? EpochRange(number: 0)
     }
 
@@ -133,6 +135,7 @@ package final class LossRecovery {
     /// lost nodes, because this node may no longer be a member of the queue.
     func allowsCampaign(_ replica: Replica) -> Bool {
         guard !shard.histories.awaitsEpoch || replica.isVolatile else { return false }
+        guard shard.copyVerifier.allowsLeader(of: replica.group, endingAt: LogEnd(of: replica)) else { return false }
         guard !replica.losses.isEmpty || isAsRecovered(replica) else { return true }
         guard !replica.hasOpenLosses && !isAsRecovered(replica) || isBest(LogEnd(of: replica), for: replica) else {
             return false
@@ -143,7 +146,8 @@ package final class LossRecovery {
 
     /// Whether a replica may answer a candidate whose log ends as given.
     func allowsVote(_ replica: Replica, for candidate: LogEnd) -> Bool {
-        !isAsRecovered(replica) || candidate.term >= termFloor || isBest(candidate, for: replica)
+        guard shard.copyVerifier.allowsLeader(of: replica.group, endingAt: candidate) else { return false }
+        return !isAsRecovered(replica) || candidate.term >= termFloor || isBest(candidate, for: replica)
     }
 
     /// Whether all survivors have reported where their logs end, and no possible leader is ahead of `end`.
@@ -250,7 +254,9 @@ package final class LossRecovery {
     }
 
     func receive(logEnds content: Bytes, from peer: NodeID) throws(DecodingFailure) {
-        logEnds[peer] = try LogEnd.decode(content)
+        let ends = try LogEnd.decode(content)
+        logEnds[peer] = ends
+        shard.copyVerifier.note(ends, from: peer)
     }
 
     #if TEST_HOOKS
