@@ -3,6 +3,7 @@ import Raft
 import Topology
 
 protocol MembershipReconcilerHost: ShardContext {
+    var isMetadataCurrent: Bool { get }
     var clusterMembers: [NodeID] { get }
     var snapshotSender: SnapshotSender { get }
     var snapshotTaker: SnapshotTaker { get }
@@ -93,6 +94,12 @@ final class MembershipReconciler {
             queue.membershipRevision >= replica.descriptor.revision
                 || shard.topology.hasAssigned(replica.descriptor.revision)
         else { return nil }
+        // After a start, the metadata may not have reached a member's data directory yet, and name its predecessor.
+        let isKnown = { (member: GroupDescriptor.Member) in
+            let stores = self.shard.topology.stores(of: member.node)
+            return stores.isEmpty || stores.contains { $0.store == member.store }
+        }
+        guard shard.isMetadataCurrent || replica.descriptor.members.allSatisfy(isKnown) else { return nil }
         return descriptor(
             members(at: queue.replicas.filter { !$0.isLeaving }), preferredLeader: queue.preferredLeader,
             revision: queue.membershipRevision)

@@ -177,7 +177,7 @@ package final class ReplicaReadiness {
     /// before the metadata shows that.
     package var isReliable: Bool {
         shard.isMetadataCurrent && !isRejoining && shard.clusterStore(of: shard.node) == shard.store
-            && shard.histories.obstacle == nil && votelessReplicas == 0
+            && shard.histories.obstacle == nil && votelessReplicas == 0 && rejoinProgress == nil
     }
 
     /// The number of replicas that should vote but may not, because their logs may lack acknowledged entries.
