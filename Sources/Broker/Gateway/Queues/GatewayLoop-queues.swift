@@ -93,7 +93,9 @@ extension GatewayLoop {
     }
 
     package func eligibleNodes(among members: [NodeID]) -> EligibleNodes {
-        let alarmed = planted(.placesOnAlarmedNodes) ? [] : alarms.active.scoped.keys.sorted()
+        // In a small cluster, an alarm blocks all publishers wherever their queues are.
+        let isScoped = node.members.count > ClusterAlarms.smallCluster && !planted(.placesOnAlarmedNodes)
+        let alarmed = isScoped ? alarms.alarmedNodes : []
         return EligibleNodes(
             members, isUp: { $0 == node.nodeID || node.isUp($0) }, alarmed: alarmed, in: node.topology,
             at: node.wallTime)

@@ -3,7 +3,7 @@ import Primitives
 /// The resource alarms of all reachable nodes, by the publishers that they block on this node.
 struct ClusterAlarms: Equatable, Sendable {
     /// In a cluster up to this size every node has a replica of nearly every queue, so an alarm blocks all publishers.
-    private static let smallCluster = 3
+    static let smallCluster = 3
 
     /// Why all publishers have to wait.
     private(set) var reason: String?
