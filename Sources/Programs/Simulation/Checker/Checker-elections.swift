@@ -59,8 +59,10 @@ extension Checker {
             guard let other = simulation.process(voter.node), voter.store == other.shard.store else { return false }
             // A node has no replica that could hear the leader until its metadata contains the queue.
             let hasReplica = other.shard(of: group).replicaState(of: group).map { $0.lastIndex > .zero } ?? false
+            let verifiedAt = simulation.cluster.operatorChecks.verifiedAt[voter.node] ?? .zero
+            let wasIsolated = other.shard.copyVerifier.isPending || verifiedAt > start
             return other === leaderTerm.process
-                || (hasReplica && simulation.isCalm(other, since: start)
+                || (hasReplica && !wasIsolated && simulation.isCalm(other, since: start)
                     && simulation.network.isCalm(voter.node, leaderTerm.process.node, since: start))
         }
         if hearing > voters.count / 2 {

@@ -67,7 +67,8 @@ extension Checker {
             guard simulation.plan.disks.unwitnessedCopies == nil || simulation.strays.putBack.isEmpty else { break }
             fail("older copies", "\(process.node) and \(node) diverge, although no witness was absent")
         case .orphanRemoved(let group, _): simulation.trace.log("\(process.node) removes the orphan \(group)")
-        case .epochEntered, .leftOutOfEpoch, .segmentWanted, .copyVerified, .healing, .historyAbandoned: break
+        case .copyVerified: simulation.cluster.operatorChecks.verifiedAt[process.node] = simulation.now
+        case .epochEntered, .leftOutOfEpoch, .segmentWanted, .healing, .historyAbandoned: break
         case .steppedDown, .replicaCreated, .replicaRemoved, .featureLevelRaised, .outrun: break
         }
     }

@@ -7,7 +7,7 @@ extension Checker {
     /// Rewinds the checker to the surviving logs. All processes are down, and the data directories `stores` are lost.
     func lostMajority(_ stores: [StoreID], _ surviving: SurvivingReplicas) {
         givenUp.formUnion(stores)
-        simulation.cluster.operatorChecks.recoveredEnd = surviving.longest(of: .topology)?.end.1 ?? .zero
+        simulation.cluster.operatorChecks.recovered = surviving
         for group in configurations.keys { configurations[group] = configurations[group]?.map { leveled($0) } }
         let broken = committed.keys.sorted().filter { surviving.isBroken($0) }
         for group in broken {

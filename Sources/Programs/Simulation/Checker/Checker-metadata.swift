@@ -16,7 +16,7 @@ extension Checker {
                 simulation.storeReplaced(of: node)
             }
             for case .queueCreated(let queue) in applied.changes where simulation.options.operatorRole != nil {
-                simulation.cluster.operatorChecks.created(queue, at: entry.index, in: simulation)
+                simulation.cluster.operatorChecks.created(queue, by: entry, in: simulation)
             }
             for case .queueDeleted(let queue) in applied.changes where LeasedQueues.contains(queue) {
                 checkEnd(of: queue)

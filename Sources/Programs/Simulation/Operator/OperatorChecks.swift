@@ -12,13 +12,15 @@ struct OperatorChecks {
     /// Every queue that was ever declared, even if a recovery has discarded it.
     private var declared: [GroupID: QueueRecord] = [:]
 
-    /// The end of the metadata log that the last recovery kept. Its last entries may have been overwritten in the
-    /// discarded history, of which no surviving disk has a trace.
-    var recoveredEnd = LogIndex.zero
+    /// The logs of the last recovery. An uncommitted entry there may have been overwritten in the discarded history, of
+    /// which no surviving disk has a trace.
+    var recovered: SurvivingReplicas?
+    /// When each node last ended its wait for the other nodes' confirmations.
+    var verifiedAt: [NodeID: Instant] = [:]
 
-    mutating func created(_ queue: QueueRecord, at index: LogIndex, in simulation: Simulation) {
-        guard let earlier = declared.updateValue(queue, forKey: queue.group), earlier != queue, index > recoveredEnd
-        else { return }
+    mutating func created(_ queue: QueueRecord, by entry: Entry, in simulation: Simulation) {
+        let isOld = recovered?.has(Checker.EntryName(group: .topology, index: entry.index, term: entry.term)) ?? false
+        guard let earlier = declared.updateValue(queue, forKey: queue.group), earlier != queue, !isOld else { return }
         simulation.fail(Self.uniqueIDs, "\(queue.group) was '\(earlier.name)', and is now '\(queue.name)'")
     }
 
