@@ -54,7 +54,7 @@ struct ReplicaMoves {
     private static func obstacle(to queue: QueueRecord, _ broker: NodeBroker) -> String? {
         for replica in queue.replicas where replica.isJoining && !replica.isLeaving {
             let name = Nodes.name(of: replica.node, in: broker.topology)
-            if !broker.isUp(replica.node) { return "\(name) is down" }
+            if !broker.isUp(replica.node) { return "\(name) is down: start it, or remove that member" }
         }
         guard broker.hasQuorum(queue) else { return "it has no quorum" }
         return broker.topology.hasMajority(of: queue.members, isUp: broker.isUp) ? nil : "too few members are up"
