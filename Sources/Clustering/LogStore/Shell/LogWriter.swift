@@ -29,10 +29,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private var blocked: FrameWrite<D.File>?
     /// When to retry writing; nil unless the log is waiting for disk space.
     private var retryAt: Instant?
-    /// Whether the last attempt to create a segment file failed because the disk is full.
-    private var lacksSegments = false
-    /// Whether a segment was given up, and none has been prepared since.
-    private var hasLentSegment = false
+    private var shortage: SegmentShortage?
     private var space = LogSpace.sufficient
     private let onCompletion: @Sendable ([LogCompletion]) -> Void
     private let onFailure: @Sendable (LogStoreFailure) -> Void
@@ -256,16 +253,16 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         switch round.outcome {
         case .ready(let segment):
             log.prepared(segment)
-            (lacksSegments, hasLentSegment) = (false, false)
+            shortage = nil
         case .failed(let failure, let spare):
             log.preparationFailed(spare)
-            lacksSegments = failure.isOutOfSpace
+            if shortage != .lent { shortage = failure.isOutOfSpace ? .noSpace : nil }
             nextPreparation = .now + DiskLogWriter.preparationRetry
         case nil: break
         }
-        if round.reclaimInput.lendsSegment, !hasLentSegment, log.dropPreparedSegment() {
+        if round.reclaimInput.lendsSegment, shortage != .lent, log.dropPreparedSegment() {
             // The alarm stays, so that publishers do not take the space.
-            (lacksSegments, hasLentSegment, nextPreparation) = (true, true, .now + .seconds(8))
+            (shortage, nextPreparation) = (.lent, .now + .seconds(8))
         }
         if round.isAttestationDue || round.isLast { log.stageAttestation(cleanStop: round.isLast) }
         if Instant.now >= nextPreparation, let preparation = log.beginPreparation() { preparer.prepare(preparation) }
@@ -331,7 +328,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     }
 
     private func noteSpace() {
-        let found: LogSpace = retryAt != nil ? .exhausted : lacksSegments ? .short : .sufficient
+        let found: LogSpace = retryAt != nil ? .exhausted : shortage != nil ? .short : .sufficient
         guard found != space else { return }
         space = found
         log.isShortOfSpace = found != .sufficient
@@ -400,4 +397,9 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         if let deadline { monitor.wait(until: deadline) } else { monitor.wait() }
         wakeBytes = .max
     }
+}
+
+/// Why the log lacks a prepared segment. It lasts until the next one is ready.
+private enum SegmentShortage {
+    case noSpace, lent
 }
