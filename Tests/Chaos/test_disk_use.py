@@ -1,6 +1,7 @@
 """Disk use follows the live messages, however many queues and streams they have passed through.
 
 `WARREN_DISK_QUEUES=3000 WARREN_DISK_MIB=1024` runs the first test with more queues on a larger disk."""
+import errno
 import os
 import pathlib
 import random
@@ -84,8 +85,7 @@ def test_a_disk_alarm_frees_the_log_of_quiet_streams_and_ends(small_disk):
     wait_for(lambda: stored_bytes(1) > 24 * 3_500_000, what="the files of the streams")
     # The log writes to its third segment, and allocates two more.
     wait_for(lambda: (DATA / "segment-0000000005").exists(), what="the preallocated segments")
-    with (DATA / ".ballast").open("wb") as ballast:
-        os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(DATA).free - 30_000_000)
+    leave_free(30_000_000)
     wait_for(lambda: "disk alarm raised" in log_of(1), what="the alarm")
     wait_for(lambda: not alarmed(1), what="the end of the alarm")
     run("Cluster/node", 1, "kill")
@@ -94,8 +94,14 @@ def test_a_disk_alarm_frees_the_log_of_quiet_streams_and_ends(small_disk):
 
 
 def leave_free(size):
-    with (DATA / ".ballast").open("wb") as ballast:
-        os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(DATA).free - size)
+    """The node may allocate a segment meanwhile, so the free space is measured again after each attempt."""
+    with (DATA / ".ballast").open("ab") as ballast:
+        while (excess := shutil.disk_usage(DATA).free - size) > 0:
+            try:
+                os.posix_fallocate(ballast.fileno(), os.fstat(ballast.fileno()).st_size, excess)
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
 
 
 def test_deleting_one_of_two_busy_streams_ends_the_alarm(small_disk):
