@@ -22,10 +22,13 @@ package struct BackgroundProcess {
         try Files.write(status.identity + "\n", to: stem + ".pid")
     }
 
-    /// Waits until it has exited.
+    /// Waits until it has exited and its ports are free.
     package func stop() throws(LocalFailure) {
-        try process?.send(SIGTERM, as: name)
-        if !Interruption.poll(for: .seconds(15), until: { !isRunning }) { try process?.send(SIGKILL, as: name) }
+        if let process {
+            try process.send(SIGTERM, as: name)
+            Interruption.poll(for: .seconds(15)) { !process.hasThreads }
+            try self.process?.send(SIGKILL, as: name)
+        }
         try Files.remove(stem + ".pid")
     }
 }

@@ -24,6 +24,9 @@ struct ProcessStatus {
         self = found
     }
 
+    /// The first thread exits before the others, which keep the process's sockets open until then.
+    var hasThreads: Bool { ProcessStatus(identity: identity) != nil || Files.names(in: "/proc/\(id)/task").count > 1 }
+
     var identity: String { "\(id) \(startTime)" }
 
     var arguments: [String] {
