@@ -184,6 +184,40 @@ def test_clients_are_blocked_while_their_node_is_in_a_minority(queue, log_in):
         watcher.connection.close()
 
 
+def test_a_node_in_a_minority_keeps_no_message_of_a_client_that_has_left(start_cluster, log_in):
+    start_cluster()
+    names = ("amqp", "stomp", "stream")
+    for name in names:
+        change(1, "PUT", f"queues/%2F/{name}", BY_NAME[name].queue)
+    isolated = Watcher(1)
+    clients = [(name, log_in(name, 1)) for name in names for _ in range(3)]
+    for name, client in clients:
+        publish(client, name, b"before")
+    orderly, unconfirmed = connect(1), connect(1)
+    closing = log_in("amqp", 1)
+    private = orderly.channel()
+    private.confirm_delivery()
+    own = private.queue_declare("", exclusive=True).method.queue
+    run("Chaos/partition", 1)
+    wait_for(isolated.poll)
+    private.basic_publish("", own, b"needs no majority")
+    unconfirmed.channel().basic_publish("", "amqp", b"kept, because nobody sends it again")
+    for name, client in clients:
+        for _ in range(20):
+            client.send(name, b"resent elsewhere")
+        client.stream.close()
+    closing.send("amqp", b"before channel.close")
+    with pytest.raises(Ended, match="refused a message"):
+        closing.reopen_channel()
+    wait_for(lambda: len([one for one in ask("connections", 1) if one["node"].startswith("warren-1")]) == 4)
+    run("Chaos/heal")
+    for name in names:
+        publish(log_in(name, 1), name, b"after")
+    wait_for(lambda: [ask(f"queues/%2F/{name}", 2).get("messages") for name in names] == [5, 4, 4])
+    for connection in (orderly, unconfirmed, isolated.connection):
+        connection.close()
+
+
 def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(start_cluster, log_in, tmp_path):
     (tmp_path / "close.conf").write_text("cluster.close_connections_in_minority = true\n")
     start_cluster("--config", tmp_path / "close.conf")

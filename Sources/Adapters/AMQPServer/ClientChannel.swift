@@ -90,6 +90,7 @@ final class ClientChannel {
         deferred.append(
             DeferredFrame(type: type, payload: Bytes(copying: payload), age: broker.metadataAge))
         deferredBytes += payload.count + FrameFormat.overhead
+        if type == .method && MethodID.peek(payload) == ChannelClose.id { publisher.noteLeaving() }
     }
 
     private func receiveWhileClosing(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {

@@ -19,6 +19,7 @@ extension ClientConnection {
     /// `connection.close-ok`, it may declare its exclusive queues again.
     func leave() {
         if openChannels.contains(where: \.isBusy) {
+            for channel in openChannels { channel.publisher.noteLeaving() }
             gateway.deadlines.heartbeatAfter = nil
             gateway.deadlines.silenceLimit = nil
             guard let leavingSince else { return leavingSince = broker.now }

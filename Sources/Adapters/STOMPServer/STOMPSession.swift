@@ -87,6 +87,7 @@ final class STOMPSession: AdapterChannel {
             return true
         }
         if let receipt = frame["receipt"] { receipts.append(receipt, tag: publisher.nextNumber) }
+        publisher.expectConfirm(frame["receipt"] != nil)
         let continuation = try asking { () throws(Refusal) in
             try properties.withUnsafeBytes { encoded throws(Refusal) in
                 try publisher.publishInPlace(frame.body, to: target.exchange, key: target.key, properties: encoded)

@@ -104,11 +104,12 @@ package final class StreamConnection: ProtocolAdapter {
     private func mustSuspend(_ frame: StreamFrame, of session: StreamClientSession) -> Bool {
         let publisher: Publisher = session.channel.publisher
         guard frame.key == .publish else { return frame.key == .storeOffset && publisher.congestion.hasStalledQueue }
+        if publisher.mustSuspend || gateway.isInMinority { return true }
         // A Publish frame begins with the publisher's ID.
-        return publisher.mustSuspend || frame.content.first.map { session.streams.meetsAlarm(publisher: $0) } ?? false
+        return frame.content.first.map { session.streams.meetsAlarm(publisher: $0) } ?? false
     }
 
-    /// Holds a frame back during an alarm, or for a stalled stream. The credit of subscriptions passes it.
+    /// Holds a frame back during an alarm, in a minority, or for a stalled stream. Subscriptions' credit passes it.
     private func suspend(_ session: StreamClientSession) {
         input.pause()
         input.allowOvertaking { [self] bytes in

@@ -22,6 +22,7 @@ extension GatewayConnection {
     /// also calls this for a connection that opens while `isInMinority` is true.
     package func announceMinority() {
         guard canUseOtherNode else { return }
+        heldInput.review()
         if isInMinority && broker.configuration.closesConnectionsInMinority || isRefusedInMinority {
             shutDown(GatewayConnection.minorityReason)
         } else if limitsPublishersByCredit {

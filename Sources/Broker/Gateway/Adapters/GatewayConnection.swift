@@ -290,6 +290,7 @@ package final class GatewayConnection {
 
     func noteSocketClosed() {
         output.hasLostSocket = true
+        heldInput.review()
         wake()
     }
 

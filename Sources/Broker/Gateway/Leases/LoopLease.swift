@@ -148,6 +148,7 @@ package final class LoopLease {
         } else if broker.isMainLoop {
             broker.logger.notice("clients are served again: this node reaches a majority of the cluster")
         }
+        broker.invalidateRoutes()
         for connection in broker.connections.values.sorted(by: { $0.id < $1.id }) { connection.announceMinority() }
     }
 }

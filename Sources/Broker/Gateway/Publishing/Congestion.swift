@@ -21,7 +21,10 @@ extension Publisher {
     /// - Parameter size: the bytes of a message that waits, which count as the connection's held input.
     package func whenResumed(holding size: Int = 0, _ done: @escaping () -> Void) {
         pace.isSuspended = true
-        connection.awaitAlarm(holding: size, and: { [self] in !congestion.hasStalledQueue }) { [self, channel] in
+        let isReady = { [self, channel] in
+            !congestion.hasStalledQueue && !(channel.streams != nil && connection.isInMinority)
+        }
+        connection.awaitAlarm(holding: size, and: isReady) { [self, channel] in
             pace.endSuspension(at: broker.now)
             if !channel.hasEnded { done() }
         }

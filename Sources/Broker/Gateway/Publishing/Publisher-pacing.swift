@@ -11,8 +11,10 @@ struct PublisherPace {
     fileprivate var overdraft = 0
     fileprivate var overdrawn: [QueueSession] = []
     fileprivate var lastProgress = Instant.zero
-    /// Whether the channel waits for the end of an alarm, or for a stalled queue.
+    /// Whether the channel waits for the end of an alarm, for a majority, or for a stalled queue.
     var isSuspended = false
+    var expectsConfirms = true
+    var isLeaving = false
 
     mutating func endSuspension(at now: Instant) {
         isSuspended = false

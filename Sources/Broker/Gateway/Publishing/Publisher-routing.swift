@@ -25,7 +25,7 @@ extension Publisher {
 
     /// Routes the present message through the topology, with the permissions of the channel's user.
     /// - Parameter isLast: the message is not routed again, even if it has no target.
-    /// - Returns: nil if the message has to wait for the end of an alarm, or for a metadata check.
+    /// - Returns: nil if the message has to wait for the end of an alarm, a majority or a metadata check.
     func resolve(_ body: UnsafeRawBufferPointer, isLast: Bool) throws(Refusal) -> [RouteTarget]? {
         var address = head.withAddress { Array($0) }
         let access = channel.access
@@ -49,6 +49,8 @@ extension Publisher {
                 headers: { (isAMQP10 ? properties()?.headers : headers)?[$0] }, properties: properties)
         }
         broker.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
+        publish.awaitsMajority = mustAwaitMajority(for: routing.queues)
+        if publish.awaitsMajority { return nil }
         let verdict = try checkAlarms(
             of: routing.queues, reachesBridge: routing.reachesBridge, size: head.count + body.count)
         publish.awaitsAlarm = verdict == .mustWait
@@ -72,7 +74,7 @@ extension Publisher {
         publish.tally = broker.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)
         usedExchanges.insert(routing.exchangeName, tally: publish.tally, generation: generation)
-        if routing.isCacheable && verdict == .unaffected {
+        if routing.isCacheable && verdict == .unaffected && !connection.isInMinority {
             if routing.ignoresKey { address.removeLast(head.withParts { _, key, _ in key.count + 1 }) }
             routes.insert(
                 Route(address: address, ignoresKey: routing.ignoresKey, targets: targets, tally: publish.tally),

@@ -27,13 +27,17 @@ extension Publisher {
                 if isRouted {
                     whenDistributed { done(nil) }
                 } else {
-                    finishAfterMetadataSync(body, rounds: publish.awaitsAlarm ? rounds : rounds - 1, done)
+                    let isBlocked = publish.awaitsAlarm || publish.awaitsMajority
+                    finishAfterMetadataSync(body, rounds: isBlocked ? rounds : rounds - 1, done)
                 }
             } catch {
                 done(error)
             }
         }
-        guard !awaitsAlarm(holding: body, retry), !channel.access.awaitDecisions(retry) else { return }
+        let isBlocked = { [self] in
+            awaitsAlarm(holding: body, retry) || awaitsMajority(holding: body, retry: retry) { done(nil) }
+        }
+        guard !isBlocked(), !channel.access.awaitDecisions(retry) else { return }
         broker.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
@@ -45,7 +49,7 @@ extension Publisher {
                 if case .forbidden = error, channel.access.awaitDecisions(retry) { return }
                 return done(error)
             }
-            if !awaitsAlarm(holding: body, retry) { whenDistributed { done(nil) } }
+            if !isBlocked() { whenDistributed { done(nil) } }
         }
     }
 

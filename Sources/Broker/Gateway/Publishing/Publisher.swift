@@ -19,6 +19,8 @@ struct PublishState {
     var isComplete = false
     /// Set by routing if the message has to be routed again after an alarm.
     var awaitsAlarm = false
+    /// Set by routing if it has to be routed again when the node reaches a majority.
+    var awaitsMajority = false
 }
 
 /// Validates, annotates, routes and confirms a channel's messages, and applies back-pressure.

@@ -1,0 +1,46 @@
+import Primitives
+import Topology
+
+// A client that gets no confirm leaves and sends its messages again. If a node in a minority kept them, the queue would
+// get a copy from each attempt. So they wait in their connection, and are refused when the client leaves.
+extension Publisher {
+    /// A client that expects no confirm does not send again, and one with credit has been stopped already.
+    func mustAwaitMajority(for queues: [GroupID]) -> Bool {
+        guard connection.isInMinority, mode == .confirming, pace.expectsConfirms, linkRound == nil,
+            !connection.limitsPublishersByCredit, !publish.isComplete
+        else { return false }
+        return queues.contains { broker.node.topology.queue(group: $0)?.isTransient == false }
+    }
+
+    /// Calls `retry` once the node reaches a majority, or `refused` after it has refused the present message. Returns
+    /// false if routing has not stopped the message for lack of a majority.
+    func awaitsMajority(holding body: Bytes, retry: @escaping () -> Void, refused: @escaping () -> Void) -> Bool {
+        guard publish.awaitsMajority else { return false }
+        publish.awaitsMajority = false
+        pace.isSuspended = true
+        connection.heldInput.wait(holding: body.count) { [self, channel] in
+            channel.hasEnded || !connection.isInMinority || isLeaving
+        } _: { [self, channel] in
+            pace.endSuspension(at: broker.now)
+            guard !channel.hasEnded else { return }
+            guard connection.isInMinority else { return retry() }
+            let tag = ledger.publish(targets: 1)
+            refuse(tag...tag, .unavailable)
+            refused()
+        }
+        if isLeaving { connection.heldInput.review() }
+        return true
+    }
+
+    private var isLeaving: Bool { pace.isLeaving || connection.output.hasLostSocket }
+
+    /// The client has asked to close the channel or its connection, behind frames that have not been executed.
+    package func noteLeaving() {
+        guard !pace.isLeaving else { return }
+        pace.isLeaving = true
+        connection.heldInput.review()
+    }
+
+    /// Says whether the client waits for the confirm of the next message, in a protocol that decides this for each.
+    package func expectConfirm(_ isExpected: Bool) { pace.expectsConfirms = isExpected }
+}
