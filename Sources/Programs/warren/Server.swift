@@ -6,6 +6,7 @@ import Discovery
 import Foundation
 import Gateway
 import Links
+import LogStore
 import Logging
 import MQTTHost
 import MQTTServer
@@ -47,6 +48,7 @@ struct Server: Service {
 
     func run() async throws {
         warren_keep_free_memory(1)
+        if let file = configuration.storage.syncDelayFile { SyncDelay.follow(file) }
         var configuration = try self.configuration.withLoginBackends(logger: logger)
         let discovery = try PeerDiscovery.start(configuration, logger: logger)
         if let discovery {

@@ -57,6 +57,7 @@ package struct ReportedSetting: Hashable, Sendable {
         quorum_queue.initial_cluster_size scrub_interval scrub_rate segment_size session_max_per_connection shards
         ssl_cert_login_from ssl_options.cacertfile ssl_options.certfile ssl_options.ciphers.N ssl_options.depth
         ssl_options.fail_if_no_peer_cert ssl_options.keyfile ssl_options.verify ssl_options.versions.N
+        sync_delay_file
         stomp.default_nack_requeue stomp.default_topic_exchange stomp.default_vhost stomp.hide_server_info
         stomp.implicit_connect stomp.listeners.ssl stomp.listeners.ssl.N stomp.listeners.tcp stomp.listeners.tcp.N
         stomp.login_timeout stomp.max_frame_size stomp.max_frame_size_unauthenticated stomp.proxy_protocol

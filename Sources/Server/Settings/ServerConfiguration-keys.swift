@@ -201,6 +201,10 @@ extension ServerConfiguration {
             configuration.storage.log.segmentSize = Int(bytes)
             return nil
         },
+        "sync_delay_file": { configuration, value in
+            configuration.storage.syncDelayFile = value
+            return nil
+        },
         "test.sabotage": { configuration, value in
             guard ["drop", "duplicate", "swap"].contains(value) else { return "drop, duplicate or swap" }
             #if TEST_HOOKS

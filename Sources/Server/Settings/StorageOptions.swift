@@ -6,4 +6,6 @@ package struct StorageOptions: Sendable {
     package var log = LogConfiguration()
     /// `scrub_interval` and `scrub_rate`: the background pass over the log's cold segments.
     package var scrub = ScrubConfiguration()
+    /// `sync_delay_file`: see `SyncDelay`.
+    package var syncDelayFile: String?
 }

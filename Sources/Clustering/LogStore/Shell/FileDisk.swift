@@ -141,6 +141,7 @@ package struct FileDisk: Disk {
 
     /// Calls `fdatasync`. Never retry a failure: the kernel may have marked the unwritten pages as clean.
     package func sync(_ file: File) throws(DiskFailure) {
+        SyncDelay.wait()
         try checkWrite(warren_fdatasync(file.descriptor), "fdatasync", name(of: file))
     }
 
@@ -178,6 +179,7 @@ package struct FileDisk: Disk {
     }
 
     package func syncDirectory() throws(DiskFailure) {
+        SyncDelay.wait()
         try checkWrite(warren_fsync(directory.descriptor), "fsync", path)
     }
 
@@ -205,6 +207,7 @@ package struct FileDisk: Disk {
         var descriptor: Int32 = -1
         try check(warren_open_directory(path, &descriptor), "open", path)
         defer { Glibc.close(descriptor) }
+        SyncDelay.wait()
         try check(warren_fsync(descriptor), "fsync", path)
     }
 
