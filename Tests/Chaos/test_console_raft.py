@@ -65,7 +65,7 @@ def test_the_view_follows_a_failover_and_the_loss_of_the_majority(queue, page):
     page.go(f"queues/%2F/{queue}/raft?at={recorded['began_microseconds'] // 1000 + 1}")
     page.until(lambda: f"took over from warren-{victim}" in page.text(".raft-timeline"))
     stages = [one["stage"] for one in page.script(DATA, "[data-stage]:not([data-stage=afterwards])")]
-    assert stages == [stage["name"] for stage in recorded["stages"]]
+    assert stages == ["detection", "election", "recovery"]
     assert {"vote_granted", "elected", "first_commit"} <= {one["event"] for one in page.script(DATA, "[data-event]")}
     assert len(page.script(DATA, "[data-lane]")) == 3
     assert "uncertain by up to" in page.text(".raft-timeline")

@@ -57,7 +57,7 @@ package struct QueueFailovers: Sendable {
     }
 
     private static func summary(_ timeline: FailoverTimeline, _ clock: LocalClock) -> String {
-        let stages = timeline.stages.map { "\($0.name.replacing("_", with: "-")) \(milliseconds($0.microseconds))" }
+        let stages = timeline.mainStages.map { "\($0.name) \(milliseconds($0.microseconds))" }
         let heading = """
             \(clock.text(Int64(timeline.began_microseconds / 1_000))), term \(timeline.term): the leader changed from \
             \(timeline.old_leader) to \(timeline.new_leader) (\(timeline.reason.replacing("_", with: " ")))

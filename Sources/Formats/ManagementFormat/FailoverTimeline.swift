@@ -42,6 +42,16 @@ package struct FailoverTimeline: Codable, Hashable, Sendable {
     /// The kind of build of the node that answered. Releases up to 0.3.0 omit it.
     package var build: String?
 
+    /// The three stages that all views show. Pre-vote and vote are the election; commit and confirm are the recovery.
+    package var mainStages: [Stage] {
+        let names = ["pre_vote": "election", "vote": "election", "commit": "recovery", "confirm": "recovery"]
+        return stages.reduce(into: []) { merged, stage in
+            let name = names[stage.name] ?? stage.name
+            if merged.last?.name != name { merged.append(Stage(name, microseconds: 0)) }
+            merged[merged.count - 1].microseconds &+= stage.microseconds
+        }
+    }
+
     package init(
         term: UInt64, oldLeader: String, newLeader: String, reason: String, began: Int, clockUncertainty: Int,
         stages: [Stage], lanes: [Lane]

@@ -17,12 +17,14 @@ import Testing
             "term": .integer(2), "old_leader": "a", "new_leader": "b", "reason": "link_reset",
             "began_microseconds": .integer(1_000), "total_microseconds": .integer(3_250),
             "clock_uncertainty_microseconds": .integer(120), "lanes": .array(lanes), "later": true,
-            "stages": [["name": "pre_vote", "microseconds": .integer(3_250)]],
+            "stages": [
+                ["name": "pre_vote", "microseconds": .integer(3_000)], ["name": "vote", "microseconds": .integer(250)],
+            ],
         ]
         let failovers = try QueueFailovers([timeline])
         let expected = """
             1970-01-01 00:00:00, term 2: the leader changed from a to b (link reset)
-              3.25 ms = pre-vote 3.25
+              3.25 ms = election 3.25
               Clock uncertainty between the nodes: 0.12 ms
               a is unreachable or has restarted, so its lane shows only what others saw.
 

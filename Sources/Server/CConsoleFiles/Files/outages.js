@@ -15,7 +15,7 @@ import { timeline } from "./timeline.js"
 const stages = [
   { name: "Detection", field: "detection_microseconds", series: "series-1" },
   { name: "Election", field: "election_microseconds", series: "series-0" },
-  { name: "First commit", field: "recovery_microseconds", series: "series-2" },
+  { name: "Recovery", field: "recovery_microseconds", series: "series-2" },
 ]
 const empty = "No failover has been recorded. Planned handovers do not count."
 
@@ -97,7 +97,7 @@ const explanation = () => help("How failovers are measured",
     + "1 ms when a process exits, because its connections close at once. "
     + "With a stalled disk, queues may keep confirming messages during part of this stage."],
   ["Election", "The time until another replica won the election."],
-  ["First commit", "The time until the new leader committed its first log entry."])
+  ["Recovery", "The time until the new leader committed its first log entry."])
 
 /**
  * Users without the monitoring tag see the elections of their own queues, which the nodes keep until they restart.

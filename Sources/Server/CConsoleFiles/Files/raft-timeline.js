@@ -9,9 +9,13 @@ import { refusals, shortener } from "./raft-state.js"
 
 /** @type {Record<string, [title: string, series: number]>} */
 const stageStyles = {
-  detection: ["Detection", 1], pre_vote: ["Pre-vote", 3], vote: ["Vote", 0], commit: ["Commit", 2],
-  confirm: ["Confirm", 4], afterwards: ["Afterwards", 5],
+  detection: ["Detection", 1], election: ["Election", 0], recovery: ["Recovery", 2], afterwards: ["Afterwards", 5],
 }
+/**
+ * The API has finer stages than the three that all views show.
+ * @type {Record<string, string>}
+ */
+const mainStages = { pre_vote: "election", vote: "election", commit: "recovery", confirm: "recovery" }
 /** @type {Record<string, [sign: string, label: string]>} */
 const eventStyles = {
   last_heartbeat: ["♥", "last heartbeat"], suspected: ["!", "suspects"],
@@ -44,8 +48,13 @@ const shorten = timeline => shortener(timeline.lanes.map((/** @type {Item} */ la
 function arrange(timeline, events) {
   let end = 0
   /** @type {Stage[]} */
-  const stages = timeline.stages.map((/** @type {Item} */ { name, microseconds: length }) =>
-    ({ name, length, start: (end += length) - length, steps: [] }))
+  const stages = []
+  for (const { name: part, microseconds } of timeline.stages) {
+    const name = mainStages[part] ?? part
+    if (stages[stages.length - 1]?.name !== name) stages.push({ name, length: 0, start: end, steps: [] })
+    stages[stages.length - 1].length += microseconds
+    end += microseconds
+  }
   /** @type {Stage} */
   const afterwards = { name: "afterwards", start: end, length: 0, steps: [] }
   for (const event of events) {
