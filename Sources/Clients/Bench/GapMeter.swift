@@ -15,7 +15,7 @@ package struct GapMeter: Hashable, Sendable {
         }
     }
 
-    private var last: Instant?
+    package private(set) var last: Instant?
     /// Of the phase under way.
     package private(set) var longest = Gap()
 

@@ -22,6 +22,8 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     var onTick: (() -> Void)?
 
     var isClosed: Bool { connection.isClosed }
+    /// The port of the present connection, once it has a channel.
+    var port: Int? { channel?.connection.settings.port }
     /// The broker of the present connection.
     var server: ServerIdentity? { connection.current.map { ServerIdentity($0.serverProperties) } }
 

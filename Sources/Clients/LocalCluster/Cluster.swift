@@ -26,15 +26,25 @@ package struct Cluster: Sendable {
 
     /// The cluster that the environment names, or the user's own. Root acts as its owner from now on.
     package static func current() throws(LocalFailure) -> Cluster {
-        var directory =
-            if let named = Invocation.variable("WARREN_CLUSTER_DIR") { named } else { try defaultDirectory() }
-        if !directory.hasPrefix("/") { directory = FileManager.default.currentDirectoryPath + "/" + directory }
+        let directory = try currentDirectory()
         try Privileges.becomeOwner(of: directory)
         let ports = try requestedPorts() ?? Ports(offset: 0)
         if Privileges.isSetAside, let resolved = Files.resolved(directory) {
             try Cluster(directory: resolved, portsIfNew: ports).reclaimFiles()
         }
         return Cluster(directory: directory, portsIfNew: ports)
+    }
+
+    /// The same cluster, unless it is missing or has been shut down. A fault may have ended all of its nodes.
+    package static var running: Cluster? {
+        guard let directory = try? currentDirectory() else { return nil }
+        let cluster = Cluster(directory: directory, portsIfNew: Ports(offset: 0))
+        return cluster.members.contains { $0.shouldRun || $0.isRunning } ? cluster : nil
+    }
+
+    private static func currentDirectory() throws(LocalFailure) -> String {
+        guard let named = Invocation.variable("WARREN_CLUSTER_DIR") else { return try defaultDirectory() }
+        return named.hasPrefix("/") ? named : FileManager.default.currentDirectoryPath + "/" + named
     }
 
     /// Under `sudo`, the scripts of release 0.2.0 created these as root. A node's data may be frozen, so it is

@@ -61,6 +61,9 @@ package struct Ports: Sendable {
     /// No node uses it. Whoever listens there has claimed the offset for a cluster that may not be running yet.
     private var claim: Int { self[.peer, 0] }
 
+    /// Whether a broker has the first HTTP port.
+    package var isServing: Bool { LoopbackSocket.isTaken(host: 1, port: self[.http, 1]) }
+
     private func areFree(nodes: Int) -> Bool {
         !LoopbackSocket.isTaken(host: 1, port: relayControl) && !LoopbackSocket.isTaken(host: 1, port: ui)
             && !(1...nodes).contains { node in

@@ -13,7 +13,7 @@ import Testing
         for fault in FailoverFault.allCases where fault != .zone {
             options.fault = fault
             options.faultCommand = []
-            if fault == .partition || fault == .stall {
+            if fault == .partition || fault == .stall || fault == .power {
                 #expect(throws: BenchError.self) { try options.validate() }
                 options.faultCommand = ["make"]
             }

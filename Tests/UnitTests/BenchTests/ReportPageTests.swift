@@ -22,7 +22,7 @@ import Testing
             var trial = FailoverTrialReport(number: number, queue: "q")
             trial.server = ServerIdentity(name: server)
             trial.unavailability = .milliseconds(UInt64(number))
-            trial.latencyCurve = (0..<300).map { (Double($0), 1) }
+            trial.curves.aroundOutage = (0..<300).map { (Double($0), 1) }
             trial.stages = isCompared ? nil : FailoverStages()
             trial.stages?.noticed = .microseconds(300)
             trial.stages?.elected = .microseconds(600)

@@ -48,7 +48,8 @@ import Testing
         #expect(
             clean.result == """
                 When its leader was killed, the queue was unavailable for a median of 50.0 ms on Warren 0.2.0, and no \
-                confirmed message was lost in 2 trials.
+                confirmed message was lost in 2 trials. Messages at risk: 0. From the fault until after the node's \
+                return, the clients of surviving nodes waited at most 59.0 ms for a confirm or a delivery.
                 """)
         #expect(clean.text.hasPrefix(TerminalText.wrap(clean.result)))
         #expect(clean.text.hasSuffix("lost 0, duplicates 0, reordered 0"))

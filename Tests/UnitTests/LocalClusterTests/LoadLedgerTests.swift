@@ -5,9 +5,24 @@ import Testing
 @Suite struct LoadLedgerTests {
     private func at(_ milliseconds: UInt64) -> Instant { Instant.zero + .milliseconds(milliseconds) }
 
-    @Test func aConfirmedMessageIsLostOnceManyLaterOnesHaveArrived() {
+    @Test func anOvertakenMessageIsLostAtOnceIfNoOtherConnectionCanHoldIt() {
+        var ledger = LoadLedger()
+        let (missing, concurrent) = (ledger.send(at: .zero), ledger.send(at: .zero))
+        for number in [missing, concurrent] { ledger.confirm(number, at: .zero) }
+        let before = ledger.totals(at: .zero)
+        ledger.deliver(concurrent)
+        #expect(ledger.totals(at: .zero).lost == 0 && !ledger.totals(at: .zero).accounts(for: before))
+        #expect(!ledger.totals(at: .zero).account(isRunning: true).contains("0 lost"))
+        ledger.deliver(ledger.send(at: .zero))
+        let after = ledger.totals(at: .zero)
+        #expect(
+            after.lost == 1 && after.accounts(for: before) && !after.verdict(since: before, through: before).isClean)
+    }
+
+    @Test func afterADisconnectionAMessageIsLostOnceManyLaterOnesHaveArrived() {
         var ledger = LoadLedger()
         let missing = ledger.send(at: .zero)
+        ledger.noteDisconnectedConsumer()
         ledger.confirm(missing, at: .zero)
         for _ in 0..<LoadLedger.lossDistance { _ = ledger.send(at: .zero) }
         for number in missing + 1...missing + LoadLedger.lossDistance {

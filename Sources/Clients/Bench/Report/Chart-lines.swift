@@ -39,10 +39,10 @@ extension Chart {
 
     /// A chart of values over time.
     ///
-    /// - Parameter origin: the label of a dashed mark at x = 0.
+    /// - Parameter marks: moments that get a dashed line and a label.
     package static func lines(
-        _ caption: String, _ lines: [Line], bands: [Band] = [], origin: String? = nil, x xLabel: String,
-        y yLabel: String, width: Int = wide
+        _ caption: String, _ lines: [Line], bands: [Band] = [], marks: [(x: Double, label: String)] = [],
+        x xLabel: String, y yLabel: String, width: Int = wide
     ) -> Chart {
         var keys: [(name: String, colour: Colour, opacity: Double)] = []
         if lines.count > 1 { keys += lines.map { ($0.name, $0.colour, 1) } }
@@ -68,11 +68,15 @@ extension Chart {
                     x: x.position(band.from), y: top, width: max(1, x.position(band.to) - x.position(band.from)),
                     height: bottom - top, band.colour, opacity: 0.4, title: band.detail)
             }
-            if let origin {
+            var free = 0.0
+            for mark in marks {
+                let (at, half) = (x.position(mark.x), Self.width(of: mark.label) / 2)
                 chart.shapes.add(
-                    "<path d=\"M\(x.position(0)) \(top - 4)V\(bottom)\" stroke=\"#c53030\" stroke-dasharray=\"4 3\"/>\n"
-                )
-                chart.text(origin, x: x.position(0), y: top - 8, anchor: "middle")
+                    "<path d=\"M\(at) \(top - 4)V\(bottom)\" stroke=\"#c53030\" stroke-dasharray=\"4 3\"/>\n")
+                // Labels move aside rather than overlap.
+                let middle = min(max(at, free + half), Double(chart.width) - half)
+                chart.text(mark.label, x: middle, y: top - 8, anchor: "middle")
+                free = middle + half + 6
             }
             for line in lines { chart.draw(line, x: x, y: y) }
             chart.rule(x1: left, y1: bottom, x2: right, y2: bottom, colour: Colour.grey.rawValue)

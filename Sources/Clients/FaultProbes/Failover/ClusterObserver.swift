@@ -54,6 +54,8 @@ package protocol ClusterObserver: Sendable {
     func events(of node: Int, after sequence: UInt64) async throws -> NodeEvents
     /// A queue's recent failovers as a node reports them, oldest first; empty if it cannot, as in an older release.
     func failovers(of queue: String, in vhost: String, at node: Int) async -> [(timeline: FailoverTimeline, json: JSON)]
+    /// The last entry of a queue that a node knows to be committed; nil if it has no replica or does not tell.
+    func commitIndex(of queue: String, in vhost: String, at node: Int) async -> UInt64?
     /// The nodes' values of `cluster.failure_timeout` in milliseconds; empty if they report none.
     func failureTimeouts() async -> Set<Int64>
     /// One line for each node that another node cannot reach; empty when all are connected.

@@ -1,4 +1,5 @@
 import Bench
+import Primitives
 
 /// Asks the nodes for the events of one trial.
 actor EventWatch {
@@ -44,6 +45,27 @@ actor EventWatch {
         var answers: [NodeEvents] = []
         for node in survivors { answers.append(try await ask(node, after: lastSequences[node] ?? 0)) }
         return FailoverStages(survivors: answers, leader: leaderName, queue: queue, fault: fault)
+    }
+
+    /// Waits until the old leader has committed what the survivors have committed now.
+    ///
+    /// - Returns: false if the nodes do not tell, or after `seconds`.
+    func awaitCatchUp(of queues: [String], in vhost: String, seconds: Double) async throws -> Bool {
+        let deadline = Instant.now() + Interval(inSeconds: seconds)
+        for queue in queues {
+            var goal: UInt64?
+            for node in survivors where goal == nil {
+                goal = await observer.commitIndex(of: queue, in: vhost, at: node)
+            }
+            guard let goal else { return false }
+            while true {
+                guard let index = await observer.commitIndex(of: queue, in: vhost, at: leader), Instant.now() < deadline
+                else { return false }
+                if index >= goal { break }
+                try await pause(seconds: 0.05)
+            }
+        }
+        return !queues.isEmpty
     }
 
     /// The nodes' own record of the failover, from the first survivor that has it.

@@ -45,6 +45,9 @@ package struct FailoverBaseline: Decodable, Sendable {
     package var size: Int
     /// Queues besides the one that was measured.
     package var idle_queues: Int
+    /// The values of `--backlog` and `--sync-time`. Older files lack them.
+    package var backlog: Int?
+    package var sync_time_ms: Double?
     /// The broker's kind of build. Older files and other brokers lack it.
     package var server_build: String?
     package var summary: Summary
@@ -122,6 +125,8 @@ package struct FailoverComparison: Sendable {
             ("interval", baseline.interval_ms.fixed(3), options.interval.inMilliseconds.fixed(3)),
             ("size", "\(baseline.size)", "\(options.bodySize)"),
             ("queues", "\(baseline.idle_queues + 1)", "\(options.idleQueues + 1)"),
+            ("backlog", "\(baseline.backlog ?? options.backlogCount)", "\(options.backlogCount)"),
+            ("sync-time", (baseline.sync_time_ms ?? 0).fixed(3), options.syncTime.inMilliseconds.fixed(3)),
         ]
         for (name, before, now) in pairs where before != now {
             throw .invalidOption("cannot compare with the baseline: --\(name) was \(before) there and is \(now) here")

@@ -16,7 +16,7 @@ final class FailoverConsumer: @unchecked Sendable {
     private var lastHeard = Instant.zero
     private(set) var connections = 0
 
-    /// - Parameter isReplay: it reads a stream again after the trial, so its deliveries are checked but not timed.
+    /// - Parameter isReplay: it reads all messages again after the trial, so its deliveries are checked but not timed.
     init(
         board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, isReplay: Bool = false,
         eventLoop: any EventLoop
@@ -38,10 +38,15 @@ final class FailoverConsumer: @unchecked Sendable {
             follow(StreamReader(stream: board.queue, probeClient: native), isReplay: isReplay)
         case .mqtt:
             let mqtt = MQTTProbeClient(
-                clientID: "\(board.queue)-subscriber", addresses: addresses, prefetch: options.prefetch,
+                clientID: isReplay ? board.offlineSession : "\(board.queue)-subscriber", addresses: addresses,
+                prefetch: options.prefetch,
                 retryMilliseconds: retry, eventLoop: eventLoop)
             client = mqtt
-            subscribe(on: mqtt)
+            if isReplay {
+                mqtt.client.onMessage = { board.ledger.replay(board.body.read($0.payload)) }
+            } else {
+                subscribe(on: mqtt)
+            }
         }
         client.onLoss = { self.isReady = false }
         if options.clients == .leader {

@@ -16,6 +16,8 @@ package enum FailoverFault: String, CaseIterable, Sendable {
     case stall
     /// SIGKILL for every node in its zone.
     case zone
+    /// It falls silent, and loses what it had not synced.
+    case power
 
     /// The fault as the subordinate clause of a sentence about the queue.
     var clause: String {
@@ -26,6 +28,7 @@ package enum FailoverFault: String, CaseIterable, Sendable {
         case .stop: "its leader was shut down"
         case .stall: "its leader's disk stalled"
         case .zone: "its leader's zone was lost"
+        case .power: "its leader lost power"
         }
     }
 
@@ -37,15 +40,16 @@ package enum FailoverFault: String, CaseIterable, Sendable {
         case .partition: "All packets between the leader and the other nodes are dropped, as in a network failure."
         case .stop: "The leader is shut down gracefully with SIGTERM, as in a rolling restart."
         case .stall: "The file system that holds the leader's data is frozen, as when a disk stops responding."
+        case .power: "The leader falls silent and loses what it had not synced, as in a power failure."
         case .zone: "All nodes in the leader's zone are killed with SIGKILL. Their connections close at once."
         }
     }
 
     /// The node's process exits and has to be started again.
-    var endsProcess: Bool { self == .kill || self == .stop || self == .zone }
+    var endsProcess: Bool { self == .kill || self == .stop || self == .zone || self == .power }
 
     /// Whether the fault is injected by a command instead of a signal.
-    var takesCommand: Bool { self == .partition || self == .stall || self == .zone }
+    var takesCommand: Bool { self == .partition || self == .stall || self == .zone || self == .power }
 }
 
 package enum ClientPlacement: String, CaseIterable, Sendable {
@@ -76,7 +80,7 @@ package struct FailoverOptions: Sendable {
     package var leaderCommand: [String]
     /// Brings a node back: its number and `start` follow as the last arguments. Returns when the node serves.
     package var restartCommand: [String]
-    /// Injects `partition`, `stall` and `zone`. The fault's name and the node's number are appended. The command
+    /// Injects the faults that are not signals. The fault's name and the node's number are appended. The command
     /// prepares, prints `armed`, injects the fault when it reads a line, prints `struck`, and undoes the fault at EOF.
     package var faultCommand: [String] = []
     /// Nil for a broker that does not report its internal events.
@@ -87,11 +91,17 @@ package struct FailoverOptions: Sendable {
     package var network: ProbeNetwork?
     /// This is the cluster to compare with. Its restart command runs only for a node whose process has exited.
     package var isCompared = false
+    /// Two clusters are measured, so reports judge both by the rule that needs no observer.
+    package var isInComparison = false
 
     /// The time between messages.
     package var interval = Interval.milliseconds(1)
     /// Bytes of a body; at least 32.
     package var bodySize = 64
+    /// The confirmed messages that wait in a second queue at the fault; nil for 1,000, or fewer of large ones.
+    package var backlog: Int?
+    /// What has been added to each sync of the nodes, for the report.
+    package var syncTime = Interval.zero
     /// Further messages are held back. Their latency still counts from when they were due.
     package var maximumUnconfirmed = 10_000
     /// Unacknowledged messages at the consumer; 0 is no limit.
@@ -111,7 +121,7 @@ package struct FailoverOptions: Sendable {
     /// After this long without progress in the final drain, missing messages count as lost.
     package var drainTimeout = 15.0
     /// The pause between trials.
-    package var settle = 0.5
+    static let settle = 0.5
 
     package init(addresses: [ClientSettings], leaderCommand: [String], restartCommand: [String]) {
         self.addresses = addresses
@@ -121,6 +131,11 @@ package struct FailoverOptions: Sendable {
 
     /// With fewer than three zones, one of them has the majority of a queue's replicas.
     var canLoseZone: Bool { zones.count == addresses.count && !zones.contains(nil) && Set(zones).count >= 3 }
+
+    /// A user's own command need not know the fault, so `all` includes it only with the local cluster's.
+    var canCutPower: Bool { network != nil }
+
+    var backlogCount: Int { backlog ?? min(1_000, max(2, (4 << 20) / bodySize)) }
 
     /// The nodes that the fault hits if this node leads the queue.
     func victims(leader: Int) -> [Int] {
@@ -143,6 +158,17 @@ package struct FailoverOptions: Sendable {
 
     /// The name of this series of trials in reports: the fault, and the target unless it is a queue.
     var title: String { fault.rawValue + (target == .queue ? "" : " (\(target.rawValue))") }
+
+    /// The conditions of the trials in one sentence.
+    var conditions: String {
+        let rate = 1 / interval.inSeconds
+        let syncs = syncTime > .zero ? ["syncs that take \(syncTime.phrase) longer"] : []
+        let parts = [
+            "\(rate < 10 ? rate.fixed(2) : rate.grouped) messages of \(bodySize.grouped) bytes per second",
+            "a backlog of \(backlogCount.grouped)",
+        ]
+        return "Measured with \((parts + syncs).listed())."
+    }
 
     var loadDescription: String {
         let idle = idleQueues > 0 ? ", beside \(idleQueues.counted("idle queue"))" : ""
@@ -191,8 +217,9 @@ package struct FailoverOptions: Sendable {
         try require(
             (MessageBody.fullSize...16 << 20).contains(bodySize),
             "--size must be between \(MessageBody.fullSize) bytes and 16 MiB")
+        try require((0...10_000_000).contains(backlog ?? 0), "--backlog must be between 0 and 10000000")
         try require((1...1_000_000).contains(maximumUnconfirmed), "the confirm window must be between 1 and 1000000")
-        for duration in [warmup, tail, hold, afterRestart, maximumOutage, drainTimeout, settle] {
+        for duration in [warmup, tail, hold, afterRestart, maximumOutage, drainTimeout] {
             try require(duration >= 0 && duration <= 86_400, "--hold must be between 0 and 86400 seconds")
         }
         try require(

@@ -38,11 +38,12 @@ package struct FailoverProbe: Sendable {
                 let (trial, result) = try await self.trial(number, run: run, on: eventLoop)
                 report.trials.append(result)
                 if number == 1 { progress(.line(result.heading)) }
-                progress(.line(result.text(of: options.trials)))
+                progress(.line((options.isInComparison ? result.withoutTakeover : result).text(of: options.trials)))
+                progress(.briefRow(result.briefRow(of: options.trials)))
                 report.leftNodeDown = trial.downNode != nil
                 // Another fault would cost the majority.
                 if report.leftNodeDown { break }
-                if number < options.trials { try await pause(seconds: options.settle) }
+                if number < options.trials { try await pause(seconds: FailoverOptions.settle) }
             }
         } catch {
             await Task { await idle.delete(on: eventLoop) }.value

@@ -3,4 +3,6 @@ package enum FailoverProgress: Sendable {
     case step(String)
     /// Text to keep: a trial's row, or a warning.
     case line(String)
+    /// A trial's row in the demo's shorter table.
+    case briefRow(String)
 }

@@ -4,21 +4,6 @@ import Bench
 import NIOCore
 import Primitives
 
-/// A trial's ledger, shared by its clients on their event loop.
-final class TrialBoard: @unchecked Sendable {
-    var ledger: TrialLedger
-    let body: MessageBody
-    let queue: String
-    /// Messages are being published, so confirms and deliveries are expected.
-    var isFlowing = false
-
-    init(queue: String, run: UInt32, bodySize: Int, target: FailoverTarget) {
-        self.queue = queue
-        ledger = TrialLedger(run: run, target: target)
-        body = MessageBody(size: bodySize)
-    }
-}
-
 /// Publishes in an open loop: each message is sent when it is due. It lives on its event loop. After a lost connection
 /// it moves to the next address and resends unconfirmed messages in order.
 final class FailoverPublisher: @unchecked Sendable {
@@ -56,6 +41,8 @@ final class FailoverPublisher: @unchecked Sendable {
     private let board: TrialBoard
     private let route: PublishRoute
     private let interval: Interval
+    /// This many messages are due at the start.
+    private let headStart: UInt64
     private let maximumUnconfirmed: UInt64
     private let timeout: Interval?
     private let buffer: UnsafeMutableRawBufferPointer
@@ -78,8 +65,10 @@ final class FailoverPublisher: @unchecked Sendable {
     private(set) var connections = 0
 
     init(
-        board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, eventLoop: any EventLoop
+        board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, headStart: UInt64 = 0,
+        eventLoop: any EventLoop
     ) throws(ClientError) {
+        self.headStart = headStart
         self.board = board
         self.eventLoop = eventLoop
         var properties = BasicProperties()
@@ -177,7 +166,7 @@ final class FailoverPublisher: @unchecked Sendable {
         eventLoop.scheduleTask(deadline: .uptimeNanoseconds(next.nanoseconds)) { self.tick() }
     }
 
-    private func dueTime(_ sequence: UInt64) -> Instant { start + interval * sequence }
+    private func dueTime(_ sequence: UInt64) -> Instant { start + interval * (sequence - min(sequence, headStart)) }
 
     private func send() {
         guard isStarted, !probeClient.isClosed, let sender, sender.isWritable else { return }
@@ -228,6 +217,7 @@ final class FailoverPublisher: @unchecked Sendable {
             pending.popFirst()
             firstPending += 1
         }
+        if board.ledger.count < headStart { send() }
     }
 
     /// Stops publishing new messages. Unconfirmed ones are still resent.

@@ -20,6 +20,9 @@ package struct FailoverReport: Sendable {
 
     var server: ServerIdentity { trials.first?.server ?? ServerIdentity() }
     var unavailability: Spread? { Spread(trials.compactMap(\.unavailability)) }
+    var atRisk: UInt64 { trials.reduce(0) { $0 + $1.atRisk } }
+    var waitsBefore: ClientWaits { .longest(of: trials.map(\.waits.before)) }
+    var waits: ClientWaits { .longest(of: trials.map(\.waits.after)) }
     var allLed: Spread? { Spread(trials.compactMap { $0.stages?.allLed }) }
 
     /// The trials that recovered, the fastest first.
@@ -67,8 +70,14 @@ package struct FailoverReport: Sendable {
                 "All \((options.idleQueues + 1).grouped) queues had a leader \(median)\(allLed.median.phrase) "
                     + "after the fault.")
         }
-        let reconnects = trials.reduce(0) { $0 + $1.publisherReconnects + $1.consumerReconnects }
+        let reconnects = trials.reduce(0) {
+            $0 + $1.connections.publisherReconnects + $1.connections.consumerReconnects
+        }
         if reconnects > 0 { remarks.append("Clients reconnected \(reconnects.counted("time")).") }
+        if trials.contains(where: \.heldUntilReturn) {
+            remarks.append(
+                "Held messages came back only with their node; a longer --hold shows how long they can wait.")
+        }
         return remarks
     }
 
@@ -86,10 +95,14 @@ package struct FailoverReport: Sendable {
             "first_new_delivery_ms": trials.compactMap(\.firstDelivery),
             "longest_confirm_gap_ms": trials.map(\.longestConfirmGap),
             "longest_delivery_gap_ms": trials.map(\.longestDeliveryGap),
+            "longest_outage_ms": trials.compactMap(\.longestOutage.length),
             "all_led_ms": stages.compactMap(\.allLed),
         ]
         var summary = figures.mapValues { Spread($0)?.json ?? .null }
         summary["ok"] = .bool(isClean)
+        summary["at_risk"] = .count(atRisk)
+        summary["longest_waits"] = waits.json
+        summary["longest_waits_before_fault"] = waitsBefore.json
         summary["integrity"] = integrity.json
         summary["outage_stages"] = medianStages?.json ?? .null
         return [
@@ -99,6 +112,7 @@ package struct FailoverReport: Sendable {
             "network": options.network?.json(hasCuts: options.fault == .partition) ?? .null,
             "clients": .string(options.clients.rawValue), "interval_ms": options.interval.json,
             "size": .count(options.bodySize), "idle_queues": .count(options.idleQueues),
+            "backlog": .count(options.backlogCount), "sync_time_ms": options.syncTime.json,
             "failure_timeout_ms": failureTimeouts.max().map(JSON.integer) ?? .null,
             "trials": .array(trials.map(\.json)), "summary": .object(summary),
         ]

@@ -4,6 +4,8 @@ package import Bench
 package struct FailoverSuite: Sendable {
     /// The faults, in the order in which they are measured.
     package var faults: [FailoverFault]
+    /// The number of trials, for the faults that do not have the cluster's.
+    package var trials: [FailoverFault: Int] = [:]
     package var targets = [FailoverTarget.queue]
     /// The run fails if a stream's median unavailability exceeds the queue's by more than this factor.
     package var maximumRatio: Double?
@@ -29,6 +31,9 @@ package struct FailoverSuite: Sendable {
             for target in targets {
                 for var options in [cluster, compared].compactMap(\.self) {
                     if fault == .zone && skipsUnavailable && !options.canLoseZone { continue }
+                    if fault == .power && skipsUnavailable && !options.canCutPower { continue }
+                    options.isInComparison = compared != nil
+                    options.trials = trials[fault] ?? options.trials
                     options.fault = fault
                     options.target = target
                     options.hold = hold ?? (fault == .stall ? 3 : 0)

@@ -59,7 +59,7 @@ extension FailoverSuiteReport {
             guard let run = runs.first(where: { $0.options.target == target }) else { continue }
             facts.append(("Load", run.options.loadDescription))
         }
-        return facts
+        return facts + [("Conditions", runs[0].options.conditions)]
     }
 
     // MARK: Summary
@@ -90,19 +90,30 @@ extension FailoverSuiteReport {
         page.table(summaryRows, labels: 2)
         if let timeoutRemark { page.paragraph(timeoutRemark) }
         page.list(skipped.map(\.text))
-        guard runs.contains(where: { $0.medianStages != nil }) else { return }
+        if runs.contains(where: { $0.medianStages != nil }) { explainStages(on: &page) }
+        page.heading("Longest waits")
+        page.paragraph(
+            """
+            These are the longest waits of a client in milliseconds, from the fault until after the node's return, and \
+            before the fault as a control. A held message is one that a consumer on the failed node had not \
+            acknowledged. Five times a second, clients of the other nodes connect, delete and declare a queue, add a \
+            binding, and repeat one that exists (rebind). \(runs[0].options.conditions)
+            """)
+        page.table(waitRows, labels: 3)
+    }
+
+    private func explainStages(on page: inout ReportPage) {
         page.paragraph(
             """
             Detection lasts until a surviving node notices the failure, election until a new leader is chosen, and \
             recovery until clients are served again. The stages shown are those of the median trial, so they add up \
             to the median.
             """)
-        guard runs.contains(where: { $0.options.observer == nil }) else { return }
+        guard clusters.count > 1 else { return }
         page.paragraph(
             """
             The stages come from the nodes' event journals. For a cluster without one, the moment of the takeover is \
-            unknown, so every gap until the fault ends counts; with one, only gaps that begin before the takeover \
-            count. The trial tables list the longest gap under the first rule for both.
+            unknown. For both brokers, every gap until the node's return therefore counts.
             """)
     }
 
@@ -120,6 +131,11 @@ extension FailoverSuiteReport {
         if ranked.count > 1 { shown.append((ranked[ranked.count - 1], "the worst trial")) }
         let width = shown.count > 1 ? Chart.narrow : Chart.wide
         page.charts(shown.map { latencyChart(of: $0.trial, $0.name, width: width) })
+        if let slowest = run.trials.max(by: { $0.waits.after.forMessage < $1.waits.after.forMessage }),
+            !slowest.curves.wholeTrial.isEmpty
+        {
+            page.charts([wholeChart(of: slowest, isOneOfSeveral: run.trials.count > 1)])
+        }
         for (number, (trial, name)) in shown.enumerated() {
             guard let timeline = trial.timeline else { continue }
             let chart = Chart.lanes(
@@ -128,9 +144,11 @@ extension FailoverSuiteReport {
             page.charts([chart], collapsedUnder: number == 0 ? nil : "Timeline of \(name)")
         }
         if ranked.count > 1 { page.charts(distribution(of: run, prefix: "", width: Chart.narrow)) }
-        let header = FailoverTrialReport.columns + ["longest gap"]
+        let header = FailoverTrialReport.columns + ["longest wait"]
         let rows = run.trials.prefix(Self.tableLimit).map {
-            $0.cells(of: run.options.trials) + [max($0.longestConfirmGap, $0.longestDeliveryGap).phrase]
+            $0.cells(of: run.options.trials) + [
+                $0.waits.after.forMessage.phrase
+            ]
         }
         let isCut = run.trials.count > rows.count
         page.table(
@@ -154,8 +172,20 @@ extension FailoverSuiteReport {
     private func latencyChart(of trial: FailoverTrialReport, _ name: String, width: Int) -> Chart {
         .lines(
             "Confirm latency in \(name): unavailable for \((trial.unavailability ?? .zero).phrase)",
-            [Chart.Line("confirm latency", .ink, trial.latencyCurve)], bands: bands(of: trial), origin: "fault",
+            [Chart.Line("confirm latency", .ink, trial.curves.aroundOutage)], bands: bands(of: trial),
+            marks: [(0, "fault")],
             x: "time of publishing (ms after the fault)", y: "confirm latency (ms)", width: width)
+    }
+
+    private func wholeChart(of trial: FailoverTrialReport, isOneOfSeveral: Bool) -> Chart {
+        let points = trial.curves.wholeTrial.map { (x: $0.x / 1_000, y: $0.y) }
+        var marks = [(x: 0.0, label: "fault"), (x: trial.restart.began.inSeconds, label: "return")]
+        if let caughtUp = trial.restart.caughtUp { marks.append((caughtUp.inSeconds, "caught up")) }
+        return .lines(
+            "Confirm latency over the whole of trial \(trial.number)"
+                + (isOneOfSeveral ? ", which had the longest wait" : ""),
+            [Chart.Line("confirm latency", .ink, points)], marks: marks, x: "time of publishing (s after the fault)",
+            y: "confirm latency (ms)")
     }
 
     private func distribution(of run: FailoverReport, prefix: String, width: Int) -> [Chart] {

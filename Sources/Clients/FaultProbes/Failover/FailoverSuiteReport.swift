@@ -73,7 +73,16 @@ package struct FailoverSuiteReport: Sendable {
         return run.server.name + (run.options.isCompared && isAmbiguous ? " (compared)" : "")
     }
 
-    /// The result in one sentence.
+    /// The report as text and charts show it. In a comparison, both brokers are judged by the same rule.
+    package var presented: FailoverSuiteReport {
+        var report = self
+        for (index, run) in runs.enumerated() where run.options.isInComparison {
+            report.runs[index].trials = run.trials.map(\.withoutTakeover)
+        }
+        return report
+    }
+
+    /// The result in a few sentences.
     package var result: String {
         var failures = runs.filter { !$0.isClean }.map {
             "the \($0.options.title) trials on \(broker($0)) ended with \($0.violations.listed())"
@@ -93,7 +102,20 @@ package struct FailoverSuiteReport: Sendable {
         let trials = runs.reduce(0) { $0 + $1.trials.count }
         return """
             When \(cause), \(outages.joined(separator: ", ")), and no \
-            confirmed message was lost in \(trials.counted("trial")).
+            confirmed message was lost in \(trials.counted("trial")). \(riskAndWait)
+            """
+    }
+
+    private var riskAndWait: String {
+        let waits = clusters.map { runs in
+            ClientWaits.longest(of: runs.map(\.waits)).forMessage.phrase
+                + (clusters.count > 1 ? " on \(broker(runs[0]))" : "")
+        }
+        let placement = runs[0].options.clients == .leader ? "the failed node" : "surviving nodes"
+        return """
+            Messages at risk: \(runs.reduce(0) { $0 + $1.atRisk }.grouped). From the fault until after the node's \
+            return, the clients of \(placement) waited at most \(waits.joined(separator: " against ")) for a confirm \
+            or a delivery.
             """
     }
 
@@ -150,6 +172,29 @@ package struct FailoverSuiteReport: Sendable {
         return rows
     }
 
+    /// A header and two rows for each run: the waits after the fault, and those before it. Three columns are text.
+    var waitRows: [[String]] {
+        func cells(_ waits: ClientWaits) -> [String] {
+            ClientWaits.Kind.allCases.map { waits[$0]?.inMilliseconds.fixed(1) ?? "–" }
+        }
+        let rows = runs.flatMap { run in
+            [
+                [run.options.title, broker(run), "after"] + cells(run.waits),
+                ["", "", "before"] + cells(run.waitsBefore),
+            ]
+        }
+        return [["fault", "broker", ""] + ClientWaits.Kind.allCases.map(\.rawValue)] + rows
+    }
+
+    /// The few lines with which the demo ends.
+    package var brief: String {
+        let trials = runs.reduce(0) { $0 + $1.trials.count }.counted("trial")
+        let network = runs[0].options.network?.remark(hasCuts: false).map { " " + $0 } ?? ""
+        let verdict = "The clients used the other nodes, and no confirmed message was lost in \(trials).\(network)"
+        let remarks = [verdict, buildRemark, overloadWarning].compactMap(\.self).map { TerminalText.wrap($0) }
+        return ([""] + remarks).joined(separator: "\n")
+    }
+
     /// The summary for a terminal: the result, the figures, the message accounts, and the verdict last.
     package var text: String {
         var lines = [TerminalText.wrap(result), ""]
@@ -157,6 +202,9 @@ package struct FailoverSuiteReport: Sendable {
         let hasStages = runs.contains { $0.medianStages != nil }
         lines.append("Time unavailable in ms" + (hasStages ? "; the three stages add up to the median:" : ":"))
         lines.append(TerminalText.table(summaryRows, labels: 2))
+        lines.append("Longest wait of a client in ms, after the fault and before it:")
+        lines.append(TerminalText.table(waitRows, labels: 3))
+        lines.append(TerminalText.wrap(runs[0].options.conditions, indent: 2))
         for run in runs {
             let name = run.options.title + (clusters.count > 1 ? " on \(broker(run))" : "")
             lines += remarks(on: run).map { TerminalText.wrap("\(name): \($0)", indent: 2) }

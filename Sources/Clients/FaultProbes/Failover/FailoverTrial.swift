@@ -4,20 +4,8 @@ import MQTT
 import NIOCore
 import Primitives
 
-/// One trial: a queue of its own, two clients, one fault.
+/// One trial: a queue of its own, a backlog beside it, their clients, and one fault.
 final class FailoverTrial: @unchecked Sendable {
-    private struct Clients: Sendable {
-        let publisher: FailoverPublisher
-        let consumer: FailoverConsumer
-        /// Reads a stream again at the end, starting at the node that had the fault.
-        let replay: FailoverConsumer?
-
-        var clients: [any ProbeClient] {
-            [publisher.probeClient, consumer.client] + (replay.map { [$0.client] } ?? [])
-        }
-    }
-
-    private static let connectTimeout: Int64 = 1_000
     private static let recoveryLimit = 30.0
 
     private let number: Int
@@ -30,6 +18,8 @@ final class FailoverTrial: @unchecked Sendable {
     /// The node that has, or may have, a fault of ours.
     private(set) var downNode: Int?
     private var fault: LeaderFault?
+    private var clients: TrialClients?
+    private var backlog: TrialBacklog?
     private var report: FailoverTrialReport
 
     init(
@@ -52,24 +42,28 @@ final class FailoverTrial: @unchecked Sendable {
         progress(.step("\(options.title), trial \(number) of \(options.trials): \(activity)"))
     }
 
-    /// Runs the trial. Whatever happens, the node is brought back and the queue is deleted.
+    /// Runs the trial. Whatever happens, the node is brought back and the queues are deleted.
     ///
     /// - Throws: `BenchError` (after `leaderMoved` the trial can be repeated), `CancellationError`.
     func run() async throws -> FailoverTrialReport {
-        var clients: Clients?
         do {
             step("finding the leader")
             try await declare()
             let leader = try await findLeader()
             report.leader = leader.node
             report.process = leader.process
+            // The command may have kept the processors busy.
+            report.load = try await MachineLoad.measure(seconds: 0.5)
+            if options.backlogCount > 0 {
+                step("filling the backlog")
+                backlog = try TrialBacklog(beside: board, leader: leader.node, options: options, eventLoop: eventLoop)
+                try await backlog?.fill()
+            }
             let watch = options.observer.map {
                 EventWatch(observer: $0, leader: leader.node, survivors: options.survivors(leader: leader.node))
             }
             try await watch?.begin()
-            // The command may have kept the processors busy.
-            report.load = try await MachineLoad.measure(seconds: 0.5)
-            let made = try makeClients(leader)
+            let made = try TrialClients(board: board, leader: leader.node, options: options, eventLoop: eventLoop)
             clients = made
             let fault = LeaderFault(
                 options.fault, node: leader.node, process: leader.process, command: options.faultCommand)
@@ -79,11 +73,11 @@ final class FailoverTrial: @unchecked Sendable {
             // By now the old leader can add its own events, and idle nodes compare their clocks more precisely.
             report.timeline = await watch?.timeline(of: queue, in: options.addresses[0].virtualHost, fault: faultTime)
         } catch {
-            let problem = await Task { await self.cleanUp(clients) }.value
+            let problem = await Task { await self.cleanUp() }.value
             if let problem { progress(.line(TerminalText.wrap(problem))) }
             throw error
         }
-        await deleteQueue()
+        await deleteQueues()
         return report
     }
 
@@ -107,13 +101,15 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    /// The first persistent session of a virtual host creates its store.
+    /// The first persistent session of a virtual host creates its store. This one stays offline until the end, so that
+    /// the store has to keep all messages.
     private func createMQTTStore() async throws {
         let address = options.mqttAddresses[0]
         let client = MQTTClient(
-            clientID: board.queue, qos: .exactlyOnce, isPersistent: true, prefetch: 0, on: eventLoop)
+            clientID: board.offlineSession, qos: .exactlyOnce, isPersistent: true, prefetch: 0, on: eventLoop)
         try await client.perform { $0.open(address, then: $1) }
-        try await eventLoop.submit { client.disconnect() }.get()
+        try await client.perform { [board] in $0.subscribe([board.queue], then: $1) }
+        try await eventLoop.submit { client.end("the session goes offline") }.get()
         report.server = try await ServerIdentity.ask(options.addresses[0], on: eventLoop)
     }
 
@@ -149,43 +145,17 @@ final class FailoverTrial: @unchecked Sendable {
         return nil
     }
 
-    private func makeClients(_ leader: QueueLeader) throws(ClientError) -> Clients {
-        let count = options.addresses.count
-        // The address list starts at the leader.
-        let all = (0..<count).map { options.clientAddresses[(leader.node - 1 + $0) % count] }
-        var route = all
-        var consumerRoute = route
-        if options.clients == .survivor {
-            route = options.survivors(leader: leader.node).map { options.clientAddresses[$0 - 1] }
-            consumerRoute = Array(route.dropFirst()) + route.prefix(1)
-        }
-        func settings(_ route: [ClientSettings], _ name: String) -> [ClientSettings] {
-            route.map { $0.named(name, connectTimeoutMilliseconds: Self.connectTimeout) }
-        }
-        return Clients(
-            publisher: try FailoverPublisher(
-                board: board, addresses: settings(route, "failover publisher"), options: options, eventLoop: eventLoop),
-            consumer: FailoverConsumer(
-                board: board, addresses: settings(consumerRoute, "failover consumer"), options: options,
-                eventLoop: eventLoop),
-            replay: !options.target.isStream
-                ? nil
-                : FailoverConsumer(
-                    board: board, addresses: settings(all, "failover replay"), options: options, isReplay: true,
-                    eventLoop: eventLoop))
-    }
-
     // MARK: The trial
 
     /// - Returns: the time of the fault in microseconds since 1970.
     private func measure(
-        _ clients: Clients, _ leader: QueueLeader, _ fault: LeaderFault, _ watch: EventWatch?
+        _ clients: TrialClients, _ leader: QueueLeader, _ fault: LeaderFault, _ watch: EventWatch?
     ) async throws -> UInt64 {
         let board = board
         downNode = leader.node
         step("publishing before the fault")
         try await fault.arm()
-        try await start(clients)
+        try await clients.start()
         let lead = min(0.5, options.warmup / 2)
         try await pause(seconds: lead)
         // Asked early, so that the request does not compete with the traffic around the fault.
@@ -195,15 +165,18 @@ final class FailoverTrial: @unchecked Sendable {
         if try await watch?.hasMoved(queue) ?? (current != leader) {
             throw BenchError.leaderMoved("node \(leader.node) lost the leadership of \(queue) before the fault")
         }
-        let faultAt = try await eventLoop.submit {
+        let faultAt = try await eventLoop.submit { [backlog] in
             let now = Instant.now()
             board.ledger.fault(at: now)
             try fault.strike()
+            backlog?.board.ledger.fault(at: now)
+            backlog?.stop()
             return now
         }.get()
         step("fault injected into node \(leader.node), waiting for recovery")
         try await fault.settle()
         let recovered = try await wait(on: eventLoop, seconds: options.maximumOutage) { board.ledger.isRecovered }
+        try await clients.releaseHeldMessages()
         if recovered {
             try await awaitTakeover(watch, since: faultAt)
         } else {
@@ -214,17 +187,28 @@ final class FailoverTrial: @unchecked Sendable {
         if recovered && watch == nil { try await awaitTraffic() }
         try await pause(seconds: options.tail)
         try await eventLoop.submit { board.ledger.enter(.restored) }.get()
+        report.restart.began = Instant.now() - faultAt
         let faultTime = WallClock().microseconds(at: faultAt)
         report.stages = try await watch?.stages(of: queue, fault: faultTime)
         step("bringing node \(leader.node) back")
         if let problem = try await restart() { report.problems.append(problem) }
         if options.isCompared && downNode == nil { try await awaitConnection(to: leader.node) }
         try await awaitFullCluster()
+        if try await awaitCatchUp(watch) { report.restart.caughtUp = Instant.now() - faultAt }
         try await pause(seconds: options.afterRestart)
+        if recovered && downNode == nil { try await awaitTraffic() }
         return faultTime
     }
 
-    /// Without an event journal, only traffic shows that a gap which began after the first new confirm has ended.
+    /// - Returns: false if the nodes do not tell, or the node has not caught up in time.
+    private func awaitCatchUp(_ watch: EventWatch?) async throws -> Bool {
+        guard let watch, downNode == nil else { return false }
+        let queues = (options.target == .mqtt ? [] : [queue]) + (backlog.map { [$0.board.queue] } ?? [])
+        return try await watch.awaitCatchUp(
+            of: queues, in: options.addresses[0].virtualHost, seconds: options.maximumOutage)
+    }
+
+    /// Only traffic shows that a gap which began after the first new confirm has ended.
     private func awaitTraffic() async throws {
         let board = board
         let now = Instant.now()
@@ -296,29 +280,6 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    private func start(_ clients: Clients) async throws {
-        let board = board
-        try await eventLoop.submit {
-            clients.consumer.client.start()
-            clients.publisher.probeClient.start()
-        }.get()
-        let ready = try await wait(on: eventLoop, seconds: 30) {
-            clients.consumer.isReady && clients.publisher.isReady
-        }
-        guard ready else {
-            let why = try await eventLoop.submit {
-                clients.publisher.probeClient.lastError ?? clients.consumer.client.lastError ?? "no answer"
-            }.get()
-            throw BenchError.setupFailed("the clients cannot connect: \(why)")
-        }
-        try await eventLoop.submit { clients.publisher.startTraffic() }.get()
-        let flows = try await wait(on: eventLoop, seconds: 30) {
-            board.ledger.reconciliation.publishes.confirmed.count >= 10
-                && board.ledger.reconciliation.deliveries.count >= 10
-        }
-        guard flows else { throw BenchError.setupFailed("no messages passed through \(queue) before the fault") }
-    }
-
     /// - Returns: why the node is not back.
     private func restart() async throws -> String? {
         guard let node = downNode else { return nil }
@@ -339,65 +300,37 @@ final class FailoverTrial: @unchecked Sendable {
         return nil
     }
 
-    private func finish(_ clients: Clients) async throws {
+    private func finish(_ clients: TrialClients) async throws {
         step("checking every message")
-        let board = board
-        try await eventLoop.submit {
-            board.ledger.enter(.draining)
-            clients.publisher.stop()
-            clients.replay?.client.start()
-        }.get()
-        var progress: UInt64 = 0
-        repeat {
-            let seen = progress
-            _ = try await wait(on: eventLoop, seconds: options.drainTimeout) {
-                board.ledger.isComplete || board.ledger.progress != seen
-            }
-            let now = try await eventLoop.submit { board.ledger.progress }.get()
-            if now == progress { break }
-            progress = now
-        } while try await !eventLoop.submit({ board.ledger.isComplete }).get()
+        try await clients.drain()
+        report.problems += try await backlog?.drain() ?? []
         // Duplicates may come late.
         try await pause(seconds: 0.3)
-        report.repeatedConfirms = try await eventLoop.submit {
-            for client in clients.clients { client.close() }
-            return clients.publisher.probeClient.repeatedConfirms
-        }.get()
-        report.problems += try await eventLoop.submit { clients.clients.compactMap(\.violation) }.get()
-        let (publisher, consumer, ledger, losses) = try await eventLoop.submit {
-            (
-                clients.publisher.connections - 1, clients.consumer.connections - 1, board.ledger,
-                [
-                    clients.publisher.probeClient.lastError.map { "publisher: \($0)" },
-                    clients.consumer.client.lastError.map { "consumer: \($0)" },
-                ].compactMap(\.self)
-            )
-        }.get()
-        report.losses = losses
-        report.publisherReconnects = publisher
-        report.consumerReconnects = consumer
-        report.record(ledger)
+        report = try await clients.finish(report)
+        if let backlog { report.add(backlog: try await eventLoop.submit { backlog.board.ledger }.get()) }
+        if report.problems.isEmpty && report.longestGap.inSeconds > options.maximumOutage {
+            report.problems.append("no service for \(report.longestGap.phrase), which is more than --max-outage")
+        }
     }
 
     // MARK: Afterwards
 
     /// - Returns: why the node is not back.
-    private func cleanUp(_ clients: Clients?) async -> String? {
-        try? await eventLoop.submit {
-            for client in clients?.clients ?? [] { client.close() }
-        }.get()
+    private func cleanUp() async -> String? {
+        await clients?.close()
         let problem: String?
         do {
             problem = try await restart()
         } catch {
             problem = "\(error)"
         }
-        await deleteQueue()
+        await deleteQueues()
         return problem
     }
 
-    private func deleteQueue() async {
-        guard options.target != .mqtt else { return }
-        await QueueSet(names: [queue], addresses: options.addresses).delete(on: eventLoop)
+    private func deleteQueues() async {
+        await backlog?.delete()
+        let names = (options.target == .mqtt ? [] : [queue]) + [board.redeclaredQueue]
+        await QueueSet(names: names, addresses: options.addresses).delete(on: eventLoop)
     }
 }

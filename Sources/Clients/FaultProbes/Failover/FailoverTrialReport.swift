@@ -10,6 +10,32 @@ package struct FailoverTrialReport: Sendable {
         /// The longest gaps during and after the restart.
         var confirmGap = Interval.zero
         var deliveryGap = Interval.zero
+        /// From the fault until it was ended.
+        var began = Interval.zero
+        /// From the fault until the node had caught up; nil if that is not known.
+        var caughtUp: Interval?
+    }
+
+    package struct Connections: Sendable {
+        package var publisherReconnects = 0
+        package var consumerReconnects = 0
+        package var repeatedConfirms: UInt64 = 0
+        /// Why the clients lost their connections, the last reason of each.
+        package var losses: [String] = []
+    }
+
+    /// A time without service.
+    struct Outage {
+        /// From the fault until it began.
+        var began = Interval.zero
+        /// Nil if service did not recover.
+        var length: Interval?
+    }
+
+    /// The confirm latency over time, as `TrialLedger` returns it.
+    package struct Curves: Sendable {
+        package var aroundOutage: [(x: Double, y: Double)] = []
+        package var wholeTrial: [(x: Double, y: Double)] = []
     }
 
     /// From 1.
@@ -31,8 +57,13 @@ package struct FailoverTrialReport: Sendable {
     package var unavailability: Interval?
     /// From the fault until the unavailability began.
     package var outageBegan = Interval.zero
-    /// The confirm latency around the outage, as `TrialLedger.timeline` returns it.
-    package var latencyCurve: [(x: Double, y: Double)] = []
+    /// The longest gap that began between the fault and the node's return, which any broker can be judged by.
+    var longestOutage = Outage()
+    package var curves = Curves()
+    /// Before the fault, and from then until the end of the trial.
+    package var waits = (before: ClientWaits(), after: ClientWaits())
+    /// The confirmed messages that the broker had to keep through the fault.
+    package var atRisk: UInt64 = 0
     /// Nil if the nodes did not record the failover.
     package var timeline: TrialTimeline?
     package var load: MachineLoad?
@@ -54,11 +85,7 @@ package struct FailoverTrialReport: Sendable {
     package var integrity = Integrity()
     /// Messages the broker refused; they were sent again.
     package var nacks: UInt64 = 0
-    package var repeatedConfirms: UInt64 = 0
-    package var publisherReconnects = 0
-    package var consumerReconnects = 0
-    /// Why the clients lost their connections, the last reason of each.
-    package var losses: [String] = []
+    package var connections = Connections()
     package var problems: [String] = []
 
     package init(number: Int, queue: String) {
@@ -76,8 +103,14 @@ package struct FailoverTrialReport: Sendable {
         unavailability = outage?.length
         if let outage, let fault = ledger.faultAt {
             outageBegan = outage.began - fault
-            latencyCurve = ledger.timeline(around: outage)
+            curves.aroundOutage = ledger.timeline(around: outage)
         }
+        if let longest = ledger.outage(takenOver: nil), let fault = ledger.faultAt {
+            longestOutage = Outage(began: longest.began - fault, length: longest.length)
+        }
+        curves.wholeTrial = ledger.wholeTimeline
+        waits = ledger.waits
+        atRisk = ledger.atRisk
         if let outage, let takenOver { clients = outage.began + outage.length - takenOver }
         longestConfirmGap = ledger.confirmGaps[TrialLedger.Phase.outage.rawValue].length
         longestDeliveryGap = ledger.deliveryGaps[TrialLedger.Phase.outage.rawValue].length
@@ -89,6 +122,25 @@ package struct FailoverTrialReport: Sendable {
         integrity = ledger.integrity
         nacks = ledger.nacks
     }
+
+    package mutating func add(backlog: TrialLedger) {
+        integrity = integrity + backlog.integrity
+        atRisk += backlog.atRisk
+        nacks += backlog.nacks
+    }
+
+    /// The trial as a comparison shows it: the time of the takeover, which only Warren's nodes report, plays no part.
+    var withoutTakeover: FailoverTrialReport {
+        var report = self
+        (report.outageBegan, report.unavailability) = (longestOutage.began, longestOutage.length)
+        return report
+    }
+
+    /// The longest time without a confirm or a delivery, from the fault until the end of the trial.
+    var longestGap: Interval { max(longestConfirmGap, longestDeliveryGap, restart.confirmGap, restart.deliveryGap) }
+
+    /// The broker kept the failed node's messages for as long as the fault lasted, so their wait could be longer.
+    var heldUntilReturn: Bool { waits.after[.held].map { $0 >= restart.began } ?? false }
 
     /// Nothing was lost, invented or reordered, everything was confirmed, and service came back.
     package var isClean: Bool {
@@ -123,6 +175,18 @@ package struct FailoverTrialReport: Sendable {
         return start + stages + [integrity.sent.grouped, integrity.lost.grouped, isClean ? "ok" : "FAILED"]
     }
 
+    private static let briefWidths = [21, 5, 11, 12, 7, 4]
+    package static let briefHeading = TerminalText.row(
+        ["", "trial", "unavailable", "longest wait", "at risk", "lost"], widths: briefWidths, labels: 1)
+
+    func briefRow(of total: Int) -> String {
+        let cells = [
+            "The" + fault.clause.dropFirst(3), "\(number)/\(total)", unavailability?.phrase ?? "throughout",
+            waits.after.forMessage.phrase, atRisk.grouped, integrity.lost.grouped,
+        ]
+        return TerminalText.row(cells, widths: Self.briefWidths, labels: 1)
+    }
+
     /// The lines above the first trial in a terminal.
     package var heading: String {
         TerminalText.wrap(
@@ -136,7 +200,9 @@ package struct FailoverTrialReport: Sendable {
         var notes = isClean ? [] : ["The trial ended with \(violations.listed())."]
         if let violation = integrity.offsets?.firstViolation { notes.append("First offset violation: \(violation).") }
         if stages?.isIncomplete == true { notes.append("The nodes' event journals had dropped some events.") }
-        if !losses.isEmpty { notes.append("Connections lost: \(losses.joined(separator: "; ")).") }
+        if !connections.losses.isEmpty {
+            notes.append("Connections lost: \(connections.losses.joined(separator: "; ")).")
+        }
         let row = TerminalText.row(cells(of: total), widths: Self.widths)
         return ([row] + notes.map { TerminalText.wrap($0, indent: 13) }).joined(separator: "\n")
     }
@@ -156,13 +222,19 @@ package struct FailoverTrialReport: Sendable {
             "after_restart": [
                 "longest_confirm_gap_ms": restart.confirmGap.json,
                 "longest_delivery_gap_ms": restart.deliveryGap.json, "restart_ms": restart.duration.json,
+                "began_ms": restart.began.json, "caught_up_ms": optional(restart.caughtUp),
             ],
-            "before_fault": ["latency": latenciesBefore.json, "longest_confirm_gap_ms": confirmGapBefore.json],
+            "at_risk": .count(atRisk), "longest_outage_ms": optional(longestOutage.length),
+            "longest_waits": waits.after.json, "held_until_return": .bool(heldUntilReturn),
+            "before_fault": [
+                "latency": latenciesBefore.json, "longest_confirm_gap_ms": confirmGapBefore.json,
+                "longest_waits": waits.before.json,
+            ],
             "worst_confirm_latency_ms": worstConfirm.json, "integrity": integrity.json,
-            "nacks": .count(nacks), "repeated_confirms": .count(repeatedConfirms),
-            "publisher_reconnects": .count(publisherReconnects),
-            "consumer_reconnects": .count(consumerReconnects),
-            "losses": .array(losses.map { .string($0) }), "problems": .array(problems.map { .string($0) }),
+            "nacks": .count(nacks), "repeated_confirms": .count(connections.repeatedConfirms),
+            "publisher_reconnects": .count(connections.publisherReconnects),
+            "consumer_reconnects": .count(connections.consumerReconnects),
+            "losses": .array(connections.losses.map { .string($0) }), "problems": .array(problems.map { .string($0) }),
         ]
     }
 }

@@ -30,7 +30,7 @@ final class LeaderFault: @unchecked Sendable {
         case .kill: SIGKILL
         case .pause: SIGSTOP
         case .stop: SIGTERM
-        case .partition, .stall, .zone: nil
+        case .partition, .stall, .zone, .power: nil
         }
     }
 

@@ -23,6 +23,11 @@ package struct MachineLoad: Hashable, Sendable {
     /// No processor was free.
     package var isOverloaded: Bool { runnable >= processors }
 
+    /// Waits until no other work keeps a processor busy, but not longer than `seconds`.
+    package static func awaitQuiet(seconds: Int) async throws {
+        for _ in 0..<2 * seconds where try await measure(seconds: 0.5)?.runnable ?? 0 == 0 { return }
+    }
+
     static func measure(seconds: Double) async throws -> MachineLoad? {
         let count = 15
         var samples: [String] = []

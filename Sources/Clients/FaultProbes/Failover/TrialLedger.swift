@@ -35,6 +35,10 @@ package struct TrialLedger: Sendable {
     private var damaged: UInt64 = 0
     private var foreignCount: UInt64 = 0
     private let target: FailoverTarget
+    /// The messages that a consumer holds, and that no other has received since.
+    private var held: Set<UInt64> = []
+    /// The messages that an MQTT session has received which was offline during the trial.
+    private var replayed = BitSet()
     /// Reader 0 follows the stream during the trial, and reader 1 replays it afterwards.
     package var offsets = OffsetChecker(readers: 2)
 
@@ -47,6 +51,10 @@ package struct TrialLedger: Sendable {
     /// The longest time from due to confirmed.
     package private(set) var worstConfirm = Interval.zero
     package private(set) var nacks: UInt64 = 0
+    /// The waits that ended in the steady traffic before the fault, and those that ended after it.
+    package private(set) var waits = (before: ClientWaits(), after: ClientWaits())
+    /// The confirmed messages that the broker still had to deliver at the fault.
+    package private(set) var atRisk: UInt64 = 0
     /// The longest gap between confirms of each phase that ended.
     package private(set) var confirmGaps = [GapMeter.Gap](repeating: GapMeter.Gap(), count: Phase.allCases.count)
     /// The longest gap between deliveries of each phase that ended.
@@ -62,6 +70,7 @@ package struct TrialLedger: Sendable {
     /// Messages sent; also the number of the next.
     package var count: UInt64 { reconciliation.publishes.count }
     package var unconfirmedCount: UInt64 { reconciliation.publishes.unconfirmedCount }
+    package var confirmedCount: UInt64 { reconciliation.publishes.confirmed.count }
     /// Everything below it is confirmed.
     package var oldestUnconfirmed: UInt64 { reconciliation.publishes.oldestUnconfirmed }
 
@@ -87,6 +96,7 @@ package struct TrialLedger: Sendable {
         let latency = now - sent[Int(sequence)].due
         sent[Int(sequence)].latency = latency
         worstConfirm = max(worstConfirm, latency)
+        note(latency, for: .confirm)
         confirmGap.event(at: now)
         if phase == .outage { outageConfirms.append(now) }
         guard let faultAt else {
@@ -112,13 +122,31 @@ package struct TrialLedger: Sendable {
             foreignCount += 1
             return
         }
+        let isFirst = !reconciliation.deliveries.seen.contains(stamp.sequence)
         guard reconciliation.deliveries.deliver(stamp.sequence, redelivered: redelivered) else {
             damaged += 1
             return
         }
+        if held.remove(stamp.sequence) != nil {
+            if let faultAt { note(now - faultAt, for: .held) }
+        } else if isFirst {
+            note(now - stamp.time, for: .delivery)
+        }
         if let faultAt, firstDelivery == nil, stamp.sequence < count, sent[Int(stamp.sequence)].firstSent > faultAt {
             firstDelivery = now
         }
+    }
+
+    /// A consumer has received a message that it never acknowledges, so the broker has to deliver it again.
+    package mutating func hold(_ stamp: MessageStamp?) {
+        guard let stamp else { return damaged += 1 }
+        if stamp.run == run { held.insert(stamp.sequence) }
+    }
+
+    /// Records a message of the MQTT session that was offline.
+    package mutating func replay(_ stamp: MessageStamp?) {
+        guard let stamp else { return damaged += 1 }
+        if stamp.run == run && stamp.sequence < count { _ = replayed.insert(stamp.sequence) }
     }
 
     /// Records a message that was read from a stream. Each offset counts as one delivery.
@@ -128,6 +156,14 @@ package struct TrialLedger: Sendable {
     }
 
     // MARK: Course
+
+    package mutating func note(_ wait: Interval, for kind: ClientWaits.Kind) {
+        if faultAt != nil {
+            waits.after.record(wait, for: kind)
+        } else if phase == .before {
+            waits.before.record(wait, for: kind)
+        }
+    }
 
     /// The next phase begins; the longest gaps of the last one are kept.
     package mutating func enter(_ next: Phase) {
@@ -140,6 +176,9 @@ package struct TrialLedger: Sendable {
     package mutating func fault(at now: Instant) {
         enter(.outage)
         faultAt = now
+        // The other targets have a reader that receives all messages again at the end.
+        let delivered = target == .queue ? reconciliation.deliveries.seen.count : 0
+        atRisk = confirmedCount - min(confirmedCount, delivered)
         outageConfirms = [now]
         outageDeliveries = [now]
     }
@@ -147,19 +186,20 @@ package struct TrialLedger: Sendable {
     /// A message sent after the fault was confirmed, and one was delivered.
     package var isRecovered: Bool { firstConfirm != nil && firstDelivery != nil }
 
-    /// A confirm and a delivery have arrived after this moment of the outage phase.
+    /// A confirm and a delivery have arrived after this moment.
     package func isServed(since time: Instant) -> Bool {
-        outageConfirms.last ?? .zero > time && outageDeliveries.last ?? .zero > time
+        confirmGap.last ?? .zero > time && deliveryGap.last ?? .zero > time
     }
 
     /// Everything sent was confirmed and delivered.
     package var isComplete: Bool {
         unconfirmedCount == 0 && reconciliation.deliveries.seen.count >= count && offsets.isCaughtUp
+            && (target != .mqtt || replayed.count >= count)
     }
 
     /// Increases with every confirm and delivery, so that a caller can detect a stall.
     package var progress: UInt64 {
-        reconciliation.publishes.confirmed.count + reconciliation.deliveries.count + offsets.reads
+        confirmedCount + reconciliation.deliveries.count + offsets.reads + replayed.count
     }
 
     /// Returns the longest gap in confirms or deliveries since the fault; nil until service has recovered. The wait for
@@ -185,13 +225,24 @@ package struct TrialLedger: Sendable {
         guard let faultAt else { return [] }
         let end = (outage.began + outage.length - faultAt).inMilliseconds
         let margin = max(15, end * 0.3)
-        let bucketWidth = (end + 2 * margin) / 300
+        return timeline(from: -margin, to: end + margin)
+    }
+
+    /// The same for the whole trial.
+    package var wholeTimeline: [(x: Double, y: Double)] {
+        guard let faultAt, let first = sent.first, let last = sent.last else { return [] }
+        return timeline(from: -(faultAt - first.due).inMilliseconds, to: (last.due - faultAt).inMilliseconds + 1)
+    }
+
+    private func timeline(from start: Double, to end: Double) -> [(x: Double, y: Double)] {
+        guard let faultAt else { return [] }
+        let bucketWidth = (end - start) / 300
         var points: [(x: Double, y: Double)] = []
         var last = -1
         for message in sent {
             let x = (message.due - faultAt).inMilliseconds - (faultAt - message.due).inMilliseconds
-            guard let y = message.latency?.inMilliseconds, x >= -margin, x < end + margin else { continue }
-            let index = Int((x + margin) / bucketWidth)
+            guard let y = message.latency?.inMilliseconds, x >= start, x < end else { continue }
+            let index = Int((x - start) / bucketWidth)
             if index != last {
                 points.append((x, y))
             } else if y > points[points.count - 1].y {
@@ -208,6 +259,11 @@ package struct TrialLedger: Sendable {
         counts.foreign = foreignCount
         // The stream has no retention, so the time does not matter.
         if target.isStream { counts.offsets = offsets.findings(now: .zero) }
+        if target == .mqtt {
+            let (confirmed, seen) = (reconciliation.publishes.confirmed, reconciliation.deliveries.seen)
+            counts.lost += UInt64(
+                (0..<count).count { confirmed.contains($0) && seen.contains($0) && !replayed.contains($0) })
+        }
         if target.isExactlyOnce {
             counts.duplicatesUnexplained = max(counts.duplicatesUnexplained, counts.duplicatesUnflagged)
         }

@@ -3,7 +3,8 @@ package import ManagementFormat
 
 /// What each node did during a trial's failover, with times counted from the fault.
 ///
-/// Text and charts omit the nodes' own stages, because a report divides an outage in one way only: ``OutageStages``.
+/// Text and charts omit the stages as the nodes saw them, because a report divides the clients' outage:
+/// ``OutageStages``.
 package struct TrialTimeline: Sendable {
     private let timeline: FailoverTimeline
     /// Microseconds since 1970.

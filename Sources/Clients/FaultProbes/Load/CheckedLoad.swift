@@ -5,6 +5,9 @@ import Primitives
 
 /// A light load that runs until it is stopped: one publisher with confirms and one consumer, which both move to the
 /// next node when theirs fails. It lives on its event loop.
+///
+/// The consumer stays a second behind, so that every fault finds confirmed messages both ready and unacknowledged. A
+/// message counts as delivered only when it is acknowledged, so the broker has to keep both kinds.
 package final class CheckedLoad: @unchecked Sendable {
     /// The account of a load that has stopped.
     package struct Checkpoint: Codable, Sendable {
@@ -12,7 +15,11 @@ package final class CheckedLoad: @unchecked Sendable {
         fileprivate let ledger: LoadLedger.Checkpoint
     }
 
+    package enum Order { case run, pause, stop }
+
     package static let rate = 200
+    /// The number of confirmed messages that stay in the queue. The consumer holds half of them.
+    package static let backlog = rate
     /// How long the publisher waits for a confirm before it tries the next node.
     private static let confirmTimeout = Interval.seconds(2)
     /// The most unconfirmed messages.
@@ -35,7 +42,9 @@ package final class CheckedLoad: @unchecked Sendable {
     private var toResend: [UInt64]
     /// Nil while the publisher has no channel in confirm mode.
     private var lastProgress: Instant?
-    private var isStopping = false
+    /// The deliveries of the present channel that have not been acknowledged.
+    private var held = Ring<(tag: UInt64, number: UInt64)>()
+    private var order = Order.run
     /// Once the account is closed, deliveries are left to the next load.
     private var isFinished = false
 
@@ -58,13 +67,31 @@ package final class CheckedLoad: @unchecked Sendable {
             lastProgress = nil
         }
         consumer.onOpen = { [self] channel in
-            consumer.consume(queue.name, prefetch: 100) { [self] delivery in
+            consumer.consume(queue.name, prefetch: UInt16(CheckedLoad.backlog / 2)) { [self] delivery in
                 guard !isFinished else { return }
                 confirmsSinceDelivery = 0
                 let text = String(decoding: delivery.body, as: UTF8.self)
-                if text.hasPrefix(prefix), let number = UInt64(text.dropFirst(prefix.count)) { ledger.deliver(number) }
-                channel.ack(delivery.deliveryTag)
+                guard text.hasPrefix(prefix), let number = UInt64(text.dropFirst(prefix.count)) else {
+                    return channel.ack(delivery.deliveryTag)
+                }
+                held.append((delivery.deliveryTag, number))
+                acknowledge()
             }
+        }
+        consumer.onLoss = { [self] in
+            held.removeAll()
+            ledger.noteDisconnectedConsumer()
+        }
+    }
+
+    private func acknowledge() {
+        guard let channel = consumer.channel, !isFinished else { return }
+        let due = ledger.newestConfirmed - min(ledger.newestConfirmed, UInt64(CheckedLoad.backlog))
+        // A number that was never sent would otherwise hold up those behind it.
+        while let (tag, number) = held.first, number <= due || order == .stop || !ledger.wasSent(number) {
+            held.popFirst()
+            ledger.deliver(number)
+            channel.ack(tag)
         }
     }
 
@@ -72,17 +99,21 @@ package final class CheckedLoad: @unchecked Sendable {
     ///
     /// - Parameters:
     ///   - checkpoint: the account to continue.
-    ///   - report: gets the totals ten times a second, and returns whether to go on.
+    ///   - report: gets the totals ten times a second, and returns how to go on.
     ///   - save: gets the account at the end.
     package static func run(
-        queue: LoadQueue, from checkpoint: Checkpoint?, report: (LoadTotals) throws -> Bool,
+        queue: LoadQueue, from checkpoint: Checkpoint?, report: (LoadTotals) throws -> Order,
         save: (Checkpoint) throws -> Void
     ) async throws {
         try await withEventLoop { eventLoop in
             let load = try CheckedLoad(queue: queue, from: checkpoint, eventLoop: eventLoop)
             eventLoop.execute { load.start() }
-            while try report(try await eventLoop.submit({ load.totals() }).get()) { try await pause(seconds: 0.1) }
-            eventLoop.execute { load.isStopping = true }
+            while true {
+                let order = try report(try await eventLoop.submit({ load.totals() }).get())
+                eventLoop.execute { load.order = order }
+                if order == .stop { break }
+                try await pause(seconds: order == .run ? 0.1 : 0.3)
+            }
             for _ in 0..<150 {
                 if try await eventLoop.submit({ load.ledger.isSettled }).get() { break }
                 try await pause(seconds: 0.02)
@@ -102,17 +133,19 @@ package final class CheckedLoad: @unchecked Sendable {
 
     private func totals() -> LoadTotals {
         let now = Instant.now()
-        gaps.measuredAt = now.nanoseconds / 1_000
+        // The totals of a paused load stay the same, so that nobody has to store them again.
+        if order != .pause { gaps.measuredAt = now.nanoseconds / 1_000 }
         var totals = ledger.totals(at: now)
         totals.gaps = gaps
         totals.serverBuild = serverBuild
+        (totals.publisherPort, totals.consumerPort) = (publisher.port, consumer.port)
         return totals
     }
 
     private func finish() -> (LoadTotals, Checkpoint) {
         isFinished = true
         var totals = totals()
-        totals.gaps = nil
+        (totals.gaps, totals.publisherPort, totals.consumerPort) = (nil, nil, nil)
         return (totals, Checkpoint(prefix: prefix, ledger: ledger.checkpoint))
     }
 
@@ -124,11 +157,14 @@ package final class CheckedLoad: @unchecked Sendable {
 
     private func tick() {
         guard !publisher.isClosed else { return }
-        eventLoop.scheduleTask(in: .milliseconds(Int64(1_000 / CheckedLoad.rate))) { self.tick() }
+        let period = order == .pause ? 100 : Int64(1_000 / CheckedLoad.rate)
+        eventLoop.scheduleTask(in: .milliseconds(period)) { self.tick() }
+        acknowledge()
         let now = Instant.now()
         // A message that is due while there is no connection waits too, so that the outage shows.
-        if !isStopping && ledger.hasCapacity && unconfirmed.count + toResend.count < CheckedLoad.window {
-            toResend.append(ledger.send(at: now))
+        if order == .run && ledger.hasCapacity && unconfirmed.count + toResend.count < CheckedLoad.window {
+            // The first messages fill the backlog at once.
+            for _ in 0..<(ledger.isSettled ? CheckedLoad.backlog : 1) { toResend.append(ledger.send(at: now)) }
         }
         if !toResend.isEmpty { gaps.sent(at: now.nanoseconds / 1_000) }
         guard let progress = lastProgress, let channel = publisher.channel, channel.isOpen else { return }

@@ -18,14 +18,35 @@ package struct LoadTotals: Codable, Equatable, Sendable {
     package var gaps: ConfirmGaps?
     /// The kind of build of the node that the publisher used last.
     package var serverBuild: String?
+    /// Nil for the load of an earlier release.
+    package var position: Position?
+    /// The ports of the nodes to which the clients are connected.
+    package var publisherPort: Int?
+    package var consumerPort: Int?
+
+    /// How far the account has come, in the numbers of the messages.
+    package struct Position: Codable, Equatable, Sendable {
+        package var newestConfirmed: UInt64
+        /// No message up to this one is pending.
+        package var checkedThrough: UInt64
+        /// The pending messages that a later one has overtaken.
+        package var overdue: UInt64
+    }
+
+    /// Whether all messages that were confirmed at an earlier time have been delivered or lost.
+    package func accounts(for earlier: LoadTotals) -> Bool {
+        guard let position, let before = earlier.position else { return pending == 0 }
+        return position.checkedThrough >= before.newestConfirmed
+    }
 
     package init() {}
 }
 
 /// Accounts for the numbered messages of one publisher. It keeps only those that are still on their way.
 package struct LoadLedger {
-    /// A confirmed message is lost once this many later ones have been delivered. At the load's rate that takes longer
-    /// than a queue keeps a message for a consumer on a silent node.
+    /// A message that a later one has overtaken is lost, unless a previous connection of the consumer may hold it. It
+    /// then counts as lost after this many later ones. At the load's rate that takes longer than a queue keeps a
+    /// message for a consumer on a silent node.
     package static let lossDistance: UInt64 = 18_000
     /// The number of messages on their way at which the publisher has to wait.
     package static let limit = 50_000
@@ -41,13 +62,19 @@ package struct LoadLedger {
 
     private struct Message {
         let sentAt: Instant
-        var isConfirmed = false
+        /// The first message that was sent after this one's confirm, and so is behind it in the queue.
+        var successor: UInt64?
         var isDelivered = false
+
+        var isConfirmed: Bool { successor != nil }
     }
 
     private var open: [UInt64: Message] = [:]
     private var counts = LoadTotals()
     private var newestDelivered: UInt64 = 0
+    package private(set) var newestConfirmed: UInt64 = 0
+    /// The next message at the time when the consumer last lost its connection.
+    private var lastDisconnection: UInt64?
     /// The longest wait in each of the last three seconds, the present one last.
     private var recentWaits: [UInt64] = [0, 0, 0]
     private var second: UInt64 = 0
@@ -58,9 +85,10 @@ package struct LoadLedger {
     /// The time since the checkpoint does not count as a wait.
     package init(_ checkpoint: Checkpoint, at now: Instant) {
         (counts, newestDelivered, next) = (checkpoint.counts, checkpoint.newestDelivered, checkpoint.next)
+        (newestConfirmed, lastDisconnection) = (next - 1, next)
         for number in checkpoint.unconfirmed.union(checkpoint.undelivered) {
             open[number] = Message(
-                sentAt: now, isConfirmed: !checkpoint.unconfirmed.contains(number),
+                sentAt: now, successor: checkpoint.unconfirmed.contains(number) ? nil : next,
                 isDelivered: !checkpoint.undelivered.contains(number))
         }
     }
@@ -73,6 +101,7 @@ package struct LoadLedger {
 
     package var unconfirmed: [UInt64] { open.filter { !$0.value.isConfirmed }.keys.sorted() }
     package var hasCapacity: Bool { open.count < LoadLedger.limit }
+    package func wasSent(_ number: UInt64) -> Bool { number < next }
     package var isSettled: Bool { open.isEmpty }
 
     /// Returns the number of a new message.
@@ -84,7 +113,8 @@ package struct LoadLedger {
 
     package mutating func confirm(_ number: UInt64, at now: Instant) {
         guard var message = open[number], !message.isConfirmed else { return }
-        message.isConfirmed = true
+        message.successor = next
+        newestConfirmed = max(newestConfirmed, number)
         counts.confirmed += 1
         noteWait(now - message.sentAt, at: now)
         open[number] = message.isDelivered ? nil : message
@@ -98,6 +128,8 @@ package struct LoadLedger {
         open[number] = message.isConfirmed ? nil : message
     }
 
+    package mutating func noteDisconnectedConsumer() { lastDisconnection = next }
+
     private mutating func noteWait(_ wait: Interval, at now: Instant) {
         let present = now.nanoseconds / 1_000_000_000
         for _ in 0..<min(present - min(present, second), 3) { recentWaits = recentWaits.dropFirst() + [0] }
@@ -110,10 +142,23 @@ package struct LoadLedger {
     package mutating func totals(at now: Instant) -> LoadTotals {
         let oldest = open.values.filter { !$0.isConfirmed }.map(\.sentAt).min()
         noteWait(oldest.map { now - $0 } ?? .zero, at: now)
-        let missing = open.filter(\.value.isConfirmed).keys
         var totals = counts
-        totals.lost = UInt64(missing.count { $0 + LoadLedger.lossDistance <= newestDelivered })
-        totals.pending = UInt64(missing.count) - totals.lost
+        var position = LoadTotals.Position(
+            newestConfirmed: newestConfirmed, checkedThrough: newestConfirmed, overdue: 0)
+        for (number, message) in open {
+            guard let successor = message.successor else { continue }
+            let isOvertaken = successor <= newestDelivered
+            let mayBeHeld =
+                lastDisconnection.map { min($0, number) + LoadLedger.lossDistance > newestDelivered } ?? false
+            if isOvertaken && !mayBeHeld {
+                totals.lost += 1
+                continue
+            }
+            totals.pending += 1
+            position.checkedThrough = min(position.checkedThrough, number - 1)
+            if isOvertaken { position.overdue += 1 }
+        }
+        totals.position = position
         totals.recentWait = recentWaits.max() ?? 0
         return totals
     }

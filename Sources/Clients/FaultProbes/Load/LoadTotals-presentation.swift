@@ -7,18 +7,39 @@ extension LoadTotals {
     package var recentWaitText: String { Interval.microseconds(recentWait).phrase }
     package var buildRemark: String? { ServerIdentity(build: serverBuild).buildRemark }
 
-    /// One sentence.
+    private var verdict: String { lost > 0 ? "lost" : pending > 0 ? "unknown" : "ok" }
+
+    /// The counts, and the verdict. It says "0 lost" only if no message is pending.
     package func account(isRunning: Bool) -> String {
-        let open = pending == 0 ? "" : " \(pending.grouped) \(isRunning ? "on their way" : "not delivered"),"
         let again = repeated == 0 ? "" : " (\(repeated.grouped) again)"
-        return "Messages: \(confirmed.grouped) confirmed, \(delivered.grouped) delivered\(again),\(open) "
-            + "\(lost.grouped) lost."
+        var parts = ["\(confirmed.grouped) confirmed", "\(delivered.grouped) delivered\(again)"]
+        if pending > 0 { parts.append("\(pending.grouped) \(isRunning ? "at risk" : "not delivered")") }
+        if let overdue = position?.overdue, overdue > 0, isRunning {
+            parts.append("of which \(overdue.grouped) are overdue")
+        }
+        if lost > 0 || pending == 0 { parts.append("\(lost.grouped) lost") }
+        let unknown = lost == 0 && pending > 0 ? " The verdict is unknown until those are delivered." : ""
+        return "Messages: \(parts.joined(separator: ", ")).\(unknown)"
+    }
+
+    /// What has become of the messages that were pending before a fault, or confirmed until just `after` it.
+    package func verdict(since before: LoadTotals, through after: LoadTotals) -> (text: String, isClean: Bool) {
+        let risk = "Confirmed messages at risk: \(before.pending.grouped)"
+        if lost > before.lost { return ("\(risk), and \((lost - before.lost).grouped) lost.", false) }
+        guard accounts(for: after) else {
+            return ("\(risk). The verdict is unknown, because some have not been delivered yet.", false)
+        }
+        return ("\(risk), all delivered, 0 lost.", true)
     }
 
     package func json(isRunning: Bool) -> String {
+        // Scripts wait until nothing is pending, so the backlog that is kept on purpose has a member of its own.
+        let backlog = isRunning && position != nil ? min(pending, UInt64(CheckedLoad.backlog)) : 0
         let document: JSON = [
-            "running": .bool(isRunning), "confirmed": .count(confirmed), "delivered": .count(delivered),
-            "pending": .count(pending), "lost": .count(lost), "repeated": .count(repeated),
+            "running": .bool(isRunning), "confirmed": .count(confirmed - backlog), "delivered": .count(delivered),
+            "backlog": .count(backlog), "pending": .count(pending - backlog), "lost": .count(lost),
+            "repeated": .count(repeated),
+            "verdict": .string(verdict),
             "longest_wait_ms": Interval.microseconds(longestWait).json,
             "recent_wait_ms": Interval.microseconds(recentWait).json,
             "server_build": serverBuild.map { .string($0) } ?? .null,

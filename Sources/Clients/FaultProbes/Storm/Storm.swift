@@ -73,9 +73,11 @@ package struct Storm: Sendable {
         let start = Instant.now()
         _ = try await crew.endRound()
         try await crew.beginTimeline(at: start)
-        while (Instant.now() - start).inSeconds < options.seconds {
+        var isOver = false
+        while !isOver {
             let round = plan.next()
             report.rounds += 1
+            report.atRisk = min(report.atRisk ?? .max, try await crew.messagesAtRisk())
             for fault in round.faults { say(fault.text, since: start) }
             let began = Instant.now() - start
             let played = try await play(round.faults, director, crew)
@@ -87,6 +89,8 @@ package struct Storm: Sendable {
             let downed = round.faults.reduce(Set<Int>()) { $0.union($1.downed(nodes: options.addresses.count)) }
             report.problems += try await director.restartExitedNodes(except: downed)
             try await pause(seconds: round.calm.inSeconds)
+            isOver = (Instant.now() - start).inSeconds >= options.seconds
+            if isOver { try await crew.awaitService() }
             let longest = try await crew.endRound()
             let made = zip(round.faults, played).filter { $1.wasMade }.map { $0.0.text }
             let names = made.isEmpty ? "skipped" : made.joined(separator: "; ")

@@ -13,6 +13,8 @@ final class StormBoard: @unchecked Sendable {
     var ledger: StormLedger
     /// Set while faults are injected.
     var timeline: StormTimeline?
+    /// At the end, the consumers of the backlog no longer keep it.
+    var isDraining = false
 
     init(run: UInt32, options: StormOptions) {
         let prefix = "storm-\(String(run, radix: 16))"
@@ -22,6 +24,7 @@ final class StormBoard: @unchecked Sendable {
         queues =
             (0..<options.queues).map { StormQueue(name: "\(prefix)-\($0)") }
             + options.features.map { StormQueue(name: "\(prefix)-\($0.rawValue)", feature: $0) } + streams
+            + [StormQueue(name: "\(prefix)-backlog", isBacklog: true)]
         deadLetters = "\(prefix)-dead"
         ledger = StormLedger(run: run, rules: queues.map { $0.feature?.rule ?? PlainRule() }, start: .now())
     }
@@ -49,6 +52,14 @@ struct StormQueue: Sendable {
     var isStream = false
     /// It is a stream whose messages expire.
     var hasRetention = false
+    /// Its consumers stay behind, so that every fault finds confirmed messages both ready and unacknowledged.
+    var isBacklog = false
+
+    /// The number of such messages, and how many of them each of the consumers holds.
+    static let backlog: UInt64 = 400
+    static let backlogPrefetch: UInt16 = 50
+    /// The most messages per second that pass through the backlog.
+    static let backlogRate = 200.0
 
     /// The queue where its messages are consumed.
     var end: String { feature == .transactions ? "\(name)-end" : name }
@@ -75,7 +86,7 @@ final class StormClients: @unchecked Sendable {
         self.options = options
         self.board = board
         self.eventLoop = eventLoop
-        // The queues with features and the streams follow the plain queues.
+        // The queues with features, the streams and the backlog follow the plain queues.
         let special = options.queues..<board.queues.count
         var publishers: [StormPublisher] = []
         for (number, queue) in ((0..<options.publishers).map { $0 % options.queues } + special).enumerated() {
@@ -131,6 +142,7 @@ final class StormClients: @unchecked Sendable {
         let flows = try await wait(on: eventLoop, seconds: 30) {
             self.publishers.allSatisfy { $0.count > 10 }
                 && self.board.ledger.confirmed > 100 && self.board.ledger.deliveries > 100
+                && self.board.ledger.confirmed(in: self.board.queues.count - 1) >= StormQueue.backlog
         }
         guard consume && flows else {
             let why = try await eventLoop.submit { self.clients.compactMap(\.lastError).first }.get()
@@ -145,6 +157,15 @@ final class StormClients: @unchecked Sendable {
 
     func endTimeline() async throws -> StormTimeline? {
         try await eventLoop.submit { self.board.timeline.take() }.get()
+    }
+
+    /// The confirmed messages that no consumer has acknowledged.
+    func messagesAtRisk() async throws -> UInt64 { try await eventLoop.submit { self.board.ledger.owed }.get() }
+
+    /// Waits until each queue has confirmed a message from now on, so that no outage is cut short.
+    func awaitService() async throws {
+        let now = Instant.now()
+        _ = try await wait(on: eventLoop, seconds: options.drainTimeout) { self.board.ledger.isServed(since: now) }
     }
 
     /// One client loses its connection.
@@ -166,7 +187,10 @@ final class StormClients: @unchecked Sendable {
     /// `drainTimeout` without progress. Returns the number of confirmed sends that are still unacknowledged.
     func drain() async throws -> UInt64 {
         let heaps = board.queues.indices.filter { board.queues[$0].feature?.needsBacklog == true }
-        try await eventLoop.submit { for stream in self.streams { stream.replayClient.start() } }.get()
+        try await eventLoop.submit {
+            self.board.isDraining = true
+            for stream in self.streams { stream.replayClient.start() }
+        }.get()
         try await buildBacklog(heaps)
         try await eventLoop.submit { for publisher in self.publishers { publisher.stop() } }.get()
         try await waitWhileItMoves { self.publishers.allSatisfy(\.isSettled) }

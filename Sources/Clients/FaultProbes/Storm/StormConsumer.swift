@@ -36,8 +36,13 @@ final class StormConsumer: @unchecked Sendable {
         self.queue = queue
         feature = board.queues[queue].feature
         prefetch =
-            feature?.hasNaps ?? false
-            ? StormFeature.nappersPrefetch : Self.prefetches[number % Self.prefetches.count]
+            if board.queues[queue].isBacklog {
+                StormQueue.backlogPrefetch
+            } else if feature?.hasNaps == true {
+                StormFeature.nappersPrefetch
+            } else {
+                Self.prefetches[number % Self.prefetches.count]
+            }
         acknowledgeEvery = Self.acknowledgeEvery[number % Self.acknowledgeEvery.count]
         random = SeededRandom(seed: options.seed &+ UInt64(number))
         subscription = StormSubscription(prefetch: prefetch)
@@ -71,6 +76,9 @@ final class StormConsumer: @unchecked Sendable {
         let stamp = board.stamp(of: delivery.body)
         let isRepeated = delivery.redelivered || feature == .transactions && StormCarrier.isRepeated(delivery)
         let send = board.ledger.deliver(stamp, queue: queue, consumer: number, redelivered: isRepeated, at: .now())
+        if let stamp, feature == nil, !board.queues[queue].isBacklog, !delivery.redelivered {
+            board.timeline?.recordDelivery(after: .now() - stamp.time)
+        }
         if let settled = subscription.deliver(send) { board.ledger.settle(settled) }
         if feature == .deliveryLimit, let send, DeliveryLimitRule.isPoison(send) {
             acknowledge()
@@ -78,7 +86,8 @@ final class StormConsumer: @unchecked Sendable {
             subscription.requeue(delivery.deliveryTag)
             return
         }
-        guard delivery.redelivered || !(feature?.hasReturns ?? true) || !random.oneIn(Self.returnOneIn) else {
+        let hasReturns = feature?.hasReturns ?? !board.queues[queue].isBacklog
+        guard delivery.redelivered || !hasReturns || !random.oneIn(Self.returnOneIn) else {
             acknowledge()
             channel.nack(delivery.deliveryTag)
             subscription.requeue(delivery.deliveryTag)
@@ -90,8 +99,12 @@ final class StormConsumer: @unchecked Sendable {
         if unacknowledged >= acknowledgeEvery && !isNapping { acknowledge() }
     }
 
-    /// With `hasNaps`, all consumers of the queue pause together for one second in every three.
+    /// With `hasNaps`, all consumers of the queue pause together for one second in every three. Those of the backlog
+    /// pause while it is not longer than it has to be.
     private var isNapping: Bool {
+        if board.queues[queue].isBacklog {
+            return !board.isDraining && board.ledger.owed(by: queue) < StormQueue.backlog + UInt64(unacknowledged)
+        }
         guard let feature, feature.hasNaps else { return false }
         return Instant.now().nanoseconds / 1_000_000_000 % 3 == 0
     }

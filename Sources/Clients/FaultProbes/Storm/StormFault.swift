@@ -28,12 +28,17 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     case corrupt
     /// A client loses its connection.
     case disconnect
+    /// A node falls silent, and loses what it had not synced.
+    case power
+    /// The same for all nodes at once.
+    case powerAll = "power-all"
 
     /// It needs a node's data on a file system of its own.
-    package var needsOwnDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk }
+    package var needsOwnDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk || isPowerCut }
+    package var isPowerCut: Bool { self == .power || self == .powerAll }
     package var isCut: Bool { self == .cutNode || self == .cutPair || self == .cutOneWay || self == .ring }
     /// Whether the fault is never combined with a second one.
-    var isAlone: Bool { self == .killAll || self == .ring || self == .corrupt }
+    var isAlone: Bool { self == .killAll || self == .powerAll || self == .ring || self == .corrupt }
 }
 
 package struct StormFault: Hashable, Sendable {
@@ -104,14 +109,16 @@ package struct StormFault: Hashable, Sendable {
                 .run([["Cluster/node", name, "start", "--no-wait"]]),
             ]
         case .disconnect: return []
+        case .power, .powerAll:
+            return [.run([["Chaos/cut-power", kind == .power ? name : "all", "--for", seconds, "--no-wait"]])]
         }
     }
 
     /// The nodes whose processes the fault terminates, in a cluster of `nodes` nodes.
     package func downed(nodes: Int) -> Set<Int> {
         switch kind {
-        case .kill, .stop, .corrupt: [node]
-        case .killAll: Set(1...nodes)
+        case .kill, .stop, .corrupt, .power: [node]
+        case .killAll, .powerAll: Set(1...nodes)
         default: []
         }
     }
@@ -130,6 +137,8 @@ package struct StormFault: Hashable, Sendable {
         case .stallDisk: "stall the disk of node \(node) \(time)"
         case .corrupt: "\(isAfterKill ? "kill" : "stop") node \(node), corrupt \(bytes.counted("byte")) and restart it"
         case .disconnect: "disconnect a client"
+        case .power: "cut the power of node \(node) \(time)"
+        case .powerAll: "cut the power of all nodes \(time)"
         }
     }
 

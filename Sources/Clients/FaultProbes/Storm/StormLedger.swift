@@ -38,9 +38,10 @@ package struct StormLedger: Sendable {
     private var rules: [any StormRule]
     private var gaps: [GapMeter]
     private var lastConfirms: [Instant?]
+    private var owedByQueue: [UInt64]
 
     /// Sends that are confirmed and not acked yet.
-    package private(set) var owed: UInt64 = 0
+    package var owed: UInt64 { owedByQueue.reduce(0, +) }
     package private(set) var deliveries: UInt64 = 0
     package private(set) var redeliveries: UInt64 = 0
     /// Sends that the broker refused.
@@ -69,6 +70,7 @@ package struct StormLedger: Sendable {
         self.start = start
         gaps = [GapMeter](repeating: GapMeter(), count: queues)
         lastConfirms = [Instant?](repeating: nil, count: queues)
+        owedByQueue = [UInt64](repeating: 0, count: queues)
     }
 
     // MARK: Publishers
@@ -90,7 +92,7 @@ package struct StormLedger: Sendable {
         guard connections[index].reconciliation.publishes.confirm(send.sequence) else { return }
         gaps[connections[index].queue].event(at: now)
         lastConfirms[connections[index].queue] = now
-        if !connections[index].acknowledged.contains(send.sequence) { owed += 1 }
+        if !connections[index].acknowledged.contains(send.sequence) { owedByQueue[connections[index].queue] += 1 }
     }
 
     package mutating func refuse(_ send: Send) { nacks += 1 }
@@ -154,7 +156,9 @@ package struct StormLedger: Sendable {
         let index = Int(send.connection)
         guard connections[index].acknowledged.insert(send.sequence) else { return }
         rules[connections[index].queue].acknowledge(send)
-        if connections[index].reconciliation.publishes.confirmed.contains(send.sequence) { owed -= 1 }
+        if connections[index].reconciliation.publishes.confirmed.contains(send.sequence) {
+            owedByQueue[connections[index].queue] -= 1
+        }
     }
 
     /// Excuses up to `count` confirmed sends to a stream, because that many offsets expired before anybody read them.
@@ -252,6 +256,14 @@ package struct StormLedger: Sendable {
     }
 
     package var confirmed: UInt64 { connections.reduce(0) { $0 + $1.reconciliation.publishes.confirmed.count } }
+
+    package func confirmed(in queue: Int) -> UInt64 {
+        connections.reduce(0) { $0 + ($1.queue == queue ? $1.reconciliation.publishes.confirmed.count : 0) }
+    }
+
+    package func owed(by queue: Int) -> UInt64 { owedByQueue[queue] }
+
+    package func isServed(since time: Instant) -> Bool { lastConfirms.allSatisfy { $0 ?? .zero > time } }
 
     /// The totals of all connections. A message that was requeued and never redelivered also counts as lost.
     package var integrity: Integrity {

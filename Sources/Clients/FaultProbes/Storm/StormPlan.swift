@@ -49,8 +49,8 @@ package struct StormPlan: Sendable {
         var fault = StormFault(kind: kind, node: node(sparing: spared), milliseconds: 0)
         switch kind {
         case .kill: fault.milliseconds = length(100, doublings: 6)
-        case .killAll: fault.milliseconds = length(100, doublings: 4)
-        case .stop: fault.milliseconds = length(100, doublings: 5)
+        case .killAll, .powerAll: fault.milliseconds = length(100, doublings: 4)
+        case .stop, .power: fault.milliseconds = length(100, doublings: 5)
         case .pause: fault.milliseconds = length(100, doublings: 7)
         case .cutNode, .ring: fault.milliseconds = length(200, doublings: 6)
         case .cutPair:

@@ -26,6 +26,8 @@ final class StormPublisher: @unchecked Sendable {
     let queue: Int
     private let window: Int
     private let perTick: Double
+    /// The messages that are sent at once, whatever the rate.
+    private let headStart: UInt64
     private let route: PublishRoute
     /// By level of priority; empty where messages have none.
     private let priorities: [Bytes]
@@ -61,7 +63,10 @@ final class StormPublisher: @unchecked Sendable {
         window = options.window
         let feature = board.queues[queue].feature
         let share = options.rate / Double(options.publishers + options.features.count + options.streams)
-        perTick = min(share, feature?.highestPublishRate ?? share) / Self.ticksPerSecond
+        let isBacklog = board.queues[queue].isBacklog
+        perTick =
+            min(share, isBacklog ? StormQueue.backlogRate : feature?.highestPublishRate ?? share) / Self.ticksPerSecond
+        headStart = isBacklog ? StormQueue.backlog : 0
         var properties = BasicProperties()
         properties.deliveryMode = 2
         route = try PublishRoute(routingKey: board.queues[queue].name, properties: properties)
@@ -120,8 +125,8 @@ final class StormPublisher: @unchecked Sendable {
             resends += 1
             write(message, on: connection, channel)
         }
-        while !isStopped && backlog.isEmpty && pending.count < window && allowance >= 1 {
-            allowance -= 1
+        while !isStopped && backlog.isEmpty && pending.count < window && (allowance >= 1 || count < headStart) {
+            allowance = max(0, allowance - 1)
             count += 1
             write(count - 1, on: connection, channel)
         }

@@ -14,7 +14,8 @@ extension StormReport {
         }
         return """
             \(server.name) lost none of \(messages.grouped) messages during \(storm), and the longest outage of a \
-            queue was \(longestOutage.phrase).
+            queue was \(longestOutage.phrase). At least \((atRisk ?? 0).grouped) confirmed messages were at risk in \
+            each fault.
             """
     }
 
@@ -63,7 +64,8 @@ extension StormReport {
                 + kinds.joined(separator: ", ") + ".",
             """
             The longest outage was on queue \(longestOutageQueue) and began at \(longestOutageAt.inSeconds.fixed(1)) \
-            s. Clients lost \(connectionsLost.counted("connection")).
+            s. The longest wait for a delivery was \((timeline?.longestDeliveryWait ?? .zero).phrase). Clients used \
+            all nodes, and lost \(connectionsLost.counted("connection")).
             """,
         ]
         if let remark = server.buildRemark { lines.append(remark) }

@@ -17,6 +17,8 @@ package struct StormReport: Sendable {
     package var messages: UInt64 = 0
     /// The counts. A message sent again on another connection counts as another one here, except in `resent`.
     package var integrity = Integrity()
+    /// The fewest confirmed and unacknowledged messages that a fault has met.
+    package var atRisk: UInt64?
     package var redeliveries: UInt64 = 0
     /// Deliveries that consumers requeued on purpose.
     package var returned: UInt64 = 0
@@ -91,7 +93,8 @@ package struct StormReport: Sendable {
                 "seconds": .rounded(longestOutage.inSeconds),
                 "queue": .count(longestOutageQueue), "at_seconds": .rounded(longestOutageAt.inSeconds),
             ],
-            "lost": .count(integrity.lost),
+            "longest_delivery_wait_ms": timeline?.longestDeliveryWait.json ?? .null,
+            "at_risk": .count(atRisk ?? 0), "lost": .count(integrity.lost),
             "duplicates_unexplained": .count(integrity.duplicatesUnexplained),
             "order_violations": .count(integrity.reordered), "acks_undone": .count(undone),
             "features": .array(options.features.map { .string($0.rawValue) }),

@@ -9,6 +9,8 @@ package struct StormTimeline: Sendable {
     private var width = Interval.milliseconds(100)
     private var buckets: [(count: UInt64, slowest: Interval)] = []
     private var latencies = Latencies()
+    /// From a send to its first delivery, in the queues whose consumers keep up.
+    private(set) var longestDeliveryWait = Interval.zero
 
     package init(start: Instant) { self.start = start }
 
@@ -20,6 +22,8 @@ package struct StormTimeline: Sendable {
         while buckets.count <= index { buckets.append((0, .zero)) }
         buckets[index] = (buckets[index].count + 1, max(buckets[index].slowest, latency))
     }
+
+    mutating func recordDelivery(after wait: Interval) { longestDeliveryWait = max(longestDeliveryWait, wait) }
 
     private mutating func coarsen() {
         if buckets.count % 2 == 1 { buckets.append((0, .zero)) }

@@ -18,6 +18,11 @@ package struct Healing {
             hasHealed = true
         }
         for line in try HeldFault.endAll(in: cluster) { say(line) }
+        for node in cluster.members where node.disk.isUnpowered {
+            try PowerCut([node]).restore()
+            say("Node \(node.number) has power again.")
+        }
+        if try SyncTime(cluster).end() { say("Ended the delay of the syncs.") }
         for node in cluster.members where node.disk.isMounted {
             if try node.disk.thaw() { say("The disk of node \(node.number) is thawed.") }
             try node.reclaimDisk()

@@ -1,7 +1,7 @@
 import Glibc
 import Primitives
 
-/// A file system that holds only one node's data, so that a fault can fill or freeze it and nothing else.
+/// A file system that holds only one node's data, so that a fault can fill, freeze or cut off nothing else.
 ///
 /// It is a loop-mounted ext4 image, unless the user has mounted a file system at the node's data directory.
 package struct OwnDisk {
@@ -14,7 +14,12 @@ package struct OwnDisk {
     private var ballast: String { node.data + "/.ballast" }
     /// Says that the disk may be frozen, which nobody but root can find out.
     private var frozenMarker: String { node.directory + "/frozen" }
+    /// Says that the file system has been shut down, and has to be mounted again.
+    private var unpoweredMarker: String { node.directory + "/unpowered" }
 
+    var isUnpowered: Bool { Files.exists(unpoweredMarker) }
+    /// Whether the user has mounted a file system in place of an image.
+    package var isUsers: Bool { isMounted && !hasImage }
     var hasImage: Bool { Files.exists(image) }
     /// Whether root has anything to undo.
     var isInUse: Bool { hasImage || [node.data, draftMount].contains(where: MountTable().isMountPoint) }
@@ -29,6 +34,10 @@ package struct OwnDisk {
 
     /// Nothing stays in the directory below, because a node that starts without the mount must find no older data.
     func mountWhileLocked() throws(LocalFailure) {
+        if isUnpowered && !node.isRunning {
+            try unmount()
+            try Files.remove(unpoweredMarker)
+        }
         guard hasImage, !isMounted else { return }
         try Privileges.requireRoot("a node's disk can be mounted")
         try Files.remove(node.data)
@@ -196,6 +205,15 @@ package struct OwnDisk {
         }
         unlink(frozenMarker)
         return result.status == 0
+    }
+
+    /// Loses all writes that were not synced, and fails all further ones until the node has exited.
+    func discardUnsynced() throws(LocalFailure) {
+        let tool = try Privileges.asRoot([Invocation.executable, "local", "shut-down-disk", node.data])
+        try whileMounted { () throws(LocalFailure) in
+            try Files.write("", to: unpoweredMarker)
+            try tool.run(to: "cut the power of node \(node.number)")
+        }
     }
 
     package var freeBytes: Int {

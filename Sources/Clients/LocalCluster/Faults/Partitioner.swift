@@ -1,13 +1,11 @@
-/// Cuts the network between nodes: with the kernel's packet filter if it may, and otherwise in the relay.
+/// Cuts the network between nodes: in the relay if they use it or the kernel's packet filter is out of reach.
 package struct Partitioner {
     private let cluster: Cluster
     package let usesRelay: Bool
 
-    /// - Parameter prefersRelay: use the relay if the nodes talk through it, even if only for the time being.
-    package init(_ cluster: Cluster, prefersRelay: Bool = false) {
+    package init(_ cluster: Cluster) {
         self.cluster = cluster
-        let mode = RelayControl(cluster).mode
-        usesRelay = mode.latency != nil || (prefersRelay && mode != .off) || !PacketFilter.isAvailable
+        usesRelay = RelayControl(cluster).mode != .off || !PacketFilter.isAvailable
     }
 
     /// Restarts the nodes if they do not use the relay yet and have to.

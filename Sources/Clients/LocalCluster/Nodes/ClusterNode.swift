@@ -92,7 +92,7 @@ package struct ClusterNode: Sendable {
         try Files.remove(removalFile)
         try Files.remove(endFile)
         try awaitRelease()
-        let settings = try RelayControl(cluster).settings(forStarting: self)
+        let settings = try RelayControl(cluster).settings(forStarting: self) + SyncTime(cluster).settings
         var server = Subprocess([cluster.executable, "server", "--config", configuration] + settings)
         server.environment = cluster.environmentOfNodes
         let id = try server.startDaemon(log: log)

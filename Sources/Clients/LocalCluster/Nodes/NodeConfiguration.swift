@@ -40,8 +40,9 @@ struct NodeConfiguration {
             refusals = ""
             return
         }
-        let settings = ["web_amqp.tcp.port=15678", "shards=1", "cluster.bind_port=1", "segment_size=8MiB"]
-            .flatMap { ["--set", $0] }
+        let settings = [
+            "web_amqp.tcp.port=15678", "shards=1", "cluster.bind_port=1", "segment_size=8MiB", "sync_delay_file=none",
+        ].flatMap { ["--set", $0] }
         let check = Subprocess([cluster.executable, "config", "check", "--config", "/dev/null"] + settings)
         refusals = (try? check.run())?.output ?? ""
     }

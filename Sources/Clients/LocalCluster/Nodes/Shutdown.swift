@@ -50,9 +50,23 @@ package struct Shutdown {
             try Files.remove(node.directory)
         }
         try RelayControl(cluster).delete()
-        try Files.remove(cluster.zoneCountFile)
-        try Files.remove(cluster.loadTotals)
-        try Files.remove(cluster.loadCheckpoint)
-        try Files.remove(ClusterSecrets(cluster).peerSecret)
+        let switches = LoadSwitches(cluster)
+        for file in [
+            cluster.zoneCountFile, cluster.loadTotals, cluster.loadCheckpoint, switches.pauseFile, switches.viewerFile,
+            ClusterSecrets(cluster).peerSecret,
+        ] { try Files.remove(file) }
+    }
+
+    /// Deletes all of the cluster's files, and its directory unless that has others.
+    ///
+    /// - Returns: whether the directory is gone.
+    package func erase() async throws(LocalFailure) -> Bool {
+        try await delete()
+        let secrets = ClusterSecrets(cluster)
+        for file in [secrets.certificate, secrets.key, cluster.report, cluster.load.log, cluster.ui.log] {
+            try Files.remove(file)
+        }
+        rmdir(Files.parent(of: secrets.key))
+        return rmdir(cluster.directory) == 0 || errno == ENOENT
     }
 }

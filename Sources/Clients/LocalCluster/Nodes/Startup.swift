@@ -122,8 +122,13 @@ package struct Startup {
     ///
     /// - Parameter former: the nodes that can turn out to have been removed. Any other that exits has failed.
     private func startMembers(of cluster: Cluster, former: Set<Int>) async throws(LocalFailure) {
-        try RelayControl(cluster).restartIfNeeded()
         let members = cluster.members
+        // The faults of a cluster that is down entirely are left over from before a reboot.
+        if !members.contains(where: \.isRunning) {
+            try RelayControl(cluster).removeAll()
+            try SyncTime(cluster).end()
+        }
+        try RelayControl(cluster).restartIfNeeded()
         for node in members where !node.isRunning { try node.launch() }
         for node in members where node.process?.isPaused == true {
             Output.warn("waiting for node \(node.number), which is paused; \(Invocation.chaos("heal")) resumes it")
@@ -213,9 +218,6 @@ extension Cluster {
         if let latency = RelayControl(self).mode.latency {
             let delay = latency > 0 ? ", which delays each message by \(latency) ms" : ""
             lines.append("The nodes talk through the relay\(delay).")
-        }
-        if self.ports.offset != 0 {
-            lines.append("Other warren commands find this cluster with WARREN_PORT_OFFSET=\(self.ports.offset).")
         }
         return lines + ["The cluster is ready."]
     }

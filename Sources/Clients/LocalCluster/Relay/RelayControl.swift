@@ -1,16 +1,13 @@
 import Glibc
 import Primitives
 
-/// Whether the nodes of a cluster talk through the relay.
+/// Whether the nodes of a cluster talk through the relay. A cluster keeps its mode until the user changes it.
 package enum RelayMode: Equatable, Sendable {
     case off
-    /// A fault has needed it. It goes when the cluster stops, and before other faults are measured.
-    case temporary
-    /// The user has asked for it. The latency is in milliseconds, in each direction.
-    case permanent(latency: UInt32)
+    /// The latency is in milliseconds, in each direction.
+    case on(latency: UInt32)
 
-    /// Nil unless the mode is permanent.
-    package var latency: UInt32? { if case .permanent(let latency) = self { latency } else { nil } }
+    package var latency: UInt32? { if case .on(let latency) = self { latency } else { nil } }
 }
 
 /// Starts and instructs a cluster's relay. All instructions are files, so a restarted relay finds them again.
@@ -57,18 +54,18 @@ package struct RelayControl {
     // MARK: The mode
 
     package var mode: RelayMode {
-        guard let text = Files.text(directory + "/mode") else { return .off }
-        return UInt32(text).map { .permanent(latency: $0) } ?? .temporary
+        // Release 0.3.0 may have written a word instead of the latency.
+        Files.text(directory + "/mode").map { .on(latency: UInt32($0) ?? 0) } ?? .off
     }
 
     /// A node follows the mode when it starts. A new latency applies at once.
     func setMode(_ mode: RelayMode) throws(LocalFailure) {
-        guard mode != .off else { return try Files.remove(directory + "/mode") }
+        guard let latency = mode.latency else { return try Files.remove(directory + "/mode") }
         guard NodeConfiguration(cluster).serverKnows(RelayControl.setting) else {
             throw .failed("the relay needs a newer release than \(cluster.executable)")
         }
         try Files.makeDirectory(directory)
-        try Files.write(mode.latency.map(String.init) ?? "temporary", to: directory + "/mode")
+        try Files.write("\(latency)", to: directory + "/mode")
         if process.isRunning { try reload() }
     }
 
@@ -92,14 +89,16 @@ package struct RelayControl {
     }
 
     /// Restarts the running nodes that do not follow the mode, one at a time.
-    func restartNodesForMode() async throws(LocalFailure) {
+    func restartNodesForMode(isQuiet: Bool = false) async throws(LocalFailure) {
         let isOn = mode != .off
         let nodes = cluster.members.filter { $0.isRunning && hasPort(of: $0) != isOn }
         guard !nodes.isEmpty else { return }
         if let paused = cluster.members.first(where: { $0.process?.isPaused == true }) {
             throw .failed("the relay needs a restart of the nodes, but node \(paused.number) is paused")
         }
-        Output.warn("restarting the nodes one at a time, \(isOn ? "so that they talk through" : "without") the relay")
+        let purpose =
+            isOn ? "with the relay, which stays until \(Invocation.local("up --no-relay"))" : "without the relay"
+        if !isQuiet { Output.warn("restarting the nodes one at a time \(purpose)") }
         let isWhole = cluster.members.count > 2 && cluster.members.allSatisfy(\.isRunning)
         for node in nodes {
             try node.stop()
@@ -110,15 +109,9 @@ package struct RelayControl {
     }
 
     /// Makes sure that all traffic between the nodes passes the relay.
-    package func insert() async throws(LocalFailure) {
-        if mode == .off { try setMode(.temporary) }
-        try await restartNodesForMode()
-    }
-
-    package func removeIfTemporary() async throws(LocalFailure) {
-        guard mode == .temporary else { return }
-        try setMode(.off)
-        try await restartNodesForMode()
+    package func insert(isQuiet: Bool = false) async throws(LocalFailure) {
+        if mode == .off { try setMode(.on(latency: 0)) }
+        try await restartNodesForMode(isQuiet: isQuiet)
     }
 
     /// - Returns: whether the relay had exited although nodes depend on it.
@@ -131,8 +124,8 @@ package struct RelayControl {
         return true
     }
 
-    /// For a cluster whose nodes no longer use the relay. Only a permanent mode is kept.
-    func stop() throws(LocalFailure) { try stop(keepingMode: mode.latency != nil) }
+    /// For a cluster whose nodes no longer use the relay. The mode is kept.
+    func stop() throws(LocalFailure) { try stop(keepingMode: true) }
 
     func delete() throws(LocalFailure) { try stop(keepingMode: false) }
 
@@ -173,6 +166,8 @@ package struct RelayControl {
 
     package func endDelay(of scope: NetworkScope) throws(LocalFailure) { try remove("delay \(scope.name)") }
 
+    package var hasDelays: Bool { ruleFiles.contains { $0.hasPrefix(file(ofRule: "delay ")) } }
+
     /// Ends all delays and losses, whatever their scopes.
     package func endDelays() throws(LocalFailure) {
         for rule in ruleFiles where rule.hasPrefix(file(ofRule: "delay ")) { try Files.remove(rule) }
@@ -193,6 +188,7 @@ package struct RelayControl {
     }
 
     /// - Returns: the number of rules.
+    @discardableResult
     func removeAll() throws(LocalFailure) -> Int {
         let files = ruleFiles
         for file in files { try Files.remove(file) }

@@ -114,7 +114,10 @@ package enum Privileges {
     }
 
     static func rootTool(_ name: String, _ arguments: [String], package: String) throws(LocalFailure) -> Subprocess {
-        let plain = try tool(name, arguments, package: package).arguments
+        try asRoot(tool(name, arguments, package: package).arguments)
+    }
+
+    static func asRoot(_ plain: [String]) throws(LocalFailure) -> Subprocess {
         var command = getuid() == 0 ? Subprocess(plain) : try tool("sudo", ["-n"] + plain, package: "sudo")
         command.keepsRoot = true
         return command

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import LocalCluster
 import ManagementClient
 import Primitives
 
@@ -139,10 +140,23 @@ struct NodeOptions: ParsableArguments {
 
 /// The nodes that a command addresses unless it is given others.
 enum DefaultNodes {
-    /// The number that is added to all default ports: `WARREN_PORT_OFFSET`.
-    static var portOffset: Int {
-        let offset = ProcessInfo.processInfo.environment["WARREN_PORT_OFFSET"].flatMap { Int($0) } ?? 0
-        return (0...30_000).contains(offset) ? offset : 0
+    private static let requestedOffset = ProcessInfo.processInfo.environment["WARREN_PORT_OFFSET"].flatMap { Int($0) }
+        .flatMap { Ports.offsets.contains($0) ? $0 : nil }
+    private static let localOffset = Cluster.running?.ports.offset
+
+    /// The number that is added to all default ports: `WARREN_PORT_OFFSET`, or else that of the running local cluster.
+    static var portOffset: Int { requestedOffset ?? localOffset ?? 0 }
+
+    /// Says which broker a command addresses, if the user could expect another.
+    static var remark: String? {
+        guard let localOffset, localOffset != 0 || requestedOffset != nil else { return nil }
+        guard let requestedOffset else {
+            guard Ports(offset: 0).isServing else { return nil }
+            return "using the local cluster at \(addresses[0]); to address the broker on port 15672, give --node"
+        }
+        guard requestedOffset != localOffset, isatty(STDERR_FILENO) == 1 else { return nil }
+        return
+            "WARREN_PORT_OFFSET is \(requestedOffset), so this is not the local cluster, whose offset is \(localOffset)"
     }
 
     /// The management addresses of a local cluster of the default size, three nodes.
@@ -195,6 +209,7 @@ extension NodeCommand {
     private func makeClient() throws -> ManagementClient {
         let named = try connection.namedNodes(concernsOneNode: concernsOneNode)
         let stored = try connection.passwordFromEnvironment()
+        if named == nil, let remark = DefaultNodes.remark { complain(remark) }
         // Outside a local cluster, the further default ports may belong to another broker.
         let local = concernsOneNode || stored != nil ? Array(DefaultNodes.addresses.prefix(1)) : DefaultNodes.addresses
         let reportSilence: @Sendable ([NodeAddress]) -> Void = { nodes in

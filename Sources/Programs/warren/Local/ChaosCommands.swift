@@ -5,10 +5,11 @@ import LocalCluster
 struct ChaosCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "chaos", abstract: "Injects faults into the local cluster, and heals them.",
-        discussion: "Only the faults slow-disk and fill-disk need root. 'warren local up' starts the cluster.",
+        discussion: "Only slow-disk, fill-disk and cut-power need root. 'warren local up' starts the cluster.",
         subcommands: [
             KillLeader.self, KillNode.self, KillZone.self, PauseNode.self, PartitionCommand.self, DelayCommand.self,
-            SlowDiskCommand.self, FillDiskCommand.self, CorruptCommand.self, Heal.self, ChaosRunCommand.self,
+            SlowDiskCommand.self, FillDiskCommand.self, CutPowerCommand.self, CorruptCommand.self, Heal.self,
+            ChaosRunCommand.self,
             PrepareFaultCommand.self, HoldFaultCommand.self,
         ])
 
@@ -20,11 +21,12 @@ struct ChaosCommands: AsyncParsableCommand {
         func run(on cluster: Cluster) async throws {
             let node = try await cluster.leader(of: queue.name, vhost: queue.vhost)
             let id = try node.requireProcessID()
+            let before = LocalLoad(cluster).totalsBeforeFault
             try node.kill(isFault: true)
             Output.say(
                 "Killed node \(node.number) (pid \(id)), the leader of queue '\(queue.name)'. "
                     + "\(Invocation.chaos("heal")) restarts it.")
-            if let effect = LocalLoad(cluster).describeRecovery() { Output.say(effect) }
+            LocalLoad(cluster).reportRecovery(since: before)
         }
     }
 
@@ -39,9 +41,10 @@ struct ChaosCommands: AsyncParsableCommand {
                 node == "random" ? cluster.members.filter(\.isRunning).randomElement() : try cluster.member(named: node)
             guard let node = chosen else { throw LocalFailure.failed("no node is running") }
             guard let id = node.processID else { return Output.say("Node \(node.number) is already down.") }
+            let before = LocalLoad(cluster).totalsBeforeFault
             try node.kill(isFault: true)
             Output.say("Killed node \(node.number) (pid \(id)). \(Invocation.chaos("heal")) restarts it.")
-            if let effect = LocalLoad(cluster).describeRecovery() { Output.say(effect) }
+            LocalLoad(cluster).reportRecovery(since: before)
         }
     }
 
@@ -57,11 +60,12 @@ struct ChaosCommands: AsyncParsableCommand {
             let zone = try cluster.zone(named: zone)
             let running = zone.nodes.filter(\.isRunning).map { "\($0.number)" }
             guard !running.isEmpty else { return Output.say("All nodes of \(zone.name) are already down.") }
+            let before = LocalLoad(cluster).totalsBeforeFault
             try zone.armKill()()
             Output.say(
                 "Killed \(zone.name) (\(running.count == 1 ? "node" : "nodes") \(running.joined(separator: ", "))). "
                     + "\(Invocation.chaos("heal")) restarts it.")
-            if let effect = LocalLoad(cluster).describeRecovery() { Output.say(effect) }
+            LocalLoad(cluster).reportRecovery(since: before)
         }
     }
 
@@ -73,7 +77,7 @@ struct ChaosCommands: AsyncParsableCommand {
         @Argument(help: "The node's number.")
         var node: String
 
-        @Option(name: .customLong("for"), help: "How long the pause lasts.")
+        @Option(name: .customLong("for"), help: "How many seconds the pause lasts. A unit may follow, as in 500ms.")
         var seconds: Seconds
 
         func run(on cluster: Cluster) async throws {

@@ -1,4 +1,5 @@
 import ArgumentParser
+import Bench
 import FaultProbes
 import Foundation
 import LocalCluster
@@ -21,13 +22,14 @@ struct ChaosRunCommand: AsyncParsableCommand {
     private static let defaultFaults: [StormFaultKind] = [.kill, .stop, .pause, .cutNode, .cutPair, .cutOneWay]
 
     @Option(
+        name: [.customLong("faults"), .customLong("fault")],
         help: ArgumentHelp(
             """
             Faults to inject (default: \(defaultFaults.map(\.rawValue).joined(separator: ", "))), or 'none'. The \
-            others are kill-all, ring and corrupt, and for root fill-disk, slow-disk and stall-disk. \
+            others are kill-all, ring and corrupt, and for root fill-disk, slow-disk, stall-disk, power and power-all. \
             'partition' stands for the three cuts.
             """, valueName: "kind[,kind…]"))
-    var faults: String?
+    var faults: FaultList?
 
     @Option(help: "Seed that determines the sequence of faults. (default: random)")
     var seed: UInt64?
@@ -35,10 +37,14 @@ struct ChaosRunCommand: AsyncParsableCommand {
     @Option(help: "Number of nodes, from 3 to 31.")
     var nodes = 3
 
-    @Option(help: ArgumentHelp("Time without a fault before each one.", valueName: "seconds"))
+    @Option(
+        help: ArgumentHelp("Time without a fault before each one.", valueName: "seconds"),
+        transform: DurationArgument.seconds)
     var calm = 2.0
 
-    @Option(help: ArgumentHelp("Delay everything between two nodes in each direction.", valueName: "milliseconds"))
+    @Option(
+        help: ArgumentHelp("Delay everything between two nodes in each direction.", valueName: "milliseconds"),
+        transform: DurationArgument.wholeMilliseconds)
     var latency: UInt32?
 
     @Option(help: ArgumentHelp("Append the lines of this file to every node's configuration.", valueName: "file"))
@@ -53,10 +59,14 @@ struct ChaosRunCommand: AsyncParsableCommand {
     @Argument(parsing: .postTerminator, help: "The command and its arguments, after --.")
     var command: [String] = []
 
-    private var kinds: [StormFaultKind]? {
+    private func kinds() throws -> [StormFaultKind] {
         guard let faults else { return ChaosRunCommand.defaultFaults }
-        let names = faults.replacing("partition", with: "cut-node,cut-pair,cut-one-way")
-        return faults == "none" ? [] : StormFaults(argument: names)?.kinds
+        let offered = StormFaultKind.allCases.filter { $0 != .disconnect }
+        guard !faults.isAll else {
+            let hasRoot = Privileges.hasRoot
+            return offered.filter { (hasRoot || !$0.needsOwnDisk) && ($0 != .ring || (4...5).contains(nodes)) }
+        }
+        return faults.isNone ? [] : try validating { try faults.stormKinds(among: offered) }
     }
 
     func validate() throws {
@@ -66,19 +76,17 @@ struct ChaosRunCommand: AsyncParsableCommand {
         }
         guard (0...86_400).contains(calm) else { throw ValidationError("--calm must be from 0 to 86400 seconds.") }
         guard latency ?? 0 <= 400 else { throw ValidationError("--latency must be from 0 to 400 milliseconds.") }
-        guard let kinds, !kinds.contains(.disconnect), !kinds.isEmpty || faults == "none" else {
-            let names = StormFaultKind.allCases.filter { $0 != .disconnect }.map(\.rawValue).joined(separator: ", ")
-            throw ValidationError("--faults takes 'none', or any of \(names) and partition.")
-        }
-        guard !kinds.contains(.ring) || (4...5).contains(nodes) else {
+        guard try !kinds().contains(.ring) || (4...5).contains(nodes) else {
             throw ValidationError("The fault 'ring' needs --nodes 4 or 5.")
         }
     }
 
     func run() async throws {
         let status = try await reportingLocalFailures {
-            let kinds = kinds ?? []
-            if kinds.contains(where: \.needsOwnDisk) { try Privileges.requireRoot("disks can be filled or frozen") }
+            let kinds = try kinds()
+            if kinds.contains(where: \.needsOwnDisk) {
+                try Privileges.requireRoot("disks can be filled, frozen or cut off")
+            }
             Interruption.trap()
             let cluster = try Cluster.temporary(nodes: nodes)
             cluster.exportForProbe()
@@ -100,7 +108,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         startup.size = nodes
         startup.extraFile = config
         if relay || latency != nil || kinds.contains(where: \.isCut) && Partitioner(cluster).usesRelay {
-            startup.relay = .permanent(latency: latency ?? 0)
+            startup.relay = .on(latency: latency ?? 0)
         }
         _ = try await startup.run(on: cluster)
         for node in cluster.members where kinds.contains(where: \.needsOwnDisk) { try await node.disk.create() }

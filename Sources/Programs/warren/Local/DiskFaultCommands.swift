@@ -16,17 +16,21 @@ struct SlowDiskCommand: LocalSubcommand {
     @Argument(help: "The node's number.")
     var node: String
 
-    @Option(name: .customLong("for"), help: "How long the fault lasts. Ctrl-C ends it earlier.")
+    @Option(name: .customLong("for"), help: "How many seconds the fault lasts. Ctrl-C ends it earlier.")
     var seconds: Seconds?
 
     @Flag(help: "Freeze the disk once, for the whole time.")
     var stall = false
 
-    @Option(help: ArgumentHelp("The length of each freeze.", valueName: "milliseconds"))
-    var freeze: UInt64 = 40
+    @Option(
+        help: ArgumentHelp("The length of each freeze.", valueName: "milliseconds"),
+        transform: DurationArgument.wholeMilliseconds)
+    var freeze: UInt32 = 40
 
-    @Option(help: ArgumentHelp("The time from the start of one freeze to that of the next.", valueName: "milliseconds"))
-    var every: UInt64 = 60
+    @Option(
+        help: ArgumentHelp("The time from the start of one freeze to that of the next.", valueName: "milliseconds"),
+        transform: DurationArgument.wholeMilliseconds)
+    var every: UInt32 = 60
 
     @Flag(help: "Only move the data, so that a later fault does not restart the node.")
     var prepare = false
@@ -58,9 +62,9 @@ struct SlowDiskCommand: LocalSubcommand {
                 try node.disk.freeze()
                 freezes += 1
                 if stall { Output.say("Node \(node.number): its disk stalls for \(seconds) s.") }
-                try Interruption.wait(stall ? seconds.interval : .milliseconds(freeze))
+                try Interruption.wait(stall ? seconds.interval : .milliseconds(UInt64(freeze)))
                 try node.disk.thaw()
-                if !stall { try Interruption.wait(.milliseconds(every - freeze)) }
+                if !stall { try Interruption.wait(.milliseconds(UInt64(every - freeze))) }
             } while fault.elapsed < seconds.interval
         } cleanUp: { fault in
             try node.disk.thaw()
@@ -77,7 +81,7 @@ struct FillDiskCommand: LocalSubcommand {
     @Argument(help: "The node's number.")
     var node: String
 
-    @Option(name: .customLong("for"), help: "How long the fault lasts. Ctrl-C ends it earlier.")
+    @Option(name: .customLong("for"), help: "How many seconds the fault lasts. Ctrl-C ends it earlier.")
     var seconds: Seconds
 
     func run(on cluster: Cluster) async throws {
@@ -107,6 +111,68 @@ struct FillDiskCommand: LocalSubcommand {
             )
         }
     }
+}
+
+struct CutPowerCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "cut-power",
+        abstract: "Cuts the power of one node or all, and starts them again. Needs root.",
+        discussion: """
+            A node falls silent without closing its connections, and its disk loses all that was not synced. If the \
+            load is on, the command then waits for the messages that were at risk. The exit status is 1 if one is \
+            missing, or if a node does not start.
+
+            \(ownDiskNote)
+            """)
+
+    @Argument(help: "The node's number, or 'all'.")
+    var node: String
+
+    @Option(name: .customLong("for"), help: "How many seconds the power stays off. Ctrl-C ends that earlier.")
+    var seconds: Seconds?
+
+    @Flag(help: "Return once the nodes have been started, without waiting until they are ready.")
+    var noWait = false
+
+    func run(on cluster: Cluster) async throws {
+        let nodes = node == "all" ? try cluster.requireMembers().filter(\.isRunning) : [try cluster.member(named: node)]
+        let cut = PowerCut(nodes)
+        try cut.check()
+        guard nodes.contains(where: \.isRunning) else {
+            throw LocalFailure.failed(node == "all" ? "no node is running" : "node \(nodes[0].number) is not running")
+        }
+        try await cut.prepare()
+        let load = LocalLoad(cluster)
+        let before = load.totalsBeforeFault
+        let victims = node == "all" ? "all nodes" : "node \(nodes[0].number)"
+        try HeldFault.hold("cut-power", in: cluster) { _ in
+            try cut.strike()
+            Output.say("Cut the power of \(victims).")
+            try Interruption.wait(seconds?.interval ?? .zero)
+        } cleanUp: { _ in
+            try cut.restore()
+            for node in nodes { try node.launch() }
+        }
+        guard !noWait else { return }
+        let members = cluster.members
+        guard 2 * members.count(where: \.isRunning) > members.count else {
+            return Output.say("Started \(victims) again, but a majority of the nodes is still down.")
+        }
+        for node in nodes { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }
+        Output.say("Started \(victims) again.")
+        guard load.reportRecovery(since: before, within: .seconds(30)) else { throw ExitCode.failure }
+    }
+}
+
+/// The step of a power cut that needs root.
+struct ShutDownDiskCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "shut-down-disk", abstract: "Discards the unsynced writes of a node's image.", shouldDisplay: false
+    )
+
+    @Argument var directory: String
+
+    func run() async throws { try await reportingLocalFailures { try PowerCut.shutDownFileSystem(at: directory) } }
 }
 
 struct CorruptCommand: LocalSubcommand {

@@ -7,8 +7,11 @@ struct LoadCommand: LocalSubcommand {
         commandName: "load", abstract: "Switches a light, checked load on or off, or shows what it has seen.",
         discussion: """
             The load publishes \(CheckedLoad.rate) persistent messages per second to the queue '\(LocalLoad.queue)', \
-            consumes them, and compares the confirmed messages with the delivered ones. The exit status of off and \
-            status is 1 if a confirmed message is missing.
+            consumes them, and compares the confirmed messages with the delivered ones. The consumer stays \
+            \(CheckedLoad.backlog) messages behind, so that these are at risk in every fault. Only off, which waits \
+            for them, gives a final verdict. The exit status of off and status is 1 if a confirmed message is missing.
+
+            A load that the demo or the UI has started ends when nobody has looked at it for ten minutes.
 
             A message is delivered again if its acknowledgement was lost, or if the publisher has resent it for lack \
             of a confirm. In a long outage, it resends up to 1,000 messages on every new connection. The load \
@@ -31,7 +34,8 @@ struct LoadCommand: LocalSubcommand {
     func run(on cluster: Cluster) async throws {
         let load = LocalLoad(cluster)
         guard !serve else { return try await load.serve() }
-        if action == .on { try load.start() }
+        load.switches.noteViewer()
+        if action == .on { try load.start(needsViewer: false) }
         if action == .off { try cluster.load.stop() }
         let isOn = cluster.load.isRunning
         guard let totals = load.totals else {
@@ -43,7 +47,8 @@ struct LoadCommand: LocalSubcommand {
             Output.say(
                 "The load is on: \(CheckedLoad.rate) messages per second through the queue '\(LocalLoad.queue)'.")
         } else {
-            Output.say("The load is \(isOn ? "on" : "off"). \(totals.account(isRunning: isOn))")
+            let state = !isOn ? "off" : load.switches.isPaused ? "paused" : "on"
+            Output.say("The load is \(state). \(totals.account(isRunning: isOn))")
             let recent = isOn ? ", and \(totals.recentWaitText) in the last two seconds" : ""
             Output.say("The longest wait for a confirm was \(totals.longestWaitText)\(recent).")
             if let remark = totals.buildRemark { Output.say(remark) }

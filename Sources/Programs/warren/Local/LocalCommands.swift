@@ -12,7 +12,7 @@ struct LocalCommands: AsyncParsableCommand {
             """,
         subcommands: [
             Up.self, Down.self, Status.self, Node.self, Leader.self, RollingRestart.self, LoadCommand.self,
-            UICommand.self, Members.self, RelayCommand.self, ReapCommand.self, RunAs.self,
+            UICommand.self, Members.self, RelayCommand.self, ReapCommand.self, ShutDownDiskCommand.self, RunAs.self,
         ])
 
     struct Up: LocalSubcommand {
@@ -43,7 +43,7 @@ struct LocalCommands: AsyncParsableCommand {
         @Option(
             help: ArgumentHelp(
                 "Delay everything between two nodes by this time in each direction. Implies --relay.",
-                valueName: "milliseconds"))
+                valueName: "milliseconds"), transform: DurationArgument.wholeMilliseconds)
         var latency: UInt32?
 
         func validate() throws {
@@ -64,7 +64,7 @@ struct LocalCommands: AsyncParsableCommand {
             startup.isFresh = fresh
             startup.extraFile = config
             if relay == false { startup.relay = .off }
-            if relay == true || latency != nil { startup.relay = .permanent(latency: latency ?? 0) }
+            if relay == true || latency != nil { startup.relay = .on(latency: latency ?? 0) }
             try await startup.run(on: cluster).summary.forEach(Output.say)
             Output.say("\(Invocation.local("ui")) shows failovers in a browser.")
         }
@@ -74,7 +74,18 @@ struct LocalCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Ends all faults and stops the nodes. Their data is kept for the next start.")
 
+        @Flag(help: "Delete the cluster: its data, logs, certificate and report.")
+        var delete = false
+
         func run(on cluster: Cluster) async throws {
+            if delete {
+                guard !cluster.members.isEmpty else {
+                    return Output.say("There is no cluster in \(cluster.directory).")
+                }
+                let isGone = try await Shutdown(cluster).erase()
+                return Output.say(
+                    "Deleted the cluster" + (isGone ? "." : "; \(cluster.directory) still has other files."))
+            }
             let running = cluster.members.count(where: \.isRunning)
             try await Shutdown(cluster).stop()
             guard Invocation.script == nil else { return }

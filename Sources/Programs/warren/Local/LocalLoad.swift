@@ -1,4 +1,5 @@
 import AMQPClient
+import Bench
 import FaultProbes
 import Foundation
 import LocalCluster
@@ -35,8 +36,14 @@ struct LocalLoad {
         try await LocalLoad.queue(through: nodes).declare()
     }
 
+    var switches: LoadSwitches { LoadSwitches(cluster) }
+
     /// Starts the process unless it is running. While the UI shows the account, the new process continues it.
-    func launch() throws {
+    ///
+    /// - Parameter needsViewer: the load ends when nobody has looked at it for ten minutes.
+    func launch(needsViewer: Bool) throws {
+        try switches.resume()
+        if !needsViewer || !cluster.load.isRunning { try switches.requireViewer(needsViewer) }
         guard !cluster.load.isRunning else { return }
         if !cluster.ui.isRunning { try Files.remove(cluster.loadCheckpoint) }
         if !Files.exists(cluster.loadCheckpoint) { try Files.remove(file) }
@@ -44,12 +51,12 @@ struct LocalLoad {
     }
 
     /// Returns once a message has been delivered.
-    func start() throws {
-        guard !cluster.load.isRunning else { return }
+    func start(needsViewer: Bool) throws {
+        guard !cluster.load.isRunning else { return try launch(needsViewer: needsViewer) }
         guard try cluster.requireMembers().contains(where: \.isRunning) else {
             throw LocalFailure.failed("no node is running; start them with \(Invocation.local("up"))")
         }
-        try launch()
+        try launch(needsViewer: needsViewer)
         let before = totals?.delivered ?? 0
         Interruption.poll(for: .seconds(20)) { totals?.delivered ?? 0 > before || !cluster.load.isRunning }
         guard totals?.delivered ?? 0 == before else { return }
@@ -65,10 +72,13 @@ struct LocalLoad {
         let checkpoint: CheckedLoad.Checkpoint? = read(cluster.loadCheckpoint)
         // If this process is killed, the next one must not use the same message numbers again.
         try Files.remove(cluster.loadCheckpoint)
+        var written: LoadTotals?
         try await CheckedLoad.run(queue: queue, from: checkpoint) { totals in
-            guard cluster.load.isThisProcess else { return false }
-            try write(totals, to: file)
-            return Interruption.take() == nil
+            guard cluster.load.isThisProcess else { return .stop }
+            if totals != written { try write(totals, to: file) }
+            written = totals
+            guard Interruption.take() == nil, !switches.isUnwatched else { return .stop }
+            return switches.isPaused ? .pause : .run
         } save: {
             if cluster.load.isThisProcess { try write($0, to: cluster.loadCheckpoint) }
         }
@@ -88,14 +98,40 @@ struct LocalLoad {
         }
     }
 
-    /// Waits until the load is served again after a fault that has just begun, and says how that went.
-    func describeRecovery() -> String? {
-        guard cluster.load.isRunning, let before = totals else { return nil }
+    /// Pauses the load while a measurement runs, and says so.
+    func pausing<Value>(_ measurement: () async throws -> Value) async throws -> Value {
+        guard cluster.load.isRunning, !switches.isPaused else { return try await measurement() }
+        try switches.pause()
+        Output.warn("the load of '\(Invocation.local("load"))' pauses during the measurement")
+        defer { try? switches.resume() }
+        return try await measurement()
+    }
+
+    /// Nil unless the load is publishing.
+    var totalsBeforeFault: LoadTotals? {
+        switches.noteViewer()
+        return cluster.load.isRunning && !switches.isPaused ? totals : nil
+    }
+
+    /// Waits until the load is served again after a fault and has accounted for the messages that were at risk, and
+    /// says how that went.
+    ///
+    /// - Returns: false if one of these messages is lost or still missing.
+    @discardableResult
+    func reportRecovery(since before: LoadTotals?, within limit: Interval = .seconds(5)) -> Bool {
+        guard let before else { return true }
         // The totals file is up to 100 ms old, so its next increase may include confirms from before the fault.
-        let enough = before.confirmed + UInt64(CheckedLoad.rate / 2)
-        let isServed = Interruption.poll(for: .seconds(5)) { totals?.confirmed ?? 0 >= enough }
-        guard isServed, let after = totals else { return "The load has had no confirms for 5 s." }
-        let wait = "The load waited at most \(after.recentWaitText) for a confirm. \(after.account(isRunning: true))"
-        return [wait, after.buildRemark].compactMap(\.self).joined(separator: "\n")
+        let present = totals ?? before
+        let enough = present.confirmed + UInt64(CheckedLoad.rate / 2)
+        guard Interruption.poll(for: limit, until: { totals?.confirmed ?? 0 >= enough }), let served = totals else {
+            let verdict = present.verdict(since: before, through: present)
+            Output.say("The load has had no confirms for \(limit.inSeconds.fixed(0)) s. \(verdict.text)")
+            return false
+        }
+        Interruption.poll(for: limit) { totals?.accounts(for: present) == true }
+        let verdict = (totals ?? served).verdict(since: before, through: present)
+        Output.say("The load waited at most \(served.recentWaitText) for a confirm. \(verdict.text)")
+        if let remark = served.buildRemark { Output.say(remark) }
+        return verdict.isClean
     }
 }

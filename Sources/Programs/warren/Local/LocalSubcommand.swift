@@ -1,7 +1,6 @@
 import ArgumentParser
 import Glibc
 import LocalCluster
-import Primitives
 
 /// A command that acts on the local cluster. Exit codes: 0 done, 1 it could not act, 64 usage, and 128 plus the number
 /// of the signal that interrupted it.
@@ -22,18 +21,5 @@ func reportingLocalFailures<Value>(_ body: () async throws -> Value) async throw
     } catch let error as LocalFailure {
         Output.report(error)
         throw ExitCode.failure
-    }
-}
-
-/// The duration of a fault.
-struct Seconds: ExpressibleByArgument, CustomStringConvertible {
-    let interval: Interval
-    /// The argument as the user typed it.
-    let description: String
-
-    init?(argument: String) {
-        guard let value = Double(argument), (0.001..<1e10).contains(value) else { return nil }
-        interval = Interval(nanoseconds: UInt64(value * 1e9))
-        description = argument
     }
 }

@@ -14,7 +14,8 @@ struct NetworkFaultOptions: ParsableArguments {
     var oneWay: NetworkScope.TrafficDirection?
 
     @Option(
-        name: .customLong("for"), help: "Heal after this time, or on Ctrl-C. By default it lasts until you heal it.")
+        name: .customLong("for"),
+        help: "Heal after this many seconds, or on Ctrl-C. By default it lasts until you heal it.")
     var seconds: Seconds?
 
     /// - Parameter whole: the word that stands for the whole cluster.
@@ -52,8 +53,8 @@ struct PartitionCommand: LocalSubcommand {
     static let configuration = CommandConfiguration(
         commandName: "partition", abstract: "Cuts a node off from its peers. Clients can still reach it.",
         discussion: """
-            Root uses the kernel's packet filter. Other users, and clusters with --relay or a running UI, use the \
-            relay. If the nodes do not talk through it yet, they are first restarted one at a time.
+            If the nodes talk through the relay, the cut is made there. Otherwise root uses the kernel's packet \
+            filter, and for other users the nodes are first restarted one at a time with the relay.
 
             In a ring, each node reaches only its two neighbours, so that every node sees a different majority. It \
             needs four or five nodes.
@@ -66,8 +67,7 @@ struct PartitionCommand: LocalSubcommand {
 
     func run(on cluster: Cluster) async throws {
         let scope = try await options.scope(of: node, whole: "ring", in: cluster)
-        // The UI can end a cut in the relay connection by connection, and without root.
-        let partitioner = Partitioner(cluster, prefersRelay: cluster.ui.isRunning)
+        let partitioner = Partitioner(cluster)
         try await partitioner.prepare()
         try options.inject("partition", in: cluster, scope.cut + (partitioner.usesRelay ? " in the relay" : "")) {
             try partitioner.cut(scope)
@@ -89,10 +89,14 @@ struct DelayCommand: LocalSubcommand {
     @Argument(help: "The node's number, or 'all'.")
     var node: String
 
-    @Option(help: ArgumentHelp("The delay in each direction.", valueName: "milliseconds"))
+    @Option(
+        help: ArgumentHelp("The delay in each direction.", valueName: "milliseconds"),
+        transform: DurationArgument.wholeMilliseconds)
     var by: UInt32 = 0
 
-    @Option(help: ArgumentHelp("Vary each delay by up to this much, up or down.", valueName: "milliseconds"))
+    @Option(
+        help: ArgumentHelp("Vary each delay by up to this much, up or down.", valueName: "milliseconds"),
+        transform: DurationArgument.wholeMilliseconds)
     var jitter: UInt32 = 0
 
     @Option(help: ArgumentHelp("The share of packets that are lost.", valueName: "percent"))

@@ -1,23 +1,40 @@
 import ArgumentParser
 import FaultProbes
 import LocalCluster
+import Primitives
 
 /// The local cluster while `warren failover` or `warren storm` measures it.
 struct ProbedCluster {
+    /// What the user has asked to add for the time of the measurement.
+    struct Conditions {
+        /// Milliseconds in each direction.
+        var latency: UInt32 = 0
+        var syncTime = Interval.zero
+    }
+
     private let cluster: Cluster
+    private let conditions: Conditions
     private let members: [ClusterNode]
     /// The nodes that had their own file systems before the measurement, and keep them afterwards.
     private let hadOwnDisk: Set<Int>
 
-    /// Heals the cluster and starts all of its nodes.
-    init() async throws {
+    /// Heals the cluster and starts all of its nodes. It keeps the relay that the cluster has, and adds one only if a
+    /// delay or a partition is impossible without.
+    init(hasCuts: Bool, conditions: Conditions = Conditions()) async throws {
         let cluster = try Cluster.current()
         _ = try cluster.requireMembers()
+        if RelayControl(cluster).hasDelays {
+            Output.warn(
+                "a measurement ends all faults; to measure with a delay, use \(Invocation.local("up --latency"))")
+        }
         try await Healing(cluster).run(restarts: true, isQuiet: true)
+        self.conditions = conditions
         self.cluster = cluster
         members = cluster.members
         for node in members { try node.launch() }
         for node in members { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }
+        if conditions.latency > 0 { try await RelayControl(cluster).insert() }
+        if hasCuts { try await Partitioner(cluster).prepare() }
         hadOwnDisk = Set(members.filter(\.disk.isMounted).map(\.number))
         guard cluster.exportForProbe() else { return }
         let numbers = members.map { "\($0.number)" }.joined(separator: " ")
@@ -29,10 +46,12 @@ struct ProbedCluster {
         Value(argument: members.map(address).joined(separator: ","))
     }
 
-    /// How network faults are injected. This is computed each time, because `sudo` may have become available.
     var network: ProbeNetwork {
-        ProbeNetwork(cutsInRelay: Partitioner(cluster).usesRelay, latency: RelayControl(cluster).mode.latency)
+        ProbeNetwork(latency: RelayControl(cluster).mode.latency.map { $0 + conditions.latency })
     }
+
+    /// Whether every node's data is on an image, or can move to one.
+    var canCutPower: Bool { !members.contains(where: \.disk.isUsers) }
 
     var zones: [String?] { members.map(\.zone) }
     var amqp: AMQPAddresses? { list(\.amqpURL) }
@@ -40,27 +59,23 @@ struct ProbedCluster {
     var streamProtocol: HostPortAddresses? { list { $0.address(.stream) } }
     var mqtt: HostPortAddresses? { list { $0.address(.mqtt) } }
 
-    /// Puts the relay between the nodes only if partitions need it, because it slows every message down.
-    static func prepareNetwork(of cluster: Cluster, hasCuts: Bool) async throws {
-        let partitioner = Partitioner(cluster)
-        if hasCuts && partitioner.usesRelay {
-            try await partitioner.prepare()
-        } else {
-            try await RelayControl(cluster).removeIfTemporary()
-        }
-    }
-
-    func prepareNetwork(hasCuts: Bool) async throws {
-        try await ProbedCluster.prepareNetwork(of: cluster, hasCuts: hasCuts)
-    }
-
-    /// Runs a measurement, and then takes away the relay and the file systems that its faults have needed. A running
-    /// UI gets its relay back.
-    func restoring(after measurement: () async throws -> Void) async throws {
-        var failure: (any Error)?
-        do { try await measurement() } catch { failure = error }
+    /// Runs a measurement under the conditions, while the load pauses. Afterwards it ends the conditions, and takes
+    /// away the file systems that the faults have needed.
+    func measuring(_ measurement: () async throws -> Void) async throws {
         let relay = RelayControl(cluster)
-        if cluster.ui.isRunning { try await relay.insert() } else { try await relay.removeIfTemporary() }
+        var failure: (any Error)?
+        do {
+            Interruption.trap()
+            if conditions.syncTime > .zero { try SyncTime(cluster).add(conditions.syncTime) }
+            if conditions.latency > 0 {
+                try relay.delay(NetworkScope(cluster, isRing: false), by: NetworkCondition(delay: conditions.latency))
+            }
+            try await LocalLoad(cluster).pausing(measurement)
+        } catch {
+            failure = error
+        }
+        try SyncTime(cluster).end()
+        if conditions.latency > 0 { try relay.endDelays() }
         for node in members where !hadOwnDisk.contains(node.number) { try await node.disk.remove() }
         if let failure { throw failure }
     }
@@ -77,11 +92,12 @@ struct PrepareFaultCommand: LocalSubcommand {
     @Argument var fault: FailoverFault
 
     func run(on cluster: Cluster) async throws {
-        guard fault != .stall || Privileges.hasRoot else {
-            Output.say("the fault 'stall' needs root")
+        guard fault != .stall && fault != .power || Privileges.hasRoot else {
+            Output.say("the fault '\(fault.rawValue)' needs root")
             throw ExitCode.failure
         }
-        try await ProbedCluster.prepareNetwork(of: cluster, hasCuts: fault == .partition)
+        if fault == .partition { try await Partitioner(cluster).prepare() }
+        if fault == .power { try await PowerCut(cluster.members).prepare() }
         for node in cluster.members where fault == .stall { try await node.disk.create() }
     }
 }
@@ -127,6 +143,15 @@ struct HoldFaultCommand: LocalSubcommand {
                 try hold(zone.armKill())
             } cleanUp: { _ in
                 for node in zone.nodes where node.state == .killed { try node.launch() }
+            }
+        case .power:
+            let cut = PowerCut([node])
+            try await cut.prepare()
+            try HeldFault.hold("failover", in: cluster) { _ in
+                try hold(cut.strike)
+            } cleanUp: { _ in
+                try cut.restore()
+                try node.launch()
             }
         case .kill, .pause, .stop: throw LocalFailure.failed("the fault '\(fault.rawValue)' does not use a command")
         }

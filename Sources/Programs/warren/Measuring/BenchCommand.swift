@@ -2,6 +2,7 @@ import AMQPClient
 import ArgumentParser
 import Bench
 import Foundation
+import LocalCluster
 
 struct BenchCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
@@ -141,6 +142,11 @@ struct BenchCommand: MeasuringCommand {
         }
         if svg != nil && isSingle { throw ValidationError("--svg requires --suite, --compare or --runs.") }
         if !label.isEmpty && !isSingle { throw ValidationError("--label applies only to a single run.") }
+    }
+
+    func run() async throws {
+        guard let cluster = Cluster.running, cluster.load.isRunning else { return try await runMeasurement() }
+        try await reportingLocalFailures { try await LocalLoad(cluster).pausing(runMeasurement) }
     }
 
     func measure() async throws -> Bool {

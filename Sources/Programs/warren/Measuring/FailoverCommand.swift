@@ -8,28 +8,6 @@ import Primitives
 
 extension ClientPlacement: ExpressibleByArgument {}
 
-/// Faults separated by commas, or `all`.
-struct FailoverFaults: ExpressibleByArgument {
-    var faults: [FailoverFault] = []
-    let defaultValueDescription: String
-
-    static let allValueStrings = FailoverFault.allCases.map(\.rawValue) + ["all"]
-
-    init(_ fault: FailoverFault) {
-        faults = [fault]
-        defaultValueDescription = fault.rawValue
-    }
-
-    init?(argument: String) {
-        defaultValueDescription = argument
-        if argument == "all" { faults = FailoverFault.allCases }
-        for name in argument.split(separator: ",", omittingEmptySubsequences: false) where argument != "all" {
-            guard let fault = FailoverFault(rawValue: String(name)), !faults.contains(fault) else { return nil }
-            faults.append(fault)
-        }
-    }
-}
-
 /// Targets separated by commas.
 struct FailoverTargets: ExpressibleByArgument {
     var targets = [FailoverTarget.queue]
@@ -48,72 +26,6 @@ struct FailoverTargets: ExpressibleByArgument {
     }
 }
 
-/// The options that describe a second cluster.
-struct ComparedClusterOptions: ParsableArguments {
-    @Option(
-        help: ArgumentHelp(
-            "AMQP addresses of another cluster on this machine, such as RabbitMQ, to measure with the same client.",
-            valueName: "url[,url…]"))
-    var compare: AMQPAddresses?
-
-    @Option(
-        help: ArgumentHelp(
-            "Management API addresses of its nodes, in the same order. They are used to find the leader's process.",
-            valueName: "url[,url…]"))
-    var compareNode: NodeList?
-
-    @Option(help: ArgumentHelp("Like --stream-protocol, for that cluster.", valueName: "host:port[,host:port…]"))
-    var compareStreamProtocol: HostPortAddresses?
-
-    @Option(
-        parsing: .upToNextOption,
-        help: ArgumentHelp("Like --leader-command; an alternative to --compare-node.", valueName: "word"))
-    var compareLeaderCommand: [String] = []
-
-    @Option(
-        parsing: .upToNextOption,
-        help: ArgumentHelp(
-            "Command that starts one of its nodes after kill or stop. The node's number and 'start' are appended.",
-            valueName: "word"))
-    var compareRestartCommand: [String] = []
-
-    @Option(parsing: .upToNextOption, help: ArgumentHelp("Like --fault-command, for that cluster.", valueName: "word"))
-    var compareFaultCommand: [String] = []
-
-    func validate() throws {
-        guard let compare else {
-            let commands = compareLeaderCommand + compareRestartCommand + compareFaultCommand
-            if compareNode != nil || compareStreamProtocol != nil || !commands.isEmpty {
-                throw ValidationError("The --compare-… options require --compare.")
-            }
-            return
-        }
-        guard (compareNode != nil) == compareLeaderCommand.isEmpty else {
-            throw ValidationError("--compare requires either --compare-node or --compare-leader-command.")
-        }
-        if let compareNode, compareNode.addresses.count != compare.addresses.count {
-            throw ValidationError("--compare and --compare-node must each list every node, in the same order.")
-        }
-    }
-
-    /// The same load as `own`, directed at the compared cluster.
-    func options(like own: FailoverOptions) -> FailoverOptions? {
-        guard let compare else { return nil }
-        var options = own
-        options.isCompared = true
-        options.addresses = compare.addresses
-        options.streamAddresses = compareStreamProtocol?.settings(like: compare) ?? []
-        options.leaderCommand = compareLeaderCommand
-        options.restartCommand = compareRestartCommand
-        options.faultCommand = compareFaultCommand
-        options.observer = nil
-        options.network = nil
-        options.zones = []
-        options.directory = compareNode.map { FailoverDirectory(nodes: $0.addresses, amqp: compare.addresses) }
-        return options
-    }
-}
-
 struct FailoverCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
         commandName: "failover",
@@ -124,9 +36,13 @@ struct FailoverCommand: MeasuringCommand {
             confirmed messages with the delivered ones. With --node, the outage is divided into detection, election \
             and recovery, and a timeline shows what each node did.
 
+            A backlog of confirmed messages, some of them unacknowledged, is at risk in every fault. The report also \
+            gives the longest waits of clients until the node has returned and caught up. A duration may have a unit, \
+            as in 500ms.
+
             Without --amqp, it measures the local cluster, and needs none of the options for addresses and commands. \
-            Only the fault stall needs root then. The fault zone kills all nodes in the leader's zone, and needs a \
-            local cluster with at least three zones.
+            Only the faults stall and power need root then. The fault zone kills all nodes in the leader's zone, and \
+            needs a local cluster with at least three zones.
 
             With a stream as the target, the consumer resumes at its next offset after a lost connection, and a \
             second reader replays the stream from the node that had the fault. Both must receive consecutive offsets \
@@ -193,8 +109,13 @@ struct FailoverCommand: MeasuringCommand {
             valueName: "word"))
     var prepareCommand: [String] = []
 
-    @Option(help: "Fault to inject, or several separated by commas.")
-    var fault = FailoverFaults(.kill)
+    @Option(
+        name: [.customLong("fault"), .customLong("faults")],
+        help: """
+            Fault to inject, or several separated by commas: \
+            \(FailoverFault.allCases.map(\.rawValue).joined(separator: ", ")), or all. (default: kill)
+            """)
+    var fault: FaultList?
 
     @Option(
         help: """
@@ -215,23 +136,25 @@ struct FailoverCommand: MeasuringCommand {
     @Option(help: "Number of queues in the cluster during a trial. One is measured and the others are idle.")
     var queues = 1
 
-    @Option(help: "Minimum duration of a fault in seconds. (default: 3 for stall, otherwise 0)")
+    @Option(
+        help: "Minimum duration of a fault in seconds. (default: 3 for stall, otherwise 0)",
+        transform: DurationArgument.seconds)
     var hold: Double?
 
-    @Option(help: "Seconds of traffic before the fault, and again after the node's return.")
+    @Option(
+        help: "Seconds of traffic before the fault, and again after the node's return.",
+        transform: DurationArgument.seconds)
     var warmup = 2.0
 
-    @Option(help: "Seconds without recovery after which a trial fails.")
+    @Option(help: "Seconds without recovery after which a trial fails.", transform: DurationArgument.seconds)
     var maxOutage = 60.0
 
-    @Option(help: "Seconds without a response after which clients on the leader connect to the next node.")
+    @Option(
+        help: "Seconds without a response after which clients on the leader connect to the next node.",
+        transform: DurationArgument.seconds)
     var patience = 1.0
 
-    @Option(help: "Size of a message body in bytes.")
-    var size = 64
-
-    @Option(help: "Milliseconds between messages.")
-    var interval = 1.0
+    @OptionGroup(title: "Conditions") var conditions: TrialConditions
 
     @OptionGroup var output: ReportOptions
 
@@ -255,11 +178,18 @@ struct FailoverCommand: MeasuringCommand {
 
     private var network = Unparsed<ProbeNetwork>()
     private var zones = Unparsed<[String?]>()
+    /// Set by the demo, which also gets only a brief result unless a trial fails.
+    var demoTrials = Unparsed<[FailoverFault: Int]>()
+
+    private var faults: FaultList { fault ?? FaultList("kill") }
+    private var isLocal: Bool { amqp == nil || Invocation.script != nil }
 
     func validate() throws {
         // `FailoverSuite.validate` checks the other options.
-        guard interval > 0 && interval <= 60_000 else {
-            throw ValidationError("--interval must be greater than 0 and at most 60000.")
+        _ = try validating { try faults.trialFaults() }
+        guard !conditions.needsLocalCluster || isLocal && other.compare == nil else {
+            throw ValidationError(
+                "--latency and --sync-time act only on the local cluster, so not with --amqp or --compare.")
         }
         guard (1...100_000).contains(queues) else { throw ValidationError("--queues must be between 1 and 100000.") }
         guard [warmup, maxOutage].allSatisfy({ $0 >= 0.1 && $0 <= 3_600 }) else {
@@ -271,11 +201,15 @@ struct FailoverCommand: MeasuringCommand {
     }
 
     func run() async throws {
-        guard amqp == nil || Invocation.script != nil else { return try await runMeasurement() }
+        guard isLocal else { return try await runMeasurement() }
         try await reportingLocalFailures {
-            let cluster = try await ProbedCluster()
-            if fault.faults.contains(.stall) { _ = Privileges.askForRoot("a disk can be frozen") }
-            try await cluster.restoring(after: directed(at: cluster).runMeasurement)
+            let faults = try faults.trialFaults()
+            if faults.contains(.stall) || faults.contains(.power) {
+                _ = Privileges.askForRoot("a disk can be frozen or cut off")
+            }
+            let cluster = try await ProbedCluster(
+                hasCuts: faults.contains(.partition) && faultCommand.isEmpty, conditions: conditions.ofCluster)
+            try await cluster.measuring(directed(at: cluster).runMeasurement)
         }
     }
 
@@ -298,21 +232,25 @@ struct FailoverCommand: MeasuringCommand {
     }
 
     func measure() async throws -> Bool {
-        let suite = suite
+        let suite = try suite()
+        let isBrief = demoTrials.value != nil
         let earlier = try baseline.map(FailoverCommand.baselines)
         try suite.validate()
         let environment = try output.begin(alsoWriting: [json, svg])
         try await awaitService()
+        if isBrief { MeasuringOutput.print(FailoverTrialReport.briefHeading) }
         let report = try await suite.run { progress in
             switch progress {
             case .step(let text): MeasuringOutput.status(text)
-            case .line(let text): MeasuringOutput.print(text)
+            case .line(let text): if !isBrief { MeasuringOutput.print(text) }
+            case .briefRow(let text): if isBrief { MeasuringOutput.print(text) }
             }
         }
-        MeasuringOutput.print(report.text)
+        let shown = report.presented
+        MeasuringOutput.print(isBrief && report.isClean ? shown.brief : shown.text)
         if let json { try ReportFile.write(report.json + "\n", to: json) }
-        if let svg { try ReportFile.write(report.svg, to: svg) }
-        try output.write(report.html(environment))
+        if let svg { try ReportFile.write(shown.svg, to: svg) }
+        try output.write(shown.html(environment))
         if let failure = report.failure { throw failure }
         guard let earlier else { return report.isClean }
         let comparisons = try FailoverComparison.all(of: report, with: earlier, tolerance: .init(percent: tolerance))
@@ -320,7 +258,7 @@ struct FailoverCommand: MeasuringCommand {
         return report.isClean && comparisons.allSatisfy(\.isFine)
     }
 
-    private var suite: FailoverSuite {
+    private func suite() throws -> FailoverSuite {
         let amqp = amqp ?? AMQPAddresses(addresses: [])
         var options = FailoverOptions(
             addresses: amqp.addresses, leaderCommand: leaderCommand, restartCommand: restartCommand)
@@ -337,15 +275,18 @@ struct FailoverCommand: MeasuringCommand {
         options.afterRestart = warmup
         options.maximumOutage = maxOutage
         options.observer = nodes.map { login.observer(of: $0) }
-        options.bodySize = size
-        options.interval = Interval(nanoseconds: UInt64(interval * 1e6))
-        var suite = FailoverSuite(faults: fault.faults, cluster: options)
+        options.bodySize = conditions.size
+        options.interval = conditions.messageInterval
+        options.backlog = conditions.backlog
+        options.syncTime = conditions.ofCluster.syncTime
+        var suite = FailoverSuite(faults: try faults.trialFaults(), cluster: options)
+        suite.trials = demoTrials.value ?? [:]
         suite.targets = target.targets
         suite.maximumRatio = maxRatio
         suite.compared = other.options(like: options)
         suite.prepareCommand = prepareCommand
         suite.hold = hold
-        suite.skipsUnavailable = fault.defaultValueDescription == "all"
+        suite.skipsUnavailable = faults.isAll
         return suite
     }
 

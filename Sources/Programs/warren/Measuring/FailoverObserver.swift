@@ -51,6 +51,12 @@ struct FailoverObserver: ClusterObserver {
         return (try? await QueueFailovers(client(addresses[node - 1]), vhost: vhost, queue: queue))?.all ?? []
     }
 
+    func commitIndex(of queue: String, in vhost: String, at node: Int) async -> UInt64? {
+        guard addresses.indices.contains(node - 1) else { return nil }
+        let answer = try? await client(addresses[node - 1]).get(["warren", "raft", vhost, queue], query: "local=true")
+        return answer?["nodes"]?.array?.first?["replica"]?["commit_index"]?.integer.flatMap(UInt64.init(exactly:))
+    }
+
     func failureTimeouts() async -> Set<Int64> {
         var timeouts: Set<Int64> = []
         for address in addresses {

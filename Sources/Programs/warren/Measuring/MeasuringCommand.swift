@@ -1,8 +1,9 @@
 import AMQPClient
 import ArgumentParser
 import Bench
+package import FaultProbes
 import Foundation
-import UnixSignals
+import LocalCluster
 
 /// AMQP addresses, separated by commas.
 struct AMQPAddresses: ExpressibleByArgument {
@@ -23,6 +24,15 @@ struct AMQPAddresses: ExpressibleByArgument {
     }
 }
 
+extension FaultList: ExpressibleByArgument {
+    package init?(argument: String) { self.init(argument) }
+}
+
+/// Reports an invalid option as the argument parser does.
+func validating<Value>(_ body: () throws -> Value) throws -> Value {
+    do { return try body() } catch BenchError.invalidOption(let reason) { throw ValidationError(reason) }
+}
+
 /// A property of a command that is set by the program, and not by an argument.
 struct Unparsed<Value: Sendable>: Decodable, Sendable {
     var value: Value?
@@ -39,8 +49,6 @@ protocol MeasuringCommand: AsyncParsableCommand, Sendable {
 }
 
 extension MeasuringCommand {
-    func run() async throws { try await runMeasurement() }
-
     /// Measures until a signal arrives, and turns the result into an exit code.
     func runMeasurement() async throws {
         do {
@@ -60,14 +68,15 @@ extension MeasuringCommand {
     }
 }
 
-/// Cancels `body` at SIGINT or SIGTERM and waits for it, so that it can clean up.
+/// Cancels `body` at SIGINT, SIGTERM or SIGHUP and waits for it, so that it can clean up.
 private func untilSignalled<Value: Sendable>(
     _ body: @escaping @Sendable () async throws -> Value
 ) async throws -> Value {
-    let signals = await UnixSignalsSequence(trapping: [.sigint, .sigterm])
+    Interruption.trap()
     let work = Task { try await body() }
     let watch = Task {
-        for await _ in signals { work.cancel() }
+        while Interruption.take() == nil { try await Task.sleep(for: .milliseconds(50)) }
+        work.cancel()
     }
     defer { watch.cancel() }
     do {

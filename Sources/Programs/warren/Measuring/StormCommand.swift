@@ -7,21 +7,6 @@ import LocalCluster
 import ManagementClient
 import ManagementFormat
 
-/// Kinds of faults, separated by commas.
-struct StormFaults: ExpressibleByArgument {
-    var kinds: [StormFaultKind]
-
-    init(_ kinds: [StormFaultKind]) { self.kinds = kinds }
-
-    init?(argument: String) {
-        kinds = []
-        for name in argument.split(separator: ",") {
-            guard let kind = StormFaultKind(rawValue: String(name)) else { return nil }
-            kinds.append(kind)
-        }
-    }
-}
-
 /// Features of queues, separated by commas, or `all`.
 struct StormFeatures: ExpressibleByArgument {
     var features: [StormFeature]
@@ -45,8 +30,9 @@ struct StormCommand: MeasuringCommand {
             hosts, policies and bindings, each time through a different node. At the end, all faults are healed, all \
             nodes are restarted and the queues are drained.
 
-            Without --amqp, it uses the local cluster. The faults fill-disk, slow-disk and stall-disk need root, and \
-            are otherwise left out unless --faults names them.
+            Without --amqp, it uses the local cluster. The faults of disks and power need root, and are otherwise \
+            left out unless --faults names them. A further queue keeps a backlog, so that confirmed messages are at \
+            risk in every fault.
 
             The exit status is 1 if a confirmed message is lost, a duplicate lacks the redelivered flag, the messages \
             of one connection are reordered, an acknowledged message is delivered again, metadata differs from its \
@@ -71,17 +57,20 @@ struct StormCommand: MeasuringCommand {
     )
     var scripts: String?
 
-    @Option(name: .customLong("for"), help: "Number of seconds for which faults are injected.")
+    @Option(
+        name: .customLong("for"), help: "Number of seconds for which faults are injected.",
+        transform: DurationArgument.seconds)
     var seconds = 60.0
 
     @Option(help: "Seed that determines the sequence of faults. (default: random)")
     var seed: UInt64?
 
     @Option(
+        name: [.customLong("faults"), .customLong("fault")],
         help: ArgumentHelp(
             "Faults to inject (default: all): \(StormFaultKind.allCases.map(\.rawValue).joined(separator: ", ")).",
             valueName: "kind[,kind…]"))
-    var faults: StormFaults?
+    var faults: FaultList?
 
     @Option(
         help: ArgumentHelp(
@@ -125,38 +114,46 @@ struct StormCommand: MeasuringCommand {
     var json: String?
 
     private var network = Unparsed<ProbeNetwork>()
+    private var localKinds = Unparsed<[StormFaultKind]>()
 
     private var isLocal: Bool { amqp == nil || Invocation.script != nil }
 
     func validate() throws {
         guard isLocal || scripts != nil else { throw ValidationError("--amqp requires --scripts.") }
+        _ = try namedKinds()
+    }
+
+    /// Nil for all that can be injected.
+    private func namedKinds() throws -> [StormFaultKind]? {
+        guard let faults, !faults.isAll else { return nil }
+        return try validating { try faults.stormKinds(among: StormFaultKind.allCases) }
     }
 
     func run() async throws {
         guard isLocal else { return try await runMeasurement() }
         try await reportingLocalFailures {
-            let cluster = try await ProbedCluster()
-            let kinds = try availableFaults()
+            let cluster = try await ProbedCluster(hasCuts: try namedKinds()?.contains(where: \.isCut) ?? true)
             var command = self
             command.amqp = amqp ?? cluster.amqp
             command.nodes = nodes ?? cluster.http
             command.streamProtocol = streamProtocol ?? cluster.streamProtocol
-            command.faults = StormFaults(kinds)
+            command.localKinds.value = try availableFaults(on: cluster)
             command.network.value = cluster.network
-            try await cluster.restoring {
-                try await cluster.prepareNetwork(hasCuts: kinds.contains(where: \.isCut))
-                try await command.runMeasurement()
-            }
+            try await cluster.measuring(command.runMeasurement)
         }
     }
 
-    private func availableFaults() throws -> [StormFaultKind] {
-        if let kinds = faults?.kinds {
-            if kinds.contains(where: \.needsOwnDisk) { try Privileges.requireRoot("disks can be filled or frozen") }
+    private func availableFaults(on cluster: ProbedCluster) throws -> [StormFaultKind] {
+        if let kinds = try namedKinds() {
+            if kinds.contains(where: \.needsOwnDisk) {
+                try Privileges.requireRoot("disks can be filled, frozen or cut off")
+            }
             return kinds
         }
-        guard !Privileges.hasRoot else { return StormFaultKind.allCases }
-        Output.say("Leaving out the faults fill-disk, slow-disk and stall-disk, which need root.")
+        guard !Privileges.hasRoot else {
+            return StormFaultKind.allCases.filter { !$0.isPowerCut || cluster.canCutPower }
+        }
+        Output.say("Leaving out the faults fill-disk, slow-disk, stall-disk, power and power-all, which need root.")
         return StormFaultKind.allCases.filter { !$0.needsOwnDisk }
     }
 
@@ -167,7 +164,8 @@ struct StormCommand: MeasuringCommand {
         options.network = network.value
         options.seconds = seconds
         options.seed = seed ?? UInt64.random(in: 1..<1 << 32)
-        if let faults { options.faults = faults.kinds }
+        // The scripts of another cluster need not have one that cuts the power.
+        options.faults = try localKinds.value ?? namedKinds() ?? StormFaultKind.allCases.filter { !$0.isPowerCut }
         if let features { options.features = features.features }
         options.queues = queues
         options.streams = streams

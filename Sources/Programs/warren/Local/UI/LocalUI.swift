@@ -10,13 +10,13 @@ struct LocalUI {
     var url: String { "http://127.0.0.1:\(cluster.ports.ui)/" }
 
     /// Inserts the relay, so that no click has to restart the nodes, and returns once the page is served.
-    func start() async throws {
+    func start(isQuiet: Bool = false) async throws {
         _ = try cluster.requireMembers()
         let port = cluster.ports.ui
         guard cluster.ui.isRunning || !LoopbackSocket.isTaken(host: 1, port: port) else {
             throw LocalFailure.failed("port \(port) of the UI is taken")
         }
-        try await RelayControl(cluster).insert()
+        try await RelayControl(cluster).insert(isQuiet: isQuiet)
         guard !cluster.ui.isRunning else { return }
         // Without a majority this fails, and the process declares the queue later.
         try? await LocalLoad(cluster).declareQueue()

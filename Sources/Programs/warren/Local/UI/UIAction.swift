@@ -17,6 +17,8 @@ enum UIAction: Sendable {
     case delay(milliseconds: UInt32)
     case heal
     case load(isOn: Bool)
+    /// The load publishes nothing more, and keeps its messages in the queue.
+    case pauseLoad
 
     init(_ bytes: [UInt8], members: [ClusterNode]) throws {
         func invalid(_ reason: String) -> HTTPError { HTTPError(.badRequest, message: reason) }
@@ -47,6 +49,7 @@ enum UIAction: Sendable {
         case "load":
             guard let isOn = body["on"]?.bool else { throw invalid("'on' must be true or false") }
             self = .load(isOn: isOn)
+        case "pause-load": self = .pauseLoad
         default: throw invalid("'action' is missing or unknown")
         }
     }

@@ -40,7 +40,9 @@ struct UIControls {
             faults.beginAction("Healed all faults", isRepair: true)
             try Healing(cluster).endFaults()
             for node in cluster.members { try node.launch() }
-        case .load(let isOn): if isOn { try LocalLoad(cluster).launch() } else { try cluster.load.stop() }
+        case .load(let isOn):
+            if isOn { try LocalLoad(cluster).launch(needsViewer: true) } else { try cluster.load.stop() }
+        case .pauseLoad: try LoadSwitches(cluster).pause()
         }
     }
 
@@ -56,7 +58,7 @@ struct UIControls {
         try await relay.insert()
         return {
             faults.beginAction(peer.map { "Cut \(node.name) from \($0.name)" } ?? "Isolated \(node.name)")
-            try Partitioner(cluster, prefersRelay: true).cut(scope)
+            try Partitioner(cluster).cut(scope)
         }
     }
 

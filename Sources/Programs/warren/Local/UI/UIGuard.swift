@@ -35,8 +35,10 @@ struct UIGuard: RouterMiddleware {
         guard parts[0] == "127.0.0.1" || parts[0] == "localhost", parts.count == 1 || UInt16(parts[1]) != nil else {
             throw HTTPError(.forbidden, message: "the UI answers only as 127.0.0.1 or localhost")
         }
+        // A link on another site may open the page, which is static and cannot be framed.
+        let isLink = request.method == .get && request.uri.path == "/" && values("sec-fetch-mode") == ["navigate"]
         guard values("origin").allSatisfy({ $0 == "http://\(host)" }),
-            values("sec-fetch-site").allSatisfy({ $0 == "same-origin" || $0 == "none" })
+            isLink || values("sec-fetch-site").allSatisfy({ $0 == "same-origin" || $0 == "none" })
         else { throw HTTPError(.forbidden, message: "cross-site request refused; enter the address in the browser") }
         guard request.method == .post else { return }
         // Another site could send either header only after a preflight request, which is never granted.

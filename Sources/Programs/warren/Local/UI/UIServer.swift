@@ -79,19 +79,28 @@ struct UIServer: Sendable {
             ["a": .string(link.a), "b": .string(link.b), "cut": .bool(link.isCut), "delay_ms": .count(link.delay)]
         }
         let totals = LocalLoad(cluster).totals ?? LoadTotals()
+        LoadSwitches(cluster).noteViewer()
+        func node(at port: Int?) -> JSON {
+            let found = condition.nodes.first { cluster.ports[.amqp, $0.node.number] == port }
+            return found.flatMap { cluster.load.isRunning ? .string($0.node.name) : nil } ?? .null
+        }
         return [
             "microseconds": .count(WallClock().microseconds(at: .now())), "raft": readings,
             "processes": byNode { $1.rawValue }, "consoles": byNode { node, _ in node.httpURL },
             "connections": .array(connections), "load": load(totals), "faults": .array(log.entries.map(UIServer.json)),
+            "clients": ["publisher": node(at: totals.publisherPort), "consumer": node(at: totals.consumerPort)],
             "failovers": .array(failovers), "build": totals.buildRemark.map { .string($0) } ?? .null,
         ]
     }
 
     private func load(_ totals: LoadTotals) -> JSON {
-        let isRunning = cluster.load.isRunning
+        let isRunning = cluster.load.isRunning && !LoadSwitches(cluster).isPaused
         return [
             "running": .bool(isRunning), "confirmed": .count(totals.confirmed), "delivered": .count(totals.delivered),
             "pending": .count(totals.pending), "lost": .count(totals.lost), "redelivered": .count(totals.repeated),
+            "overdue": .count(totals.position?.overdue ?? 0),
+            "newest_confirmed": .count(totals.position?.newestConfirmed ?? 0),
+            "checked_through": .count(totals.position?.checkedThrough ?? 0),
         ]
     }
 

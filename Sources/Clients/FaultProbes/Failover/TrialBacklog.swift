@@ -1,0 +1,78 @@
+import AMQP
+import AMQPClient
+import Bench
+import NIOCore
+import Primitives
+
+/// The messages that a trial puts at risk. The measured queue is nearly empty, so they wait in a second queue, which is
+/// declared through the node that gets the fault. Some are unacknowledged, and the newest are confirmed just before it.
+final class TrialBacklog: Sendable {
+    let board: TrialBoard
+    private let options: FailoverOptions
+    private let eventLoop: any EventLoop
+    private let queue: QueueSet
+    private let publisher: FailoverPublisher
+    private let holder: MessageHolder
+    private let reader: FailoverConsumer
+
+    /// - Parameter trial: the board of the measured queue.
+    init(
+        beside trial: TrialBoard, leader: Int, options trialOptions: FailoverOptions, eventLoop: any EventLoop
+    ) throws(ClientError) {
+        var options = trialOptions
+        options.target = .queue
+        options.interval = max(.milliseconds(10), options.interval * 10)
+        self.options = options
+        self.eventLoop = eventLoop
+        board = TrialBoard(queue: trial.backlogQueue, run: ~trial.run, bodySize: options.bodySize, target: .queue)
+        let route = TrialRoute(options, leader: leader)
+        queue = QueueSet(
+            names: [board.queue], addresses: route.all("backlog"),
+            arguments: [board.queue: ["x-queue-leader-locator": .string("client-local")]])
+        publisher = try FailoverPublisher(
+            board: board, addresses: route.publisher("backlog publisher"), options: options,
+            headStart: UInt64(options.backlogCount), eventLoop: eventLoop)
+        holder = MessageHolder(
+            board: board, count: UInt16(min(100, max(1, options.backlogCount / 2))),
+            address: route.survivors("backlog holder")[0], eventLoop: eventLoop)
+        options.clients = .survivor
+        reader = FailoverConsumer(
+            board: board, addresses: route.all("backlog reader"), options: options, eventLoop: eventLoop)
+    }
+
+    private var clients: [any ProbeClient] { [publisher.probeClient, holder.client, reader.client] }
+
+    /// Returns once the backlog is confirmed. It keeps growing slowly until `stop`.
+    func fill() async throws {
+        _ = try await queue.declare(on: eventLoop)
+        try await eventLoop.submit { [self] in
+            publisher.probeClient.start()
+            publisher.startTraffic()
+            holder.client.start()
+        }.get()
+        let isFilled = try await board.wait(on: eventLoop, patience: 30) { [self] in
+            board.ledger.confirmedCount >= options.backlogCount && holder.isFull
+        }
+        guard !isFilled else { return }
+        throw BenchError.setupFailed(
+            "\(board.queue) did not take a backlog of \(options.backlogCount.grouped) messages")
+    }
+
+    /// Call on the event loop.
+    func stop() { publisher.stop() }
+
+    /// Takes all messages out of the queue, and returns the broker's violations of the protocol.
+    func drain() async throws -> [String] {
+        try await eventLoop.submit { [self] in
+            holder.client.close()
+            reader.client.start()
+        }.get()
+        _ = try await board.wait(on: eventLoop, patience: options.drainTimeout) { [board] in board.ledger.isComplete }
+        return try await eventLoop.submit { [self] in clients.compactMap(\.violation) }.get()
+    }
+
+    func delete() async {
+        try? await eventLoop.submit { [self] in for client in clients { client.close() } }.get()
+        await queue.delete(on: eventLoop)
+    }
+}

@@ -1,0 +1,39 @@
+import Bench
+import NIOCore
+
+/// The ledger of one queue of a trial, shared by its clients on their event loop.
+final class TrialBoard: @unchecked Sendable {
+    var ledger: TrialLedger
+    let body: MessageBody
+    let queue: String
+    let run: UInt32
+    /// Messages are being published, so confirms and deliveries are expected.
+    var isFlowing = false
+
+    init(queue: String, run: UInt32, bodySize: Int, target: FailoverTarget) {
+        self.queue = queue
+        self.run = run
+        ledger = TrialLedger(run: run, target: target)
+        body = MessageBody(size: bodySize)
+    }
+
+    var backlogQueue: String { queue + "-backlog" }
+    /// The queue that is deleted and declared again throughout the trial.
+    var redeclaredQueue: String { queue + "-redeclared" }
+    /// The client ID of the MQTT session that is offline until the end of the trial.
+    var offlineSession: String { queue }
+
+    /// Waits for a condition, and returns false after `patience` seconds without a confirm or a delivery.
+    func wait(
+        on eventLoop: any EventLoop, patience: Double, until condition: @escaping @Sendable () -> Bool
+    ) async throws -> Bool {
+        while true {
+            let (isMet, seen) = try await eventLoop.submit { (condition(), self.ledger.progress) }.get()
+            if isMet { return true }
+            let hasMoved = try await Bench.wait(on: eventLoop, seconds: patience) {
+                condition() || self.ledger.progress != seen
+            }
+            guard hasMoved else { return false }
+        }
+    }
+}

@@ -1,0 +1,151 @@
+import AMQPClient
+import Bench
+import NIOCore
+import Primitives
+
+/// The addresses that the clients of a trial use, each list in the order in which they are tried.
+struct TrialRoute {
+    private static let connectTimeout: Int64 = 1_000
+
+    private let options: FailoverOptions
+    private let leader: Int
+
+    init(_ options: FailoverOptions, leader: Int) {
+        self.options = options
+        self.leader = leader
+    }
+
+    private func settings(_ nodes: some Sequence<Int>, _ name: String) -> [ClientSettings] {
+        nodes.map { options.clientAddresses[$0 - 1].named(name, connectTimeoutMilliseconds: Self.connectTimeout) }
+    }
+
+    /// The leader comes first.
+    func all(_ name: String) -> [ClientSettings] {
+        settings(options.addresses.indices.map { (leader - 1 + $0) % options.addresses.count + 1 }, name)
+    }
+
+    /// The leader itself if there is no other node.
+    func survivors(_ name: String) -> [ClientSettings] {
+        let nodes = options.survivors(leader: leader)
+        return settings(nodes.isEmpty ? [leader] : nodes, name)
+    }
+
+    func publisher(_ name: String) -> [ClientSettings] { options.clients == .leader ? all(name) : survivors(name) }
+
+    /// Among the survivors, it begins at another node than the publisher.
+    func consumer(_ name: String) -> [ClientSettings] {
+        let route = publisher(name)
+        return options.clients == .leader ? route : Array(route.dropFirst()) + route.prefix(1)
+    }
+}
+
+/// The clients of the measured queue.
+final class TrialClients: @unchecked Sendable {
+    private let board: TrialBoard
+    private let options: FailoverOptions
+    private let eventLoop: any EventLoop
+    private let publisher: FailoverPublisher
+    private let consumer: FailoverConsumer
+    /// Reads a stream again at the end, or an MQTT session that was offline, starting at the node that had the fault.
+    private var replay: FailoverConsumer?
+    /// Holds messages on the node that gets the fault.
+    private var holder: MessageHolder?
+    private let probes: [DeclarationProbe]
+    private var probing: Task<Void, Never>?
+
+    init(board: TrialBoard, leader: Int, options: FailoverOptions, eventLoop: any EventLoop) throws(ClientError) {
+        self.board = board
+        self.options = options
+        self.eventLoop = eventLoop
+        let route = TrialRoute(options, leader: leader)
+        publisher = try FailoverPublisher(
+            board: board, addresses: route.publisher("failover publisher"), options: options, eventLoop: eventLoop)
+        consumer = FailoverConsumer(
+            board: board, addresses: route.consumer("failover consumer"), options: options, eventLoop: eventLoop)
+        if options.target != .queue {
+            replay = FailoverConsumer(
+                board: board, addresses: route.all("failover replay"), options: options, isReplay: true,
+                eventLoop: eventLoop)
+        } else if options.fault != .stall {
+            // A node whose disk has stalled still serves its consumers.
+            holder = MessageHolder(
+                board: board, count: options.interval > .milliseconds(10) ? 1 : 10,
+                address: route.all("failover holder")[0], eventLoop: eventLoop)
+        }
+        var overAMQP = options
+        overAMQP.target = .queue
+        let survivors = TrialRoute(overAMQP, leader: leader).survivors("failover declarations")
+        var requests = [DeclarationProbe.Request.declare(queue: board.redeclaredQueue)]
+        if let queue = options.target != .mqtt ? board.queue : options.backlogCount > 0 ? board.backlogQueue : nil {
+            requests += [.reconnect(queue: queue), .bind(queue: queue)]
+        }
+        probes = requests.map { DeclarationProbe($0, board: board, addresses: survivors, eventLoop: eventLoop) }
+    }
+
+    private var clients: [any ProbeClient] {
+        [publisher.probeClient, consumer.client, replay?.client, holder?.client].compactMap(\.self)
+    }
+
+    /// Returns once messages pass.
+    func start() async throws {
+        try await eventLoop.submit { [self] in
+            holder?.client.start()
+            consumer.client.start()
+            publisher.probeClient.start()
+        }.get()
+        guard try await wait(on: eventLoop, seconds: 30, until: { [self] in consumer.isReady && publisher.isReady })
+        else {
+            let why = try await eventLoop.submit { [self] in clients.compactMap(\.lastError).first ?? "no answer" }
+                .get()
+            throw BenchError.setupFailed("the clients cannot connect: \(why)")
+        }
+        try await eventLoop.submit { [self] in publisher.startTraffic() }.get()
+        let flows = try await wait(on: eventLoop, seconds: 30) { [self] in
+            board.ledger.confirmedCount >= 10 && board.ledger.reconciliation.deliveries.count >= 9
+                && holder?.isFull != false
+        }
+        guard flows else { throw BenchError.setupFailed("no messages passed through \(board.queue) before the fault") }
+        probing = Task { [probes] in
+            await withDiscardingTaskGroup { group in for probe in probes { group.addTask { await probe.run() } } }
+        }
+    }
+
+    /// The consumer on the failed node gives up, as a client does whose node is silent.
+    func releaseHeldMessages() async throws { try await eventLoop.submit { [self] in holder?.client.close() }.get() }
+
+    /// Stops publishing, and waits for the messages that are on their way.
+    func drain() async throws {
+        probing?.cancel()
+        await probing?.value
+        try await eventLoop.submit { [self] in
+            board.ledger.enter(.draining)
+            publisher.stop()
+            replay?.client.start()
+        }.get()
+        _ = try await board.wait(on: eventLoop, patience: options.drainTimeout) { [board] in board.ledger.isComplete }
+    }
+
+    /// Closes the clients, and adds what they have seen to a report.
+    func finish(_ report: FailoverTrialReport) async throws -> FailoverTrialReport {
+        try await eventLoop.submit { [self] in
+            for client in clients { client.close() }
+            var report = report
+            report.connections.repeatedConfirms = publisher.probeClient.repeatedConfirms
+            report.problems += clients.compactMap(\.violation)
+            report.connections.losses = [
+                publisher.probeClient.lastError.map { "publisher: \($0)" },
+                consumer.client.lastError.map { "consumer: \($0)" },
+            ].compactMap(\.self)
+            report.connections.publisherReconnects = publisher.connections - 1
+            report.connections.consumerReconnects = consumer.connections - 1
+            report.record(board.ledger)
+            return report
+        }.get()
+    }
+
+    func close() async {
+        probing?.cancel()
+        await probing?.value
+        try? await eventLoop.submit { [self] in for client in clients { client.close() } }.get()
+    }
+}

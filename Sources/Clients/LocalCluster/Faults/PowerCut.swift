@@ -1,0 +1,58 @@
+import Glibc
+import Primitives
+
+/// A power failure of nodes that have their data on an image: they fall silent, and lose what they had not synced.
+package struct PowerCut {
+    private let nodes: [ClusterNode]
+
+    package init(_ nodes: [ClusterNode]) { self.nodes = nodes }
+
+    package func check() throws(LocalFailure) {
+        try Privileges.requireRoot("the power can be cut")
+        for node in nodes {
+            guard !node.disk.isUsers else {
+                throw .failed(
+                    "the file system at \(node.data) is not Warren's own image, so Warren does not cut it off")
+            }
+        }
+    }
+
+    /// Moves each node's data to an image, and restarts the node for that unless it has one.
+    package func prepare() async throws(LocalFailure) {
+        try check()
+        for node in nodes { try await node.disk.create() }
+    }
+
+    /// The processes are stopped and not killed, because a machine without power closes no connection. All stop before
+    /// any disk fails, so that none can react to an error of its disk.
+    package func strike() throws(LocalFailure) {
+        for node in nodes { try node.send(SIGSTOP) }
+        for node in nodes { try node.disk.discardUnsynced() }
+    }
+
+    /// Ends the processes and mounts what their disks have kept. The nodes then count as killed.
+    package func restore() throws(LocalFailure) {
+        for node in nodes where node.disk.isUnpowered { try node.kill(isFault: true) }
+        // A cut that has failed halfway leaves nodes that were only stopped.
+        for node in nodes { if node.isRunning { try node.send(SIGCONT) } else { try node.disk.mount() } }
+    }
+
+    /// Makes a file system drop all writes that have not reached its device, and fail from then on. It needs root.
+    ///
+    /// On any other file system this would destroy data, so the open directory itself must be on a node's image.
+    package static func shutDownFileSystem(at directory: String) throws(LocalFailure) {
+        let file = open(directory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+        var status = stat()
+        guard file >= 0, fstat(file, &status) == 0 else { throw .system("open \(directory)") }
+        defer { close(file) }
+        let major = status.st_dev >> 8 & 0xFFF
+        let minor = status.st_dev & 0xFF | status.st_dev >> 12 & 0xFFF00
+        let parent = Files.resolved(Files.parent(of: directory)) ?? ""
+        guard Files.text("/sys/dev/block/\(major):\(minor)/loop/backing_file") == "\(parent)/disk.img\n",
+            Files.exists(parent + "/warren.conf")
+        else { throw .failed("\(directory) is not on the image of a node of a local cluster") }
+        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH.
+        var flags: UInt32 = 2
+        guard ioctl(file, 0x8004_587D, &flags) == 0 else { throw .system("shut down \(directory)") }
+    }
+}

@@ -1,0 +1,37 @@
+import Glibc
+package import Primitives
+
+/// The files with which other commands pause the checked load, or keep it from ending.
+package struct LoadSwitches {
+    /// A load that the user has not asked for ends after this long without a viewer.
+    package static let unwatchedLimit = Interval.seconds(600)
+
+    let pauseFile: String
+    /// Exists if the load needs a viewer. Its time of modification is that of the last look.
+    let viewerFile: String
+
+    package init(_ cluster: Cluster) {
+        pauseFile = cluster.directory + "/load.paused"
+        viewerFile = cluster.directory + "/load.watched"
+    }
+
+    package var isPaused: Bool { ProcessStatus(identity: Files.text(pauseFile)) != nil }
+
+    /// The load publishes nothing and keeps its messages, until `resume` is called or this process exits.
+    package func pause() throws(LocalFailure) {
+        try Files.write("\(ProcessStatus(getpid())?.identity ?? "")\n", to: pauseFile)
+    }
+
+    package func resume() throws(LocalFailure) { try Files.remove(pauseFile) }
+
+    package func requireViewer(_ isRequired: Bool) throws(LocalFailure) {
+        if isRequired { try Files.write("", to: viewerFile) } else { try Files.remove(viewerFile) }
+    }
+
+    package func noteViewer() { utimes(viewerFile, nil) }
+
+    package var isUnwatched: Bool {
+        guard let seen = Files.status(viewerFile)?.st_mtim.tv_sec else { return false }
+        return time(nil) - seen >= LoadSwitches.unwatchedLimit.nanoseconds / 1_000_000_000
+    }
+}
