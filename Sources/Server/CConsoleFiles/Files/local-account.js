@@ -8,26 +8,28 @@ import { clock, duration, number } from "./format.js"
 export const outage = ({ outage_microseconds }) =>
   outage_microseconds == null ? "–" : duration(outage_microseconds / 1000)
 
-/** When no confirmed message was last waiting for its delivery, in microseconds. */
-let settledAt = 0
+/** How far the load had checked its messages, and since when. */
+let checked = { through: -1, microseconds: 0 }
 
 /** @param {State} state */
 export function account({ load, microseconds }) {
-  if (!load.pending || !settledAt) settledAt = microseconds
-  // The load gives a message up as lost only much later, or never while it is off.
-  const isOverdue = load.pending > 0 && (!load.running || microseconds - settledAt > 5e6)
-  /** @param {"confirmed" | "delivered" | "lost"} name @param {string} label @param {string} title */
-  const figure = (name, label, title) => h("div", { title }, h("span", { class: "faint" }, label),
-    h("b", { "data-count": name, class: name === "lost" && (load.lost ? "bad" : !isOverdue && "good") },
-      number(load[name])))
+  if (load.checked_through !== checked.through) checked = { through: load.checked_through, microseconds }
+  // While the load flows, its consumer is one second behind on purpose. Otherwise pending messages may be lost ones.
+  const isUnknown = load.pending > 0 && (load.overdue > 0 || !load.running || microseconds - checked.microseconds > 1e6)
+  /** @param {string} name @param {string} label @param {string} title @param {string} text @param {string} [style] */
+  const figure = (name, label, title, text, style) => h("div", { title }, h("span", { class: "faint" }, label),
+    h("b", { "data-count": name, class: style }, text))
   return [
-    figure("confirmed", "Confirmed", "Messages that a majority has stored"),
-    figure("delivered", "Delivered", "Messages that the consumer has received, each counted once"),
-    figure("lost", "Lost", "Confirmed, but never delivered"),
+    figure("confirmed", "Confirmed", "Messages that a majority has stored", number(load.confirmed)),
+    figure("delivered", "Delivered", "Messages that the consumer has acknowledged, each counted once",
+      number(load.delivered)),
+    figure("lost", "Lost so far", "Confirmed, but never delivered. The messages at risk count once they are due.",
+      !load.lost && isUnknown ? "unknown" : number(load.lost), load.lost ? "bad" : isUnknown ? "warn" : "good"),
     h("p", { class: "faint" }, !load.running && "The load is off. ",
-      `${number(load.redelivered)} redelivered, `, isOverdue
-        ? h("b", { class: "warn" }, `${number(load.pending)} confirmed and not yet delivered`)
-        : `${number(load.pending)} pending`),
+      h("span", { title: "Confirmed, and still in the queue: ready, or unacknowledged at the consumer" },
+        `${number(load.pending)} at risk and not yet checked`),
+      load.overdue > 0 && [", ", h("b", { class: "warn" }, `${number(load.overdue)} overdue`)],
+      `, ${number(load.redelivered)} redelivered`),
   ]
 }
 

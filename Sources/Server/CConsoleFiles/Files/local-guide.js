@@ -24,6 +24,10 @@ class Attempt {
     /** What the step is waiting for, or why it has failed. */
     this.remark = ""
     this.isAbandoned = false
+    /** The confirmed messages that were in the queue at the last look, and before the first fault. */
+    this.pending = 0
+    /** @type {number | null} */
+    this.atRisk = null
   }
 
   async advance() {
@@ -46,6 +50,7 @@ class Attempt {
   /** @type {Run["act"]} */
   async act(action) {
     if (this.isAbandoned) throw new Error("The scenario was abandoned.")
+    if (this.position >= 0) this.atRisk ??= this.pending
     await act(action)
   }
 
@@ -56,7 +61,8 @@ class Attempt {
   async until(what, test) {
     const deadline = performance.now() + CHECK_TIMEOUT_SECONDS * 1000
     while (!this.isAbandoned && performance.now() < deadline) {
-      const result = test(await nextState())
+      const state = await nextState(), result = test(state)
+      this.pending = state.load.pending
       if (result) return result
       this.report("working", `Waiting for ${what}…`)
     }

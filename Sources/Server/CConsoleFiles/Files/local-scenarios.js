@@ -5,6 +5,7 @@ import { outage } from "./local-account.js"
 /** @typedef {import("./local-server.js").State} State */
 /**
  * @typedef {object} Run
+ * @property {number | null} atRisk the confirmed messages that were in the queue at the first fault
  * @property {(action: import("./local-server.js").Action) => Promise<void>} act
  * @property {<T>(what: string, test: (state: State) => T | false | undefined) => Promise<T>} until waits for a result
  * @property {(what: string, test: (state: State) => string | false | undefined) => Promise<void>} check also shows it
@@ -55,15 +56,14 @@ async function checkLogs(run) {
   })
 }
 
-/**
- * The load gives a message up as lost only much later, so the check needs a moment at which none is pending.
- * @param {Run} run
- */
+/** @param {Run} run */
 async function checkAccount(run) {
   const before = await run.until("the load to be switched on", ({ load }) => load.running && load)
-  await run.check("the delivery of every confirmed message", ({ load }) =>
-    load.confirmed !== before.confirmed && load.pending + load.lost === 0
-    && `All ${number(load.confirmed)} confirmed messages were delivered.`)
+  await run.check("the delivery of every confirmed message", ({ load }) => {
+    if (load.lost) throw new Error(`The load has lost ${counted(load.lost, "confirmed message")}.`)
+    return load.confirmed !== before.confirmed && load.checked_through >= before.newest_confirmed
+      && `All ${number(before.confirmed)} confirmed messages were delivered; ${number(run.atRisk)} were at risk.`
+  })
 }
 
 /** @param {Run} run */
@@ -88,8 +88,9 @@ export async function prepare(run, scenario) {
       + "Start a new cluster with “warren local up --fresh --nodes 3”.")
   }
   await run.until("all replicas to catch up", state => state.load.confirmed !== before.load.confirmed
+    && state.load.pending > 0
     && replicas(state).filter(each => each.commit_index >= last_index).length > followers.length)
-  if (scenario.isIdle) await run.act({ action: "load", on: false })
+  if (scenario.isIdle) await run.act({ action: "pause-load" })
 }
 
 /** @returns {Step[]} */
@@ -122,8 +123,9 @@ function isolatedLeader() {
   let victim = "", lastIndex = 0
   return [{
     title: "Isolate the leader",
-    text: () => "The load is off, so that you can compare the logs. This step cuts the leader's connections and "
-      + "publishes three messages to it at once. It appends them, but cannot commit or confirm them alone.",
+    text: () => "The load pauses with messages in the queue, so that you can compare the logs. This step cuts the "
+      + "leader's connections and publishes three messages to it at once. It appends them, but cannot commit or "
+      + "confirm them alone.",
     async perform(run) {
       const { node, term } = await findLeader(run)
       victim = node

@@ -7,12 +7,15 @@
  * @property {Record<string, "running" | "paused" | "stopped" | "killed">} processes
  * @property {{a: string, b: string, cut: boolean, delay_ms: number}[]} connections
  * @property {Record<string, string>} consoles
- * @property {{running: boolean} & Record<"confirmed" | "delivered" | "pending" | "lost" | "redelivered", number>} load
+ * @property {{running: boolean} & Record<LoadCount, number>} load
+ * @property {Record<"publisher" | "consumer", string | null>} clients - The nodes to which the load is connected.
  * @property {string | null} build - A remark on the kind of build that the load has measured.
  * @property {Fault[]} faults
  * @property {any[]} failovers
  */
 /**
+ * @typedef {"confirmed" | "delivered" | "pending" | "overdue" | "lost" | "redelivered" | "newest_confirmed"
+ *   | "checked_through"} LoadCount
  * @typedef {{node: string, peers: {up: boolean}[], replica?: Replica, events: RaftEvent[]}} Report
  * @typedef {{role: string, term: number, leader?: string, last_index: number, commit_index: number,
  *   entries: {index: number, term: number}[]}} Replica

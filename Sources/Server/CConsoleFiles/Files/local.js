@@ -37,8 +37,8 @@ watch(state => {
     h("b", null, "This page is out of date. "), "It continues when ", h("code", null, "warren local ui"), " answers."])
   if (!state) return
   latest = state
-  const { raft, processes, connections, faults, microseconds } = state
-  view.update(raft, { processes, connections, marks: faults, microseconds })
+  const { raft, processes, connections, clients, faults, microseconds } = state
+  view.update(raft, { processes, connections, clients, marks: faults, microseconds })
   timelines.update(state.failovers)
   for (const [name, element] of nodeControls) morph(element, nodeButtons(state, name))
   morph(byID("controls"), [clusterButtons(state), consoleLink()])

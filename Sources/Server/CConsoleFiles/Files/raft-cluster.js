@@ -141,17 +141,37 @@ function node({ leader, short }, { name, role, title, detail, x, y, width, heigh
       s("text", { y: 4.5 + (line - (lines.length - 1) / 2) * height * 0.28 }, fit(text, line ? 15 : 11))))
 }
 
-/** @param {Group} group @param {Item[]} faults @param {OnConnection} [onConnection] */
-export function clusterPicture(group, faults, onConnection) {
+/** The room above and below the nodes for the labels of their clients. */
+const clientRoom = 20
+
+/**
+ * The clients of a node, on the side of its box that faces away from the connections.
+ * @param {Box} box @param {Record<string, string | null>} clients the node of each @param {number} pictureHeight
+ */
+function clientLabel({ name, x, y, height }, clients, pictureHeight) {
+  const own = Object.keys(clients).filter(client => clients[client] === name).sort().reverse()
+  if (!own.length) return null
+  const text = own.join(" + "), half = pillWidth(text) / 2 + 1, side = y > pictureHeight / 2 ? 1 : -1
+  return s("g", { key: name, class: "raft-client", "data-clients": own.join(" "), "data-at": name },
+    s("title", null, `Connected to ${name}: the load's ${own.join(" and ")}`),
+    pill(`${Math.min(Math.max(x, half), pictureWidth - half)} ${y + side * (height / 2 + 10)}`, text))
+}
+
+/**
+ * @param {Group} group @param {Item[]} faults @param {OnConnection} [onConnection]
+ * @param {Record<string, string | null>} [clients] the node to which each client is connected
+ */
+export function clusterPicture(group, faults, onConnection, clients) {
   const count = group.members.length, height = count < 3 ? 110 : count < 5 ? 260 : 330
-  const boxes = arrange(group, height)
+  const boxes = arrange(group, height), margin = clients ? clientRoom : 0
   const pairs = boxes.flatMap((a, place) => boxes.slice(place + 1).map(b => [a, b]))
   return s("svg", {
-    viewBox: `0 0 ${pictureWidth} ${height}`, role: "group", "aria-label": "Nodes and connections",
-    class: count > 4 && "raft-crowded",
+    viewBox: `0 ${-margin} ${pictureWidth} ${height + 2 * margin}`, role: "group",
+    "aria-label": "Nodes and connections", class: count > 4 && "raft-crowded",
   },
   s("g", null, pairs.map(([a, b]) => connection(group, a, b,
     faults.find(fault => [a.name, b.name].every(name => name === fault.a || name === fault.b)), onConnection))),
   s("g", null, boxes.map(box => node(group, box))),
+  s("g", null, clients && boxes.map(box => clientLabel(box, clients, height))),
   s("g", { "aria-hidden": "true" }, pairs.map(([a, b]) => [ballot(group, a, b), ballot(group, b, a)])))
 }

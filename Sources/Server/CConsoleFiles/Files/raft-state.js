@@ -20,6 +20,7 @@
  * @property {number} voters
  * @property {number} answering the number of voters that answered
  * @property {boolean} isBlind whether the nodes that did not answer could be serving the queue
+ * @property {boolean} isLocal whether the processes are known, so that a node which does not answer is only slow
  * @property {string} observer
  * @property {(text: string) => string} short
  */
@@ -76,6 +77,7 @@ export function interpret(state, { processes, microseconds }) {
   const voters = members.filter(one => one.replica?.voter ?? (!replicas.length || replicas.includes(one.name)))
   return {
     members, leader, short, observer, voters: voters.length, answering: voters.filter(one => one.replica).length,
+    isLocal: processes != null,
     hiddenLeader: members.find(other => !leader && other.role === "unreachable"
       && members.some(one => one.replica?.leader === other.name && hears(one, other))),
     isBlind: !leader && 2 * voters.filter(one => one.role === "unreachable").length > voters.length,
@@ -97,7 +99,7 @@ export function connectionState(a, b) {
 }
 
 /** @param {Group} group @returns {[mood: string, headline: string, explanation: string]} */
-export function summary({ members, leader, hiddenLeader, voters, answering, isBlind, observer, short }) {
+export function summary({ members, leader, hiddenLeader, voters, answering, isBlind, isLocal, observer, short }) {
   const majority = (voters >> 1) + 1
   if (leader) {
     const reached = members.filter(one => one === leader || ((one.replica?.voter ?? one.role === "unreachable")
@@ -110,6 +112,9 @@ export function summary({ members, leader, hiddenLeader, voters, answering, isBl
     ]
   }
   if (hiddenLeader) return ["troubled", `${short(hiddenLeader.name)} leads,`, `but it is unreachable from ${observer}.`]
+  if (isLocal && answering < majority && members.some(one => one.role === "unreachable")) {
+    return ["troubled", "Some nodes are slow to answer this page.", "They may still be serving."]
+  }
   if (isBlind) {
     return ["grave", `A majority is unreachable from ${observer}.`, "Those replicas may still be serving."]
   }

@@ -67,7 +67,8 @@ export function raftView({ nodeControls, onConnection } = {}) {
 
   /**
    * @param {Item} state as `GET /api/warren/raft/VHOST/QUEUE` returns it
-   * @param {Item} extras what only a local cluster knows: `processes`, `connections`, `marks` and `microseconds`
+   * @param {Item} extras what only a local cluster knows: `processes`, `connections`, `clients`, `marks` and
+   *   `microseconds`
    */
   function update(state, extras = {}) {
     const group = interpret(state, extras), names = group.members.map(member => member.name)
@@ -78,7 +79,7 @@ export function raftView({ nodeControls, onConnection } = {}) {
     const [mood, headline, explanation] = summary(group), logs = drawLogs(group)
     verdict.className = "verdict " + mood
     morph(verdict, [h("b", null, headline), " ", explanation])
-    morph(picture, clusterPicture(group, extras.connections ?? [], onConnection))
+    morph(picture, clusterPicture(group, extras.connections ?? [], onConnection, extras.clients))
     morph(ruler, logs.ruler)
     group.members.forEach((member, place) => rows.get(member.name)?.update(group, member, logs.rows[place]))
     morph(chart, drawChart(group, extras.marks))
