@@ -4,6 +4,7 @@ import ctypes
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -21,7 +22,8 @@ from waiting import waiter
 # The default run measures a pause in the test of regressions, and a stop in test_reports.py.
 FAULTS = [
     "kill", *(pytest.param(fault, marks=pytest.mark.long) for fault in ("pause", "stop")),
-    *(pytest.param(fault, marks=needs_root) for fault in ("partition", "stall"))]
+    *(pytest.param(fault, marks=needs_root) for fault in ("partition", "stall")),
+    pytest.param("power", marks=[needs_root, pytest.mark.long])]
 
 
 def measure(tmp_path, *arguments, check=True):
@@ -91,6 +93,10 @@ def test_each_fault_is_measured_and_healed(cluster, tmp_path, fault):
         assert stages["complete"] and 0 <= stages["noticed_ms"] <= stages["elected_ms"] <= stages["first_commit_ms"]
         assert trial["unavailability_ms"] > 0 and trial["clients_ms"] >= 0
         assert sum(trial["outage_stages"].values()) == pytest.approx(trial["unavailability_ms"], abs=0.01)
+        assert trial["at_risk"] > 1_000 and trial["after_restart"]["caught_up_ms"] > trial["after_restart"]["began_ms"]
+        missing = [kind for kind, wait in trial["longest_waits"].items() if wait is None]
+        assert missing == (["held_ms"] if fault == "stall" else [])
+        assert trial["before_fault"]["longest_waits"]["confirm_ms"] > 0
         timeline = trial["timeline"]
         assert timeline["old_leader"].startswith(f"warren-{trial['leader']}") and len(timeline["lanes"]) == len(NODES)
     assert "Timeline of the faster trial" in done.stdout and "is elected" in done.stdout
@@ -146,7 +152,7 @@ def test_a_leader_that_goes_before_its_fault_is_no_trial(cluster):
         # The fault follows soon after the consumer, so these polls must not slow down.
         name, members, first = waiter(60, pause=0.01)(
             lambda: next(((queue["name"], queue["members"], queue.get("leader")) for queue in ask("queues")
-                          if queue["name"].startswith("failover-") and queue.get("consumers")), None),
+                          if re.fullmatch(r"failover-\w+-1", queue["name"]) and queue.get("consumers")), None),
             what="a trial's consumer")
         other = next(member for member in members if member != first)
         assert exchange(2, f"queues/quorum/%2F/{name}/transfer", json.dumps({"node": other}).encode())[0] == 204
@@ -170,15 +176,27 @@ def test_a_regression_fails_the_run(cluster, tmp_path):
     assert done.returncode == 64 and "is not a file written by" in done.stderr
 
 
-@pytest.mark.parametrize("fault, is_made", [
-    ("pause", paused), pytest.param("partition", drop_rules, marks=[needs_root, pytest.mark.long])])
-def test_an_interrupted_run_heals(cluster, fault, is_made):
+def test_real_conditions_take_effect_and_end_with_the_run(alone, tmp_path):
+    conditions = ["--rate", 200, "--backlog", 3_000, "--latency", "5ms", "--sync-time", "20ms", "--warmup", "500ms"]
+    done, report = measure(tmp_path, *conditions, "--faults", "Kill-Leader")
+    said = " ".join(done.stdout.split())
+    assert "200 messages of 64 bytes per second, a backlog of 3,000 and syncs that take 20.0 ms longer" in said
+    assert "delay of 5 ms" in said and report["network"] == {"method": "relay", "latency_ms": 5}
+    trial = report["trials"][0]
+    assert trial["at_risk"] > 3_000 and trial["before_fault"]["latency"]["p50_ms"] >= 30
+    assert "There was nothing to heal" in run("Chaos/heal").stdout
+
+
+@pytest.mark.parametrize("fault, is_made, interruption", [
+    ("pause", paused, signal.SIGHUP), pytest.param("pause", paused, signal.SIGINT, marks=pytest.mark.long),
+    pytest.param("partition", drop_rules, signal.SIGINT, marks=[needs_root, pytest.mark.long])])
+def test_an_interrupted_run_heals(cluster, fault, is_made, interruption):
     probe = subprocess.Popen(
         [ROOT / "Chaos/failover", "--fault", fault, "--trials", "1"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-        text=True, start_new_session=True)
+        text=True, start_new_session=True, preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL))
     try:
         wait_for(is_made, seconds=60, what="the fault")
-        probe.send_signal(signal.SIGINT)
+        probe.send_signal(interruption)
         output, _ = probe.communicate(timeout=60)
     finally:
         probe.kill()

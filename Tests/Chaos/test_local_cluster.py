@@ -42,9 +42,10 @@ def has_relay(user):
 
 def test_the_demo_leaves_a_load_on_which_its_hints_have_an_effect(user):
     output = user.warren("demo")
-    assert "no confirmed message was lost in 3 trials" in " ".join(output.split()) and names_the_build(output)
+    assert "no confirmed message was lost in 4 trials" in " ".join(output.split()) and names_the_build(output)
     assert "<svg" in (user.cluster / "failover-report.html").read_text()
-    assert "relay" not in output.partition("== Starting the live view")[0] and has_relay(user)
+    assert "relay" not in output and has_relay(user)
+    assert len(output.splitlines()) <= 24 and "was killed" in output and "was paused" in output
     address = f"http://127.0.0.1:{15670 + OWN_OFFSET}/"
     assert address in output and address in user.warren("local", "ui", "status")
     hints = re.findall(r"^   warren (.*?)   ", output, re.MULTILINE)
@@ -57,8 +58,25 @@ def test_the_demo_leaves_a_load_on_which_its_hints_have_an_effect(user):
     totals = user.load()
     assert not totals["running"] and totals["delivered"] >= totals["confirmed"] > 0 == totals["lost"]
     assert "The load is on" in user.warren("local", "load", "on")
-    user.warren(*hints[4].split())
-    assert user.processes() == {}
+    user.warren(*hints[4].split(), "--delete")
+    assert user.processes() == {} and not user.cluster.exists()
+
+
+def test_a_demo_needs_three_nodes_and_commands_find_the_cluster_without_its_offset(user):
+    user.warren("local", "up", "--nodes", 1)
+    assert "needs three nodes" in user.warren("demo", status=1)
+    del user.environment["WARREN_PORT_OFFSET"]
+    user.warren("queue", "declare", "found")
+    assert "found" in user.warren("local", "status")
+
+
+def test_a_partition_does_not_outlast_all_processes(user):
+    user.warren("local", "up", "--relay")
+    user.warren("chaos", "partition", 1)
+    for process in user.processes():
+        os.kill(process, 9)
+    wait_for(lambda: not user.processes())
+    assert "The cluster is ready" in user.warren("local", "up", env={"WARREN_START_TIMEOUT": "20"})
 
 
 def test_the_load_notices_a_missing_message(user):
@@ -70,25 +88,25 @@ def test_the_load_notices_a_missing_message(user):
 
 
 @pytest.mark.long
-def test_failover_measures_four_faults_and_uses_the_relay_only_for_the_partition(user):
+def test_failover_measures_four_faults_and_keeps_the_relay_that_the_partition_needs(user):
     user.warren("local", "up")
     faults = "kill,partition,pause,stop"
     output = user.warren("failover", "--fault", faults, "--json", "all.json", "--report", "all.html")
-    assert "cut in Warren's relay" in " ".join(output.split())
+    assert "Warren's relay, which also cut the network" in " ".join(output.split())
     assert "relay" in (user.home / "all.html").read_text()
     methods = re.findall(r'"method": ?"([a-z-]+)"', (user.home / "all.json").read_text())
-    assert methods == ["direct", "relay", "direct", "direct"]
-    assert not has_relay(user)
+    assert methods == ["relay"] * 4 and output.count("restarting the nodes") == 1 and has_relay(user)
 
 
 @pytest.mark.long
 def test_a_storm_leaves_out_only_the_faults_that_need_root(user):
     user.warren("local", "up")
     output = user.warren("storm", "--for", 8, "--rate", 200, "--seed", 1, "--json", "storm.json")
-    assert "Leaving out the faults fill-disk, slow-disk and stall-disk" in output
+    assert "Leaving out the faults fill-disk, slow-disk, stall-disk, power and power-all" in output
     assert json.loads((user.home / "storm.json").read_text())["network"]["method"] == "relay"
     assert "only by root" in user.warren("storm", "--faults", "fill-disk", status=1)
     assert "only by root" in user.warren("chaos", "slow-disk", 1, "--for", 1, status=1)
+    assert "only by root" in user.warren("chaos", "cut-power", 1, status=1)
 
 
 @pytest.mark.parametrize("scope", [
@@ -212,6 +230,17 @@ def test_a_disk_that_was_left_frozen_is_reported_to_a_user_who_cannot_thaw_it(us
 
 
 @needs_root
+def test_healing_ends_a_power_cut_whose_command_was_killed(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("queue", "declare", "kept")
+    with user.start_sudo("chaos", "cut-power", 1, "--for", "2m") as fault:
+        next(line for line in fault.stdout if "Cut the power" in line)
+        fault.kill()
+    assert "has power again" in user.sudo("chaos", "heal")
+    assert "kept" in user.warren("local", "status")
+
+
+@needs_root
 def test_a_partition_is_healed_under_another_name_of_the_directory(user):
     user.warren("local", "up")
     (user.home / "link").symlink_to(user.cluster)
@@ -248,6 +277,8 @@ def test_a_file_system_that_the_user_has_mounted_is_the_nodes_disk(user):
     with mounted(user.cluster / "node-1/data", "-t", "tmpfs", "-o", "size=1m", "none") as data:
         assert "its disk is full" in finish(user.start_sudo("chaos", "fill-disk", 1, "--for", 1), 0)
         assert "cannot freeze" in finish(user.start_sudo("chaos", "slow-disk", 1, "--for", 1), 1)
+        assert "not Warren's own image" in finish(user.start_sudo("chaos", "cut-power", 1), 1)
+        assert "not on the image" in finish(user.start_sudo("local", "shut-down-disk", data), 1)
         assert not list(user.cluster.glob("node-1/disk.*"))
         user.sudo("local", "down")
         assert not data.is_mount()

@@ -153,7 +153,9 @@ def test_a_delay_slows_the_election_in_the_timeline(ui):
 
 
 def test_the_account_and_the_logs_come_to_rest_without_the_load(ui):
-    ui.until(lambda: ", 0 pending" in ui.text("#account"))
+    ui.until(lambda: " at risk" in ui.text("#account") and ui.text("[data-count=lost]") == "0")
+    ui.find("[data-clients*=publisher]")
+    ui.find("[data-clients*=consumer]")
     ui.choose("Load off")
     totals = json.loads(run("Cluster/load", "--format", "json").stdout)
     assert not totals["running"]

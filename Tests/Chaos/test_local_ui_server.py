@@ -64,7 +64,8 @@ def await_confirms():
 def check_account():
     """Switches the load off once it has delivered all that was confirmed before."""
     await_confirms()
-    wait_for(lambda: state()["load"]["pending"] == 0, 90)
+    newest = state()["load"]["newest_confirmed"]
+    wait_for(lambda: state()["load"]["checked_through"] >= newest, 90)
     act("load", on=False)
     load = state()["load"]
     assert (load["running"], load["pending"], load["lost"], load["delivered"]) == (False, 0, 0, load["confirmed"])
@@ -112,6 +113,8 @@ def test_another_site_can_neither_act_nor_read():
         for method, path, body in [("POST", "/action", KILL), ("OPTIONS", "/action", None), ("GET", "/state", None)]:
             status, headers, _ = request(method, path, body, HEADERS | extra)
             assert status == 403 and "Access-Control-Allow-Origin" not in headers, (method, extra)
+    link = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Mode": "navigate"}
+    assert [request("GET", path, headers=link)[0] for path in ("/", "/state")] == [200, 403]
     assert request("POST", "/action", KILL, HEADERS | {"X-Warren-UI": None})[0] == 403
     assert request("POST", "/action", KILL, HEADERS | {"Content-Type": "text/plain"})[0] == 415
     assert state()["processes"] == dict.fromkeys(NODES, "running")
@@ -213,9 +216,11 @@ def test_an_isolated_leader_takes_entries_that_are_then_overwritten():
 
 
 @pytest.mark.long
-def test_a_measurement_runs_without_the_relay_and_puts_it_back(owner):
-    owner.warren("failover", "--fault", "kill", "--trials", 1, "--json", "kill.json")
-    assert '"direct"' in (owner.home / "kill.json").read_text()
+def test_a_measurement_keeps_the_relay_and_pauses_the_load(owner):
+    act("load", on=True)
+    output = owner.warren("failover", "--fault", "kill", "--trials", 1, "--json", "kill.json")
+    assert "pauses during the measurement" in output and "restarting the nodes" not in output
+    assert '"relay"' in (owner.home / "kill.json").read_text() and state()["load"]["running"]
     processes = owner.processes()
     act("isolate", node="warren-1")
     assert owner.processes() == processes
@@ -225,12 +230,23 @@ def test_a_measurement_runs_without_the_relay_and_puts_it_back(owner):
 @pytest.mark.long
 def test_a_cut_in_the_packet_filter_shows_too(owner):
     owner.warren("local", "ui", "off")
+    owner.warren("local", "up", "--no-relay")
     assert "relay" not in owner.sudo("chaos", "partition", 2, "--from", 3)
     owner.warren("local", "ui")
     assert cuts() == ["23"] and attempt("reconnect", a="warren-2", b="warren-3")[0] == 409
     owner.sudo("chaos", "heal")
     assert cuts() == []
     assert "in the relay" in owner.sudo("chaos", "partition", 2)
+
+
+def test_a_load_that_nobody_has_asked_for_ends_without_a_viewer(owner):
+    act("load", on=False)
+    act("load", on=True)
+    wait_for(lambda: state()["clients"]["publisher"] and state()["load"]["pending"])
+    os.utime(owner.cluster / "load.watched", (0, 0))
+    wait_for(lambda: not any(line.startswith("local load") for line in owner.processes().values()))
+    owner.warren("local", "load", "on")
+    assert not (owner.cluster / "load.watched").exists()
 
 
 def test_the_ui_stops_with_the_cluster_and_can_start_it(owner):

@@ -69,5 +69,9 @@ def measure(driver: Driver, contestant: Contestant, case: Case) -> Figures:
     trial = driver.read_report()["trials"][0]
     if not trial["ok"]:
         raise RunFailed("; ".join(trial["problems"]) or violations(trial["integrity"]))
-    return {"outage_ms": trial["unavailability_ms"], "first_confirm_ms": trial["first_new_confirm_ms"],
+    waits = trial["longest_waits"]
+    # Unlike `unavailability_ms`, this outage needs no event journal, so it follows the same rule for every broker.
+    return {"outage_ms": trial["longest_outage_ms"], "longest_wait_ms": max(waits["confirm_ms"], waits["delivery_ms"]),
+            **{name: wait for name, wait in waits.items() if wait is not None},
+            "first_confirm_ms": trial["first_new_confirm_ms"],
             "first_delivery_ms": trial["first_new_delivery_ms"], **(trial["outage_stages"] or {})}
