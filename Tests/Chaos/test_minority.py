@@ -218,6 +218,28 @@ def test_a_node_in_a_minority_keeps_no_message_of_a_client_that_has_left(start_c
         connection.close()
 
 
+def test_a_node_in_a_minority_keeps_the_result_of_a_job_that_was_acknowledged(start_cluster):
+    start_cluster()
+    for name in ("jobs", "results"):
+        change(1, "PUT", f"queues/%2F/{name}", {"durable": True})
+    isolated = Watcher(1)
+    worker = amqp.Connection(f"127.0.0.1:{isolated.connection._impl.params.port}")
+    worker.connect()
+    channel = worker.channel()
+    channel.basic_publish(amqp.Message("job"), routing_key="jobs")
+    job = wait_for(lambda: channel.basic_get("jobs"))
+    channel.confirm_select()
+    run("Chaos/partition", 1)
+    wait_for(isolated.poll)
+    channel.basic_publish(amqp.Message("result"), routing_key="results")
+    channel.basic_ack(job.delivery_tag)
+    worker.sock.close()
+    wait_for(lambda: len([one for one in ask("connections", 1) if one["node"].startswith("warren-1")]) == 1)
+    run("Chaos/heal")
+    wait_for(lambda: [ask(f"queues/%2F/{name}", 2).get("messages") for name in ("jobs", "results")] == [0, 1])
+    isolated.connection.close()
+
+
 def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(start_cluster, log_in, tmp_path):
     (tmp_path / "close.conf").write_text("cluster.close_connections_in_minority = true\n")
     start_cluster("--config", tmp_path / "close.conf")

@@ -134,6 +134,7 @@ final class ClientChannel {
         switch method {
         case .channelOpen: throw AMQPError(.channelError, "second 'channel.open' seen", method: method.id)
         case .channelClose:
+            writeConfirms()
             end(isOrderly: true)
             connection.forget(self)
             send(.channelCloseOk(ChannelCloseOk()))
@@ -227,7 +228,9 @@ final class ClientChannel {
         isReplaying = false
         replayedAge = nil
         if isClosing || hasEnded { dropDeferred() }
-        if connection.leavingSince != nil && !isBusy && connection.stage == .open { connection.leave() }
+        guard connection.leavingSince != nil && !isBusy && connection.stage == .open else { return }
+        writeConfirms()
+        connection.leave()
     }
 
     private func dropDeferred() {

@@ -9,6 +9,8 @@ extension Publisher {
         guard connection.isInMinority, mode == .confirming, pace.expectsConfirms, linkRound == nil,
             !connection.limitsPublishersByCredit, !publish.isComplete
         else { return false }
+        // A worker may acknowledge its job without waiting for the confirm of the result. Both would then be gone.
+        guard connection.channels.values.allSatisfy({ $0.traffic.deliveries.delivered == 0 }) else { return false }
         return queues.contains { broker.node.topology.queue(group: $0)?.isTransient == false }
     }
 
