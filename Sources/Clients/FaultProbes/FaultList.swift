@@ -18,7 +18,7 @@ package struct FaultList: Sendable {
             (["partition"], Meaning(trial: .partition, storm: [.cutNode, .cutPair, .cutOneWay])),
             (["cut-node"], Meaning(trial: .partition, storm: [.cutNode])),
             (["stall", "stall-disk"], Meaning(trial: .stall, storm: [.stallDisk])),
-            (["power", "cut-power"], Meaning(trial: .power, storm: [.power])),
+            (["power", "cut-power", "power-cut"], Meaning(trial: .power, storm: [.power])),
             (["zone", "kill-zone"], Meaning(trial: .zone, storm: [])),
         ]
         var meanings = Dictionary(

@@ -3,7 +3,8 @@ import ManagementFormat
 /// How the nodes of a local cluster were connected during a measurement, because that affects its figures.
 package struct ProbeNetwork: Sendable {
     /// The relay's delay in milliseconds. Nil if the nodes do not use the relay.
-    private let latency: UInt32?
+    let latency: UInt32?
+    var isRelayed: Bool { latency != nil }
 
     package init(latency: UInt32?) { self.latency = latency }
 
@@ -17,7 +18,7 @@ package struct ProbeNetwork: Sendable {
     }
 
     func json(hasCuts: Bool) -> JSON {
-        let method = latency != nil ? "relay" : hasCuts ? "packet-filter" : "direct"
+        let method = isRelayed ? "relay" : hasCuts ? "packet-filter" : "direct"
         return ["method": .string(method), "latency_ms": .integer(Int64(latency ?? 0))]
     }
 }

@@ -35,11 +35,12 @@ package struct Cluster: Sendable {
         return Cluster(directory: directory, portsIfNew: ports)
     }
 
-    /// The same cluster, unless it is missing or has been shut down. A fault may have ended all of its nodes.
+    /// The same cluster, unless it is missing, has been shut down, or has not run since the machine started. A fault
+    /// may have ended all of its nodes.
     package static var running: Cluster? {
         guard let directory = try? currentDirectory() else { return nil }
         let cluster = Cluster(directory: directory, portsIfNew: Ports(offset: 0))
-        return cluster.members.contains { $0.shouldRun || $0.isRunning } ? cluster : nil
+        return cluster.members.contains { $0.isRunning || $0.shouldRun && $0.hasRunSinceBoot } ? cluster : nil
     }
 
     private static func currentDirectory() throws(LocalFailure) -> String {

@@ -48,6 +48,9 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
 
     // MARK: Connections
 
+    /// Makes the first connection continue a session that another client has begun.
+    package func continueSession() { request.cleanStart = false }
+
     package func open(_ settings: ClientSettings, then opened: @escaping () -> Void) {
         onAnswer = opened
         request.user = "\(settings.virtualHost):\(settings.user)"

@@ -18,6 +18,12 @@ package struct FailoverBaseline: Decodable, Sendable {
         package var all_led_ms: Figures?
     }
 
+    /// How the nodes of a local cluster were connected.
+    package struct Network: Decodable, Sendable {
+        var method: String
+        var latency_ms: UInt32
+    }
+
     /// A file written by `--json`: a single run, or several under `runs`.
     package struct File: Decodable, Sendable {
         /// The runs of the cluster under test.
@@ -50,6 +56,7 @@ package struct FailoverBaseline: Decodable, Sendable {
     package var sync_time_ms: Double?
     /// The broker's kind of build. Older files and other brokers lack it.
     package var server_build: String?
+    package var network: Network?
     package var summary: Summary
 }
 
@@ -90,8 +97,8 @@ package struct FailoverComparison: Sendable {
     let lines: [Line]
     private let title: String
     private let tolerance: Tolerance
-    /// Set if the brokers were different kinds of build, which can hide a regression or feign one.
-    private var buildWarning: String?
+    /// The differences between the runs that can hide a regression or feign one.
+    private var warnings: [String] = []
 
     /// Compares each fault of the cluster under test with the same fault in the baseline, if the baseline has it.
     ///
@@ -127,6 +134,7 @@ package struct FailoverComparison: Sendable {
             ("queues", "\(baseline.idle_queues + 1)", "\(options.idleQueues + 1)"),
             ("backlog", "\(baseline.backlog ?? options.backlogCount)", "\(options.backlogCount)"),
             ("sync-time", (baseline.sync_time_ms ?? 0).fixed(3), options.syncTime.inMilliseconds.fixed(3)),
+            ("latency", "\(baseline.network?.latency_ms ?? 0)", "\(options.network?.latency ?? 0)"),
         ]
         for (name, before, now) in pairs where before != now {
             throw .invalidOption("cannot compare with the baseline: --\(name) was \(before) there and is \(now) here")
@@ -140,7 +148,10 @@ package struct FailoverComparison: Sendable {
         }
         self.lines = lines
         if let before = baseline.server_build, let now = report.server.build, before != now {
-            buildWarning = "Warning: the baseline measured a \(before) build, and this run a \(now) build."
+            warnings.append("Warning: the baseline measured a \(before) build, and this run a \(now) build.")
+        }
+        if let before = baseline.network, let now = options.network, (before.method == "relay") != now.isRelayed {
+            warnings.append("Warning: only \(now.isRelayed ? "this run" : "the baseline") went through the relay.")
         }
     }
 
@@ -169,6 +180,6 @@ package struct FailoverComparison: Sendable {
         let head =
             "Fault \(title) compared with the baseline (tolerance for the median: "
             + "\(tolerance.percent.fixed(0)) % + \(tolerance.floor.fixed(0)) ms):"
-        return ([head] + lines.map { "  " + $0.text } + [buildWarning].compactMap(\.self)).joined(separator: "\n")
+        return ([head] + lines.map { "  " + $0.text } + warnings).joined(separator: "\n")
     }
 }

@@ -43,6 +43,7 @@ final class FailoverConsumer: @unchecked Sendable {
                 retryMilliseconds: retry, eventLoop: eventLoop)
             client = mqtt
             if isReplay {
+                mqtt.client.continueSession()
                 mqtt.client.onMessage = { board.ledger.replay(board.body.read($0.payload)) }
             } else {
                 subscribe(on: mqtt)

@@ -325,7 +325,15 @@ final class FailoverTrial: @unchecked Sendable {
             problem = "\(error)"
         }
         await deleteQueues()
+        if options.target == .mqtt { await deleteOfflineSession() }
         return problem
+    }
+
+    private func deleteOfflineSession() async {
+        let client = MQTTClient(
+            clientID: board.offlineSession, qos: .atMostOnce, isPersistent: false, prefetch: 0, on: eventLoop)
+        try? await client.perform { [options] in $0.open(options.mqttAddresses[0], then: $1) }
+        try? await eventLoop.submit { client.disconnect() }.get()
     }
 
     private func deleteQueues() async {

@@ -32,9 +32,11 @@ extension LoadTotals {
         return ("\(risk), all delivered, 0 lost.", true)
     }
 
-    package func json(isRunning: Bool) -> String {
-        // Scripts wait until nothing is pending, so the backlog that is kept on purpose has a member of its own.
-        let backlog = isRunning && position != nil ? min(pending, UInt64(CheckedLoad.backlog)) : 0
+    package func json(isRunning: Bool, isPaused: Bool) -> String {
+        // Scripts wait until nothing is pending, so the backlog that is kept on purpose has a member of its own. It is
+        // on purpose only while it turns over.
+        let isFlowing = isRunning && !isPaused && (gaps?.current?.count ?? 0) < 1_000_000
+        let backlog = isFlowing && position != nil ? min(pending, UInt64(CheckedLoad.backlog)) : 0
         let document: JSON = [
             "running": .bool(isRunning), "confirmed": .count(confirmed - backlog), "delivered": .count(delivered),
             "backlog": .count(backlog), "pending": .count(pending - backlog), "lost": .count(lost),

@@ -7,6 +7,8 @@ package struct HeldFault {
 
     package var elapsed: Interval { Instant.current - began }
     package var seconds: UInt64 { elapsed.nanoseconds / 1_000_000_000 }
+    /// Whole seconds, or tenths below one.
+    package var elapsedText: String { seconds > 0 ? "\(seconds)" : "0.\(elapsed.nanoseconds / 100_000_000)" }
 
     /// Runs `body`, and then `cleanUp` even after an error or a signal.
     package static func hold(

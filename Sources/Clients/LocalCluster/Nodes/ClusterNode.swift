@@ -61,6 +61,12 @@ package struct ClusterNode: Sendable {
     /// Whether it has been started, and has not been asked to stop since.
     var shouldRun: Bool { Files.exists(directory + "/pid") && Files.text(endFile) != "stop\n" }
 
+    var hasRunSinceBoot: Bool {
+        var uptime = timespec()
+        clock_gettime(CLOCK_BOOTTIME, &uptime)
+        return Files.status(directory + "/pid").map { $0.st_mtim.tv_sec >= time(nil) - uptime.tv_sec } ?? false
+    }
+
     package func requireProcessID() throws(LocalFailure) -> Int32 {
         guard let id = processID else { throw .failed("node \(number) is not running") }
         return id

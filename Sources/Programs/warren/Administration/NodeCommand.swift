@@ -142,7 +142,12 @@ struct NodeOptions: ParsableArguments {
 enum DefaultNodes {
     private static let requestedOffset = ProcessInfo.processInfo.environment["WARREN_PORT_OFFSET"].flatMap { Int($0) }
         .flatMap { Ports.offsets.contains($0) ? $0 : nil }
-    private static let localOffset = Cluster.running?.ports.offset
+    private static let localOffset = hasStoredLogin ? nil : Cluster.running?.ports.offset
+
+    /// Such a login is meant for an installed broker, and any user of this machine can listen on a local node's port.
+    private static var hasStoredLogin: Bool {
+        ["WARREN_TOKEN", "WARREN_PASSWORD_FILE"].contains { ProcessInfo.processInfo.environment[$0]?.isEmpty == false }
+    }
 
     /// The number that is added to all default ports: `WARREN_PORT_OFFSET`, or else that of the running local cluster.
     static var portOffset: Int { requestedOffset ?? localOffset ?? 0 }

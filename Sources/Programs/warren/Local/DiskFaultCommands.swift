@@ -68,7 +68,7 @@ struct SlowDiskCommand: LocalSubcommand {
             } while fault.elapsed < seconds.interval
         } cleanUp: { fault in
             try node.disk.thaw()
-            Output.say("Node \(node.number): its disk was thawed after \(fault.seconds) s (freezes: \(freezes)).")
+            Output.say("Node \(node.number): its disk was thawed after \(fault.elapsedText) s (freezes: \(freezes)).")
         }
     }
 }
@@ -106,7 +106,7 @@ struct FillDiskCommand: LocalSubcommand {
         } cleanUp: { fault in
             _ = try disk.removeBallast()
             Output.say(
-                "Node \(node.number): the ballast is gone after \(fault.seconds) s; "
+                "Node \(node.number): the ballast is gone after \(fault.elapsedText) s; "
                     + "\(disk.freeBytes >> 20) MiB are free."
             )
         }
@@ -128,7 +128,7 @@ struct CutPowerCommand: LocalSubcommand {
     @Argument(help: "The node's number, or 'all'.")
     var node: String
 
-    @Option(name: .customLong("for"), help: "How many seconds the power stays off. Ctrl-C ends that earlier.")
+    @Option(name: .customLong("for"), help: "How long the power stays off. Ctrl-C ends that earlier. (default: 0)")
     var seconds: Seconds?
 
     @Flag(help: "Return once the nodes have been started, without waiting until they are ready.")
@@ -160,6 +160,7 @@ struct CutPowerCommand: LocalSubcommand {
         }
         for node in nodes { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }
         Output.say("Started \(victims) again.")
+        if before == nil { Output.say("No message was checked, because the load is not running.") }
         guard load.reportRecovery(since: before, within: .seconds(30)) else { throw ExitCode.failure }
     }
 }

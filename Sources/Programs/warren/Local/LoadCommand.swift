@@ -42,14 +42,14 @@ struct LoadCommand: LocalSubcommand {
             return Output.say(format.isJSON ? #"{"running":false}"# : "The load is off.")
         }
         if format.isJSON {
-            Output.say(totals.json(isRunning: isOn))
+            Output.say(totals.json(isRunning: isOn, isPaused: load.switches.isPaused))
         } else if action == .on {
             Output.say(
                 "The load is on: \(CheckedLoad.rate) messages per second through the queue '\(LocalLoad.queue)'.")
         } else {
             let state = !isOn ? "off" : load.switches.isPaused ? "paused" : "on"
             Output.say("The load is \(state). \(totals.account(isRunning: isOn))")
-            let recent = isOn ? ", and \(totals.recentWaitText) in the last two seconds" : ""
+            let recent = isOn && totals.recentWait > 0 ? ", and \(totals.recentWaitText) for a recent one" : ""
             Output.say("The longest wait for a confirm was \(totals.longestWaitText)\(recent).")
             if let remark = totals.buildRemark { Output.say(remark) }
         }

@@ -44,7 +44,7 @@ struct NetworkFaultOptions: ParsableArguments {
             try Interruption.wait(seconds.interval)
         } cleanUp: { fault in
             try end()
-            Output.say("The \(name) was healed after \(fault.seconds) s.")
+            Output.say("The \(name) was healed after \(fault.elapsedText) s.")
         }
     }
 }

@@ -145,7 +145,11 @@ struct BenchCommand: MeasuringCommand {
     }
 
     func run() async throws {
-        guard let cluster = Cluster.running, cluster.load.isRunning else { return try await runMeasurement() }
+        guard let cluster = Cluster.running else { return try await runMeasurement() }
+        if RelayControl(cluster).mode.latency != nil {
+            complain("the local cluster's nodes talk through the relay, which slows them down")
+        }
+        guard cluster.load.isRunning else { return try await runMeasurement() }
         try await reportingLocalFailures { try await LocalLoad(cluster).pausing(runMeasurement) }
     }
 

@@ -12,7 +12,7 @@ struct TrialConditions: ParsableArguments {
     @Option(help: "Size of a message body in bytes.")
     var size = 64
 
-    @Option(help: "Confirmed messages that wait in a second queue during the fault. (default: 1000, at most 4 MiB)")
+    @Option(help: "How many messages wait in a second queue during the fault. (default: 1000, or fewer large ones)")
     var backlog: Int?
 
     @Option(
