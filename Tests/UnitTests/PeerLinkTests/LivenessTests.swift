@@ -227,6 +227,11 @@ struct Timeline {
         #expect(timeline.newVerdicts().last == .suspected(one, .silence(.milliseconds(375))))
         timeline.beat(one)
         #expect(timeline.newVerdicts() == [.up(one, first)])
+        #expect(threshold() == .microseconds(562_500))
+        for _ in 0..<2 {
+            timeline.pass(900, beating: [two])
+            timeline.beat(one)
+        }
         #expect(threshold() == .seconds(1))
         timeline.pass(75_000, beating: [one, two])
         #expect(threshold() == .milliseconds(300))
@@ -234,6 +239,17 @@ struct Timeline {
         timeline.pass(3_000, beating: [two])
         timeline.beat(one)
         #expect(threshold() == .milliseconds(300))
+    }
+
+    @Test("one freeze hardly delays the detection of the next")
+    func secondFreeze() {
+        var timeline = Timeline()
+        timeline.pass(1_000, beating: [one, two])
+        timeline.pass(950, beating: [two])
+        timeline.pass(5_000, beating: [one, two])
+        _ = timeline.newVerdicts()
+        timeline.pass(500, beating: [two])
+        #expect(timeline.newVerdicts() == [.suspected(one, .silence(.milliseconds(450)))])
     }
 
     @Test("what is late when an outage ends teaches nothing about the next one")
@@ -260,7 +276,7 @@ struct Timeline {
         timeline.pass(350, beating: [one, two])
         timeline.pass(400, beating: [two])
         timeline.beat(one)
-        #expect(threshold() == .seconds(1))
+        #expect(threshold() == .microseconds(562_500))
     }
 
     @Test("repeated and reordered heartbeats say nothing")

@@ -3,7 +3,7 @@ internal import Primitives
 /// Derives a peer's failure timeout from the recent gaps between its heartbeats.
 ///
 /// The threshold is `max(minimum, 4 intervals, mean + 6 standard deviations, 1.5 × the worst gap remembered)`, at most
-/// the maximum, and doubled within it for a while after a false alarm. Whole microseconds throughout.
+/// the maximum. Whole microseconds throughout.
 struct ArrivalWindow: Sendable {
     private static let capacity = 128
     private static let buckets = 6
@@ -17,7 +17,6 @@ struct ArrivalWindow: Sendable {
     private var worst = [UInt32](repeating: 0, count: ArrivalWindow.buckets)
     /// The number of the newest time bucket, counted from the clock's zero.
     private var newestBucket: UInt64 = 0
-    private var doubledUntil = Instant.zero
 
     mutating func record(_ gap: Interval, now: Instant, configuration: LivenessConfiguration) {
         let value = UInt32(clamping: gap.nanoseconds / 1_000)
@@ -37,8 +36,10 @@ struct ArrivalWindow: Sendable {
         worst[bucket] = max(worst[bucket], value)
     }
 
-    mutating func falseAlarm(now: Instant, configuration: LivenessConfiguration) {
-        doubledUntil = now + configuration.memory
+    /// Records a gap that exceeded the threshold. It may have been a freeze, which tends to recur, so it raises the
+    /// threshold only by half. Lasting jitter does that again, until the threshold is high enough.
+    mutating func recordOutage(now: Instant, configuration: LivenessConfiguration) {
+        record(threshold(now: now, configuration: configuration), now: now, configuration: configuration)
     }
 
     /// Clears the time buckets that have expired since the last call.
@@ -64,7 +65,6 @@ struct ArrivalWindow: Sendable {
             let variance = square > mean * mean ? square - mean * mean : 0
             micros = max(micros, mean + 6 * ArrivalWindow.squareRoot(variance))
         }
-        if now < doubledUntil { micros *= 2 }
         return Swift.min(.microseconds(micros), configuration.maximumSilence)
     }
 

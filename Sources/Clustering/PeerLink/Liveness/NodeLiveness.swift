@@ -201,9 +201,8 @@ package struct NodeLiveness: Sendable {
                 if let gap, gap > configuration.maximumSilence {
                     // After an outage, retransmissions and reconnects delay heartbeats, so stop sampling for a while.
                     peers[index].settlesUntil = now + configuration.maximumSilence * 2
-                } else if let gap, now >= peers[index].settlesUntil {
-                    peers[index].window.record(gap, now: now, configuration: configuration)
-                    peers[index].window.falseAlarm(now: now, configuration: configuration)
+                } else if gap != nil, now >= peers[index].settlesUntil {
+                    peers[index].window.recordOutage(now: now, configuration: configuration)
                 }
             case .loopStall(let length):
                 if stall == nil {
