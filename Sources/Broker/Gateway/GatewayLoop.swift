@@ -141,6 +141,7 @@ package final class GatewayLoop {
         messaging.silentSince[node] = nil
         for handle in handles {
             handle.client.nodeUp(node)
+            handle.reviewOwner()
             redirectIfLeaderIsDown(handle)
             handle.markDirty()
         }
@@ -191,6 +192,7 @@ package final class GatewayLoop {
         for handle in due.sorted(by: { $0.group < $1.group }) {
             if handle.hasCountRequests { handle.expireCounts(now: now) }
             handle.checkWaiters(now: now)
+            handle.reviewOwner()
             if handle.client.needsTick {
                 handle.client.tick(now: now)
                 if handle.client.leader == nil { node.expediteElection(of: handle.group) }

@@ -33,6 +33,7 @@ final class QueueSession: QueueSessionDelegate {
 
     private struct Waiting {
         var sequence: UInt64
+        var isForCommit: Bool
         var answer: (Result) -> Void
     }
 
@@ -81,6 +82,13 @@ final class QueueSession: QueueSessionDelegate {
     /// Sends the publisher's current message to the queue. `tag` is its publish number, or 0 if it needs no confirm.
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
+        if handle.isOwnerSilent { return publishToSilentNode(body, tag: tag) }
+        send(publisher, body, tag: tag)
+        if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
+    }
+
+    @inline(__always)
+    private func send(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
         if publisher.publish.options.isLinked && round != publisher.linkRound { beginRound(publisher.linkRound) }
         let sequence = handle.publish(id, publisher.publish.options, publisher.head, body, checksKey: true)
         handle.markDirty()
@@ -96,7 +104,34 @@ final class QueueSession: QueueSessionDelegate {
             }
         }
         if body.count >= LargeBodies.minSize { handle.noteUnanswered() }
-        if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
+    }
+
+    /// Keeps the message for the node's return, and confirms it at once. When there is no more room, the queue misses
+    /// the message. A publisher that could not be told so waits instead.
+    @inline(never)
+    private func publishToSilentNode(_ body: UnsafeRawBufferPointer, tag: UInt64) {
+        let mayMiss =
+            publisher.linkRound == nil && publisher.mode != .transactional
+            && (tag == 0 || !publisher.pace.expectsConfirms || publisher.refusesForDeletedTransientQueues)
+        if mayMiss && !handle.hasRoomWhileSilent {
+            handle.missedCount += 1
+            if tag != 0 { publisher.refuse(tag...tag, .unavailable) }
+            return
+        }
+        send(publisher, body, tag: tag)
+        if !mayMiss && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
+        confirmKeptMessages()
+    }
+
+    /// A link's messages stay at its source, so it keeps waiting.
+    private func confirmKeptMessages() {
+        guard publisher.linkRound == nil else { return }
+        for tags in takePublishes(through: .max) { publisher.confirm(tags) }
+    }
+
+    /// Whether all that this session has asked of a silent node's queue counts as done.
+    private var skipsCommits: Bool {
+        handle.isOwnerSilent && publisher.linkRound == nil && nextConsumer == 1 && !hasGets
     }
 
     private func beginRound(_ next: LinkRound?) {
@@ -174,8 +209,8 @@ final class QueueSession: QueueSessionDelegate {
     /// Calls `done` when all of the session's commands so far are committed, or the queue is deleted. If the session is
     /// lost instead, its channel is closed and `done` is not called.
     func whenCommitted(_ done: @escaping () -> Void) {
-        guard let sequence = handle.client.lastUnanswered(id) else { return done() }
-        wait(for: sequence) { _ in done() }
+        guard let sequence = handle.client.lastUnanswered(id), !skipsCommits else { return done() }
+        wait(for: sequence, isForCommit: true) { _ in done() }
     }
 
     /// Calls `done` when `whenCommitted` has completed for all of the sessions.
@@ -237,10 +272,10 @@ final class QueueSession: QueueSessionDelegate {
         handle.markDirty()
     }
 
-    private func wait(for sequence: UInt64, _ answer: @escaping (Result) -> Void) {
+    private func wait(for sequence: UInt64, isForCommit: Bool = false, _ answer: @escaping (Result) -> Void) {
         guard sequence != 0 else { return answer(.queueGone) }
         precondition(sequence >= waiting.last?.sequence ?? 0, "waiters are answered in order")
-        waiting.append(Waiting(sequence: sequence, answer: answer))
+        waiting.append(Waiting(sequence: sequence, isForCommit: isForCommit, answer: answer))
         handle.markDirty()
     }
 
@@ -314,6 +349,14 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
+
+    func ownerIsSilent() {
+        confirmKeptMessages()
+        while skipsCommits, let first = waiting.first, first.isForCommit {
+            waiting.popFirst()
+            first.answer(.done)
+        }
+    }
 
     func ended(_ end: SessionEnd) {
         switch end {
