@@ -10,6 +10,8 @@ package struct LeaderEligibility: Sendable {
     package var mayLeadDamaged = false
     /// Lets a replica campaign although it is no voter. If it wins, it steps down once the voters have its log.
     package var mayLeadAsLearner = false
+    /// Whether the replica must not be a candidate in the next term; see `RestoredLog.mayHaveCampaigned`.
+    var isNextTermSpent = false
 
     var mayCampaign: Bool { isLogIntact || mayLeadDamaged }
     var canServeAtOnce: Bool { isLogIntact && !isReplaying }

@@ -22,6 +22,10 @@ package enum RaftBug: Sendable {
     case ignoresLeader
     /// A candidate increments its term without a pre-vote.
     case skipsPreVote
+    /// A restarted replica campaigns in a term in which it may have asked for votes before.
+    case reusesTerm
+    /// A candidate counts its own vote before that is durable.
+    case countsUnsyncedVote
     /// An append truncates everything after its previous index, including matching and newer entries.
     case truncatesMatching
     /// A follower adopts the leader's commit index beyond the entries that are known to match the leader's log.

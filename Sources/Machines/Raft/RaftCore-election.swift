@@ -139,18 +139,25 @@ extension RaftCore {
                 term: term, lastIndex: log.lastIndex, lastTerm: log.lastTerm, isTransfer: isTransferCandidacy))
     }
 
-    /// Starts an election in a new term. Vote requests are sent only once the candidate's own vote is durable.
+    /// Starts an election in a new term. The voters sync their votes while the candidate syncs its own.
     mutating func becomeCandidate(isTransfer: Bool, into ready: inout RaftReady) {
         precondition(role != .leader, "a leader campaigns without stepping down")
-        enter(term.next, vote: id, into: &ready)
+        enter(eligibility.isNextTermSpent && !planted(.reusesTerm) ? term.next.next : term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
         votes = Ballot(term: term)
         isCandidacyOpen = true
         isTransferCandidacy = isTransfer
         setRole(.candidate, into: &ready)
         for node in configuration.voters where node != id {
-            send(voteRequest, to: node, into: &ready)
+            // A restarted replica skips only the term after its durable one. The voters of a first term may not have
+            // heard of the group yet.
+            if durableHardState.term.next == term && durableHardState.term > .zero {
+                ready.sendNow.append(RaftOutgoing(to: node, message: voteRequest))
+            } else {
+                send(voteRequest, to: node, into: &ready)
+            }
         }
+        if planted(.countsUnsyncedVote), let ownPosition { votes.record(ownPosition, isGranted: true) }
     }
 
     /// Whether the committed configuration or a later one includes this replica. If not, the replica is either not
@@ -210,14 +217,17 @@ extension RaftCore {
 
     /// Counts this node's vote for itself once that vote is durable.
     mutating func countOwnVote(into ready: inout RaftReady) {
-        guard isCandidacyOpen, durableHardState == hardState, let ownPosition else { return }
-        recordVote(at: ownPosition, isGranted: true, into: &ready)
+        guard isCandidacyOpen, isOwnVoteDurable else { return }
+        if let ownPosition { votes.record(ownPosition, isGranted: true) }
+        if votes.grantedCount >= configuration.quorum { becomeLeader(into: &ready) }
     }
+
+    var isOwnVoteDurable: Bool { durableHardState == hardState || planted(.countsUnsyncedVote) }
 
     private mutating func recordVote(at position: Int, isGranted: Bool, into ready: inout RaftReady) {
         votes.record(position, isGranted: isGranted)
         if votes.grantedCount >= configuration.quorum {
-            if durableHardState == hardState { becomeLeader(into: &ready) }
+            if isOwnVoteDurable { becomeLeader(into: &ready) }
         } else if isLost(votes) {
             isCandidacyOpen = false
             if role == .candidate { setRole(.follower, into: &ready) }

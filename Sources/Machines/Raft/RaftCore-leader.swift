@@ -137,7 +137,7 @@ extension RaftCore {
     /// Becomes leader after winning the election, and appends a no-op (thesis, section 6.4).
     mutating func becomeLeader(into ready: inout RaftReady) {
         precondition(role != .leader && reads.isEmpty, "an earlier leadership has not ended")
-        precondition(durableHardState == hardState && vote == id, "a leader without a durable vote for itself")
+        precondition(isOwnVoteDurable && vote == id, "a leader without a durable vote for itself")
         isCandidacyOpen = false
         peers = []
         rebuildPeers()

@@ -42,7 +42,7 @@ public struct RaftCore: Sendable {
     var log: TermLog
     /// The term and vote in memory.
     var hardState: HardState
-    /// The term and vote on disk. Never ahead of `hardState`. Messages may reveal only this state.
+    /// The term and vote on disk. Never ahead of `hardState`. Only a vote request may reveal a later state.
     var durableHardState: HardState
     /// The last durable entry, `<= lastIndex`.
     public internal(set) var durableIndex: LogIndex
@@ -119,6 +119,7 @@ public struct RaftCore: Sendable {
         verified = restored.snapshotIndex
         mayVote = restored.mayVote
         eligibility = LeaderEligibility(isLogIntact: restored.mayLead && restored.isJoined)
+        eligibility.isNextTermSpent = restored.mayHaveCampaigned && restored.hardState.term > .zero
         if !restored.mayVote || !restored.isJoined { markUnverified(after: restored.snapshotIndex) }
     }
 
@@ -352,6 +353,7 @@ extension RaftCore {
     mutating func enter(_ newTerm: Term, vote: NodeID?, into ready: inout RaftReady) {
         precondition(newTerm > hardState.term)
         hardState = HardState(term: newTerm, vote: vote)
+        eligibility.isNextTermSpent = false
         ready.hardState = hardState
         enteredIndex = ready.persist.map { $0.lowerBound - 1 } ?? log.lastIndex
         verified = commit
@@ -373,7 +375,7 @@ extension RaftCore {
     }
 
     /// Whether a log that ends at (`lastTerm`, `lastIndex`) is at least as up to date as this one (Raft paper, 5.4.1).
-    /// Both sides use their in-memory log, because vote requests and grants are sent only after it is durable.
+    /// Both sides use their in-memory log, because it is durable before a grant is sent or a candidate leads.
     func isUpToDate(lastIndex: LogIndex, lastTerm: Term) -> Bool {
         lastTerm > log.lastTerm || (lastTerm == log.lastTerm && lastIndex >= log.lastIndex) || planted(.votesBlindly)
     }

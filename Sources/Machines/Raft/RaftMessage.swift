@@ -37,7 +37,7 @@ public struct PreVote: Hashable, Sendable {
     }
 }
 
-/// A request for a vote (Raft paper, section 5.2). It is sent only after the sender's own vote is durable.
+/// A request for a vote (Raft paper, section 5.2). The sender's own vote may not be durable yet.
 public struct Vote: Hashable, Sendable {
     /// The term that the sender campaigns in.
     public var term: Term

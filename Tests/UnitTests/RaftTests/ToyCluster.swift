@@ -24,6 +24,7 @@ struct ToyCluster {
     private(set) var committed: [ToyEntry] = []
     private var leaders: [Term: NodeID] = [:]
     private var votes: [NodeID: [Term: NodeID]] = [:]
+    private var requests: [NodeID: [Term: Vote]] = [:]
     /// Outstanding reads: what was committed anywhere when the read began.
     private var readFloors: [UInt64: LogIndex] = [:]
     private(set) var answeredReads: [UInt64] = []
@@ -71,11 +72,12 @@ struct ToyCluster {
 
     /// Starts `node` over from `disk`.
     mutating func restore(
-        _ node: NodeID, disk: ToyDisk, mayVote: Bool = true, isJoined: Bool = true, mayLead: Bool = true
+        _ node: NodeID, disk: ToyDisk, mayVote: Bool = true, isJoined: Bool = true, mayLead: Bool = true,
+        hasRun: Bool = false
     ) {
         replicas[position(of: node)] = ToyReplica(
             id: node, group: group, founding: replicas[position(of: node)].founding, disk: disk, mayVote: mayVote,
-            isJoined: isJoined, mayLead: mayLead)
+            isJoined: isJoined, mayLead: mayLead, hasRun: hasRun)
     }
 
     /// Ends the process of `node`; the first `survivors` unfinished writes reach the disk although nobody was told.
@@ -88,7 +90,7 @@ struct ToyCluster {
 
     mutating func restart(_ node: NodeID) {
         let isSound = !doubtful.contains(node)
-        restore(node, disk: replicas[position(of: node)].disk, mayVote: isSound, mayLead: isSound)
+        restore(node, disk: replicas[position(of: node)].disk, mayVote: isSound, mayLead: isSound, hasRun: true)
     }
 
     /// Gives the core of `node` an input and works off what comes out.
@@ -237,7 +239,7 @@ struct ToyCluster {
     // MARK: Invariants
 
     /// Another replica goes by this node's number from now on.
-    mutating func forgetVotes(of node: NodeID) { votes[node] = nil }
+    mutating func forgetVotes(of node: NodeID) { (votes[node], requests[node]) = (nil, nil) }
 
     /// Votes are unique per node and term, across restarts.
     private mutating func checkVote(of node: NodeID, _ hardState: HardState) {
@@ -255,10 +257,11 @@ struct ToyCluster {
         case .preVoteReply(let message):
             check(message.isGranted || message.term <= disk.hardState.term, "\(node) reveals an unwritten term")
         case .vote(let message):
+            check(message.term <= disk.hardState.term.next, "\(node) asks in a term that a restart would not skip")
+            let shown = requests[node, default: [:]].updateValue(message, forKey: message.term)
             check(
-                disk.hardState == HardState(term: message.term, vote: node), "\(node) asks before its vote is durable")
-            check(
-                message.lastIndex.rawValue <= UInt64(disk.log.count), "\(node) asks with entries that are not durable")
+                shown == nil || shown?.lastIndex == message.lastIndex && shown?.lastTerm == message.lastTerm
+                    || doubtful.contains(node), "\(node) asks with two logs in \(message.term)")
         case .voteReply(let message):
             check(message.term <= disk.hardState.term, "\(node) reveals an unwritten term")
             if message.isGranted && disk.hardState.term == message.term {

@@ -111,9 +111,10 @@ struct ToyReplica {
 
     init(
         id: NodeID, group: GroupID, founding: RaftConfiguration, disk: ToyDisk, mayVote: Bool = true,
-        isJoined: Bool = true, mayLead: Bool = true
+        isJoined: Bool = true, mayLead: Bool = true, hasRun: Bool = false
     ) {
         var restored = disk.restored
+        restored.mayHaveCampaigned = hasRun
         restored.mayVote = mayVote
         restored.isJoined = isJoined
         restored.mayLead = mayLead

@@ -21,6 +21,7 @@ extension RestoredLog {
             snapshotIndex: recovered.snapshot?.index ?? .zero, snapshotTerm: recovered.snapshot?.term ?? .zero,
             mayVote: (recovered.mayVote || recovered.lostThrough > .zero) && isWhole,
             mayLead: recovered.mayLead && isWhole)
+        mayHaveCampaigned = true
     }
 }
 
