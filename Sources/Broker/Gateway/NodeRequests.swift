@@ -41,7 +41,9 @@ package final class NodeRequests {
     func receive(_ rpc: NodeRPC, from sender: NodeID) {
         switch rpc {
         case .request(let number, let text):
-            handler?(text) { [weak broker] answer in
+            // An answer that cannot be decoded spares the sender its timeout while this node is starting.
+            let handler = handler ?? { _, answer in answer(Bytes()) }
+            handler(text) { [weak broker] answer in
                 guard answer.count <= NodeRPC.limit else { return }
                 broker?.messaging.post(.rpc(.answer(number, answer)), to: GatewayID(node: sender, loop: 0))
             }

@@ -32,8 +32,6 @@ package struct LogCompletion: Sendable {
     package var ticket: UInt64
     /// Where each submitted Raft entry was written, in the order of submission.
     package var locations: [EntryLocation]
-    /// Whether so many bytes wait for the disk that they delay other records; see ``FrameSizer``.
-    package var isCongested = false
 
     package init(ticket: UInt64, locations: [EntryLocation]) {
         self.ticket = ticket

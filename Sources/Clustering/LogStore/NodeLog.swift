@@ -176,12 +176,8 @@ package struct NodeLog<D: Disk>: Sendable {
         durableCount += UInt64(draft.completions.count)
         precondition(durableCount <= stagedCount, "more submissions completed than staged")
         account(for: draft, in: header.segment, recordsOffset: header.offset + header.headLength)
-        guard let time, sizer.synced(bytes: draft.recordsLength, in: time, waitingBytes: stagedBytes) else {
-            return draft.completions
-        }
-        var completions = draft.completions
-        for index in completions.indices { completions[index].isCongested = true }
-        return completions
+        if let time { sizer.synced(bytes: draft.recordsLength, in: time) }
+        return draft.completions
     }
 
     /// Grows the active segment file. This precedes choosing a write's offset, so that the write can still go to the

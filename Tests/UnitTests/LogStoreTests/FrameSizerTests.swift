@@ -13,7 +13,6 @@ import Testing
             try log.disk.write(write.file, at: write.offset, write.parts)
             try log.disk.sync(write.file)
             let completions = log.log.frameDurable(write, after: .milliseconds(milliseconds))
-            #expect(completions.allSatisfy { !$0.isCongested })
             frames.append(completions.map(\.ticket))
         }
         #expect(frames == [[1], [2, 3, 4]])
@@ -31,33 +30,13 @@ import Testing
         #expect(frames == [[1], [2], [3]])
     }
 
-    @Test func completionsReportABacklogOfSeveralFrames() throws {
-        var configuration = LogFixture.small
-        configuration.frameLimit = 1_500
-        var log = try LogFixture(configuration: configuration)
-        for ticket: UInt64 in 1...3 { log.log.stage([.entry(entry(ticket, size: 1_000))], ticket: ticket) }
-        var reports: [Bool] = []
-        while let write = try log.log.prepareFrame() {
-            reports += log.log.frameDurable(write, after: .milliseconds(1)).map(\.isCongested)
-        }
-        #expect(reports == [true, false, false])
-    }
-
     @Test func theLimitFollowsTheDiskWithinItsBounds() {
         var sizer = FrameSizer(LogConfiguration())
         let frames: [(mebibytes: Int, milliseconds: UInt64)] = [(1, 50), (0, 50), (5, 50), (16, 500), (1, 900)]
         let limits = frames.map { frame in
-            _ = sizer.synced(bytes: frame.mebibytes << 20, in: .milliseconds(frame.milliseconds), waitingBytes: 0)
+            sizer.synced(bytes: frame.mebibytes << 20, in: .milliseconds(frame.milliseconds))
             return sizer.limit >> 20
         }
         #expect(limits == [5, 5, 16, 8, 1])
-    }
-
-    @Test func aSlowSyncAloneIsNoCongestion() {
-        var sizer = FrameSizer(LogConfiguration())
-        let small = (0..<8).map { _ in sizer.synced(bytes: 100, in: .milliseconds(50), waitingBytes: 0) }
-        #expect(!small.contains(true))
-        let large = [50, 90, 110].map { sizer.synced(bytes: 8 << 20, in: .milliseconds($0), waitingBytes: 0) }
-        #expect(large == [false, false, true])
     }
 }

@@ -16,7 +16,7 @@ import Testing
     }
 
     private func complete(_ ticket: UInt64, in barriers: inout DurabilityBarriers) -> [UInt64] {
-        barriers.complete(through: ticket).messages.map(\.group.rawValue)
+        barriers.complete(through: ticket, now: .zero).messages.map(\.group.rawValue)
     }
 
     @Test func withoutRecordsNothingWaits() {
@@ -73,7 +73,7 @@ import Testing
         #expect(tick(&barriers, hasRecords: true).ticket == 1)
         barriers.add(.entries(GroupID(2), term: Term(4), through: LogIndex(10)))
         #expect(tick(&barriers, hasRecords: true).ticket == 2)
-        let notices = barriers.complete(through: 1).notices
+        let notices = barriers.complete(through: 1, now: .zero).notices
         #expect(notices.count == 2)
         guard case .hardState(GroupID(1), HardState(term: Term(3), vote: NodeID(2)))? = notices.first,
             case .entries(GroupID(2), term: Term(4), through: LogIndex(9))? = notices.last
@@ -81,7 +81,7 @@ import Testing
             Issue.record("\(notices)")
             return
         }
-        #expect(barriers.complete(through: 2).notices.count == 1)
+        #expect(barriers.complete(through: 2, now: .zero).notices.count == 1)
     }
 
     @Test func entriesCountUntilTheyAreDurable() {
@@ -92,9 +92,9 @@ import Testing
         barriers.add(entryBytes: 3)
         #expect(tick(&barriers, hasRecords: true).ticket == 2)
         #expect(barriers.entryBytes == 123)
-        _ = barriers.complete(through: 1)
+        _ = barriers.complete(through: 1, now: .zero)
         #expect(barriers.entryBytes == 23)
-        _ = barriers.complete(through: 2)
+        _ = barriers.complete(through: 2, now: .zero)
         #expect(barriers.entryBytes == 0)
     }
 
@@ -153,7 +153,7 @@ import Testing
             if isClosed { _ = tick(&barriers, hasRecords: true) }
         }
         barriers.forget(GroupID(1))
-        let due = barriers.complete(through: tick(&barriers, hasRecords: true).ticket)
+        let due = barriers.complete(through: tick(&barriers, hasRecords: true).ticket, now: .zero)
         #expect(due.messages.map(\.group.rawValue) == [2, 2])
         let told: [GroupID?] = due.notices.map { if case .entries(let group, _, _) = $0 { group } else { nil } }
         #expect(told == [GroupID(2), GroupID(2)])

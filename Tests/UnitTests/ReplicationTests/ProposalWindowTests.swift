@@ -17,11 +17,24 @@ import Topology
         #expect(nodes.messages(in: queue, on: 1) == 11)
     }
 
-    @Test func aQuietQueuePassesTheBacklogOfACongestedDisk() throws {
+    /// Shrinks the window of node 1 to its minimum, by commits that are slow on the given nodes' disks.
+    private func congest(_ nodes: ToyNodes, slow: [NodeID] = ToyNodes.nodes) throws {
+        let client = nodes.fill(try nodes.queue("congesting"), messages: 1)
+        for _ in 0..<8 {
+            nodes.stalled = Set(slow)
+            client.publish(String(repeating: "x", count: 270_000))
+            nodes.advance(milliseconds: 150)
+            for node in slow { nodes.release(node) }
+            nodes.advance(milliseconds: 1)
+        }
+    }
+
+    @Test(arguments: [[1, 2, 3], [2, 3]] as [[UInt16]])
+    func aQuietQueuePassesTheBacklogOfACongestedMajority(slow: [UInt16]) throws {
         let nodes = ToyNodes.withHost()
         let (busy, quiet) = (try nodes.queue("busy"), try nodes.queue("quiet"))
-        nodes.isCongested = true
         let (busyClient, quietClient) = (nodes.fill(busy, messages: 1), nodes.fill(quiet, messages: 1))
+        try congest(nodes, slow: slow.map { NodeID($0) })
         nodes.stalled = Set(ToyNodes.nodes)
         for _ in 0..<10 { busyClient.publish(String(repeating: "x", count: 20_000)) }
         quietClient.publish(String(repeating: "x", count: 5_000))
@@ -31,31 +44,11 @@ import Topology
         #expect(nodes.messages(in: quiet, on: 1) == 2 && nodes.messages(in: busy, on: 1) == 11)
     }
 
-    @Test func aPauseExpiresWhileTheLeadersDiskIsStalled() throws {
-        let nodes = ToyNodes.withHost()
-        let queue = try nodes.queue()
-        nodes.isCongested = true
-        let client = nodes.fill(queue, messages: 1)
-        nodes.stalled = [NodeID(1)]
-        client.publish(String(repeating: "x", count: 300_000))
-        nodes.advance(milliseconds: 15)
-        nodes.stalled = Set(ToyNodes.nodes)
-        client.publish(String(repeating: "x", count: 300_000))
-        nodes.advance(milliseconds: 15)
-        for follower in [NodeID(2), NodeID(3)] { nodes.release(follower) }
-        let last = try #require(nodes[1].replicaState(of: queue.group)?.lastIndex)
-        client.publish("x")
-        nodes.advance(milliseconds: 100)
-        #expect(nodes[1].replicaState(of: queue.group)?.lastIndex == last)
-        nodes.advance(milliseconds: 750)
-        #expect(nodes[1].replicaState(of: queue.group)?.commit == last.next)
-    }
-
     @Test func countsIncludeThePublishesThatTheWindowHeldBack() throws {
         let nodes = ToyNodes.withHost()
         let queue = try nodes.queue()
-        nodes.isCongested = true
         let toy = nodes.fill(queue, messages: 1)
+        try congest(nodes)
         var counts: [UInt64] = []
         nodes.onLeaderMessage = { message, _, _ in
             if case .status(_, let ready, _, _) = message { counts.append(ready) }
@@ -74,8 +67,8 @@ import Topology
         configuration.cacheLimit = 8_000
         let nodes = ToyNodes.withHost(configuration)
         let queue = try nodes.queue()
-        nodes.isCongested = true
         let client = nodes.fill(queue, messages: 1)
+        try congest(nodes)
         nodes.stalled = [NodeID(2), NodeID(3)]
         for _ in 0..<3 { client.publish(String(repeating: "x", count: 20_000)) }
         let state = try #require(nodes[1].replicaState(of: queue.group))
@@ -88,14 +81,14 @@ import Topology
         let nodes = ToyNodes.withHost()
         let queues = [try nodes.queue("a"), try nodes.queue("b"), try nodes.queue("c", ledBy: 2)]
         let clients = queues.map { nodes.fill($0, messages: 1) }
+        try congest(nodes)
         for _ in 0..<30 {
-            nodes.isCongested = random.next(below: 3) > 0
             nodes.stalled = Set(ToyNodes.nodes)
             for client in clients {
                 let size = 200 << Int(random.next(below: 11))
                 client.publish(String(repeating: "x", count: size))
             }
-            nodes.advance(milliseconds: 12)
+            nodes.advance(milliseconds: random.oneIn(3) ? 120 : 12)
             for node in ToyNodes.nodes where random.next(below: 2) == 0 { nodes.release(node) }
         }
         for node in ToyNodes.nodes { nodes.release(node) }
@@ -103,36 +96,55 @@ import Topology
         for queue in queues { #expect(nodes.messages(in: queue, on: 1) == 31) }
     }
 
-    /// A window of 200,000 bytes, whose round ends with ticket 10.
+    private static func time(_ milliseconds: UInt64) -> Instant { Instant.zero + .milliseconds(milliseconds) }
+
+    private func commit(_ bytes: Int, from start: UInt64, to end: UInt64, in window: inout ProposalWindow) {
+        let sample = window.sample(at: Self.time(start))
+        _ = window.proposed(bytes: bytes, after: 0, now: Self.time(start))
+        window.release(bytes: bytes)
+        window.committed(sample, now: Self.time(end))
+    }
+
+    /// A window of 200,000 bytes, whose round has begun after 200 ms.
     private func reduced() -> ProposalWindow {
         var window = ProposalWindow()
-        _ = window.proposed(bytes: 100_000, after: 200_000, now: .zero)
-        window.completed(1, isCongested: true, nextTicket: 10)
+        commit(300_000, from: 0, to: 200, in: &window)
         return window
     }
 
     @Test func theWindowChangesOnceInARoundAndRecovers() {
         var window = reduced()
-        window.completed(8, isCongested: true, nextTicket: 11)
-        window.completed(9, isCongested: false, nextTicket: 11)
+        commit(300_000, from: 50, to: 250, in: &window)
+        commit(300_000, from: 199, to: 251, in: &window)
         #expect(window.size == 200_000)
-        window.completed(10, isCongested: true, nextTicket: 11)
+        commit(300_000, from: 200, to: 400, in: &window)
         #expect(window.size == 133_332)
-        for ticket: UInt64 in 11...30 { window.completed(ticket, isCongested: false, nextTicket: ticket + 1) }
+        for start: UInt64 in 400...420 { commit(300_000, from: start, to: start + 1, in: &window) }
         #expect(window.size == ProposalWindow.bounds.upperBound)
     }
 
-    @Test func anEntryAboveTheWindowPausesItsGroupWhileTheDiskIsBusy() throws {
+    @Test func slowSyncsOrADistantMajorityAreNoCongestion() {
+        var window = ProposalWindow()
+        for round: UInt64 in 0..<8 { commit(100, from: round * 200, to: round * 200 + 150, in: &window) }
+        commit(8 << 20, from: 2_000, to: 2_350, in: &window)
+        #expect(window.size == ProposalWindow.bounds.upperBound)
+        commit(8 << 20, from: 3_000, to: 3_450, in: &window)
+        #expect(window.size < ProposalWindow.bounds.upperBound)
+    }
+
+    @Test func anEntryAboveTheWindowPausesItsGroupWhileOthersAreUncommitted() throws {
         var window = reduced()
-        let small = window.proposed(bytes: 200_000, after: 0, now: .zero)
+        let now = Self.time(200)
+        let small = window.proposed(bytes: 200_000, after: 0, now: now)
         #expect(small == nil)
-        let large = window.proposed(bytes: 400_000, after: 0, now: .zero)
+        let large = window.proposed(bytes: 400_000, after: 0, now: now)
         let pause = try #require(large)
-        window.completed(10, isCongested: false, nextTicket: 11)
-        #expect(window.lasts(pause, backlog: 1_000_000, now: .zero))
-        #expect(!window.lasts(pause, backlog: 400_000, now: .zero))
-        #expect(!window.lasts(pause, backlog: 1_000_000, now: Instant.zero + .seconds(1)))
-        window.completed(11, isCongested: false, nextTicket: 12)
-        #expect(!window.lasts(pause, backlog: 1_000_000, now: .zero))
+        commit(100, from: 200, to: 201, in: &window)
+        #expect(window.lasts(pause, now: now) && !window.lasts(pause, now: now + .seconds(1)))
+        var idle = window
+        idle.release(bytes: 200_000)
+        #expect(!idle.lasts(pause, now: now))
+        commit(100, from: 201, to: 202, in: &window)
+        #expect(!window.lasts(pause, now: now))
     }
 }

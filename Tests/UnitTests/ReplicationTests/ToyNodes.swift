@@ -26,8 +26,6 @@ final class ToyNodes {
     var clockStart: UInt64 = 0
     /// Nodes whose disk takes records and does not answer.
     var stalled: Set<NodeID> = []
-    /// Whether all disks report congestion.
-    var isCongested = false
     /// Nodes that are dead to the others.
     var cut: Set<NodeID> = []
     /// Pairs of nodes that cannot reach each other.
@@ -347,9 +345,7 @@ final class ToyNodes {
         if !output.records.isEmpty {
             var locations = output.records.compactMap(ToyNodes.location)
             for index in locations.indices { locations[index].segment = activeSegment }
-            var completion = LogCompletion(ticket: output.ticket, locations: locations)
-            completion.isCongested = isCongested
-            held[shard.node, default: []].append(completion)
+            held[shard.node, default: []].append(LogCompletion(ticket: output.ticket, locations: locations))
         }
         for (to, payload) in output.payloads where !cut.contains(to) && !cut.contains(shard.node) {
             guard !cutLinks.contains([to, shard.node]) else { continue }

@@ -44,7 +44,8 @@ package struct DurabilityBarriers {
     package private(set) var entryBytes = 0
     /// The part of `entryBytes` that has not been submitted to the node log yet.
     package var collectedBytes: Int { current.entryBytes }
-    var nextTicket: UInt64 { current.ticket }
+    /// The average time that recent records took to become durable.
+    private(set) var writeTime = Interval.zero
     private var messageCount = 0
 
     /// The maximum number of held messages. Further ones are dropped during a long disk stall. This is safe because
@@ -113,11 +114,12 @@ package struct DurabilityBarriers {
 
     /// Removes and returns the notifications and messages that waited for the log writes up to `ticket`.
     package mutating func complete(
-        through ticket: UInt64
+        through ticket: UInt64, now: Instant
     ) -> (notices: [Notice], messages: [(group: GroupID, to: NodeID, message: RaftMessage)]) {
         var notices: [Notice] = []
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
         while let first = waiting.first, first.ticket <= ticket {
+            writeTime = (writeTime * 3 + min(now - first.submittedAt, .milliseconds(250))) / 4
             notices += first.notices
             messages += first.messages
             entryBytes -= first.entryBytes

@@ -25,14 +25,16 @@ extension Shard {
             // entry to hold the commands that preceded it.
             let sizeLimit = replica.reads.awaitsEntry(after: last) ? EntryHeader.sizeLimit : limit / 2
             guard bytes < limit, let size = proposeEntry(replica, leadership, sizeLimit: sizeLimit) else { return }
-            if isLimited { leadership.pause = proposalWindow.proposed(bytes: size, after: bytes, now: now) }
+            guard isLimited else { continue }
+            leadership.pause = proposalWindow.proposed(bytes: size, after: bytes, now: now)
+            leadership.windowed.append((last.next, size))
         }
     }
 
     private func mayProposeEntry(_ replica: Replica, _ leadership: Leadership) -> Bool {
         // Entries stay in memory until this node's disk has them, even if the followers have committed them.
         let hasRoom = barriers.entryBytes < proposalBacklogLimit(of: replica) || replica.group == .topology
-        guard hasRoom, !leadership.isPaused(by: proposalWindow, backlog: barriers.entryBytes, now: now) else {
+        guard hasRoom, leadership.pause.map({ proposalWindow.lasts($0, now: now) }) != true else {
             awaitDisk(replica)
             if hasRoom { stayActive(replica) }
             balancer.handOverIfDiskLags(replica)
@@ -78,7 +80,7 @@ extension Shard {
         leadership.deferral.entryProposed(
             commands: waitingCommands - leadership.pending.commandCount, hasBodies: !commands.bodies.isEmpty)
         if wasIdle { leadership.lastProgress = now }
-        if leadership.timed == nil { leadership.timed = (index, now) }
+        if leadership.timed == nil { leadership.timed = (index, proposalWindow.sample(at: now)) }
         if !leadership.traced.isEmpty {
             tracer.entryAppended(replica, in: index, batches: waiting - leadership.pending.batchCount)
         }
@@ -167,16 +169,8 @@ extension Shard {
     }
 }
 
-extension Leadership {
-    fileprivate func isPaused(by window: ProposalWindow, backlog: Int, now: Instant) -> Bool {
-        // Quick commits show that only this node's disk is behind, and that the quorum does not wait for it.
-        guard let pause, commitTime >= .milliseconds(10) else { return false }
-        return window.lasts(pause, backlog: backlog, now: now)
-    }
-}
-
 extension Replica {
-    fileprivate func entryBytes(after commit: LogIndex, through last: LogIndex) -> Int {
+    func entryBytes(after commit: LogIndex, through last: LogIndex) -> Int {
         var bytes = 0
         var index = commit.next
         while index <= last {

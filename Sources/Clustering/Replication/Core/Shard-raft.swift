@@ -41,6 +41,13 @@ extension Shard {
             write(.hardState(group: replica.group, term: state.term, vote: state.vote), of: replica)
             barriers.add(.hardState(replica.group, state))
         }
+        let isFirstEntry = replica.raft.role == .leader ? ready.noopAt != nil : incoming.last?.header.kind == .noop
+        // A new group has no clients yet, and the workers' records must not overtake those of the main shard.
+        if hardState?.vote != nil || isFirstEntry && persisted != nil && !planted(.syncsNoopAlone),
+            replica.raft.term > Term(1), !replica.isAlone, !isMain || workers.isEmpty
+        {
+            heldRecords.gatherElection(writeTime: barriers.writeTime, now: now)
+        }
         if let from = ready.truncateFrom { truncate(replica, from: from) }
         if let range = ready.persist { recordConfigurations(in: incoming, range, replica) }
         if replica.needsMetadataWrite || replica.configurationIndex != inPlace(&replica.raft, { $0.configurationIndex })
@@ -183,7 +190,7 @@ extension Shard {
         replica.machine?.didStepDown()
         membership.end(replica)
         repair.stopLeadingDamaged(replica)
-        replica.leadership = nil
+        replica.leadership.take()?.release(from: &proposalWindow)
         replica.readBuffers = replica.readBuffers.filter { $0.key == .apply }
         output.events.append(.steppedDown(replica.group, replica.raft.term))
         note(.steppedDown(replica.group, replica.raft.term))
@@ -205,7 +212,10 @@ extension Shard {
             if leader == node || !(leader.flatMap { peers[$0]?.isSuspected } ?? false) { replica.election.attempts = 0 }
         }
         output.leaderChanges.append((replica.group, leader, replica.raft.term))
-        if replica.group == .topology { metadataProposer.leaderChanged(leader) }
+        if replica.group == .topology {
+            metadataProposer.leaderChanged(leader)
+            metadataQueries.review()
+        }
         // An append that was in flight when its sender died must not restore that node as the leader.
         if let leader, leader != node, peers[leader]?.isSuspected ?? false {
             pendingWork.suspectedAgain.append(replica.group)
@@ -218,10 +228,8 @@ extension Shard {
     package func logCompleted(_ completions: [LogCompletion], now: Instant) {
         self.now = now
         for completion in completions {
-            proposalWindow.completed(
-                completion.ticket, isCongested: completion.isCongested, nextTicket: barriers.nextTicket)
             for location in completion.locations { recordLocation(location) }
-            let (notices, messages) = barriers.complete(through: completion.ticket)
+            let (notices, messages) = barriers.complete(through: completion.ticket, now: now)
             for notice in notices {
                 switch notice {
                 case .entries(let group, let term, let through):

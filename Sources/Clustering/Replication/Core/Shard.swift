@@ -186,6 +186,7 @@ package final class Shard {
         replicas[group]?.machine?.willBeRemoved()
         guard let replica = replicas.removeValue(forKey: group) else { return }
         service(for: replica.founding.kind)?.replicaRemoved(group)
+        replica.leadership?.release(from: &proposalWindow)
         idle.replicaRemoved(group)
         logBudget.forget(group)
         readiness.replicaRemoved(group)
@@ -221,6 +222,7 @@ package final class Shard {
         self.now = now
         clock.record(wall, at: now)
         if areMembersNew { followMembers() }
+        if proposalWindow.takeProgress() { resumeAwaitingDisk() }
         sendPostponedAppends()
         var budget = configuration.applyLimit
         var postponed: [GroupID] = []
@@ -250,7 +252,9 @@ package final class Shard {
         evict()
         entryLoader.startReads(now: now)
         let held = holdRecordsBack()
-        for free in barriers.takeUnblocked(hasRecords: !output.records.isEmpty) {
+        // The messages that wait for gathered records stay in the open barrier.
+        let isGathering = heldRecords.isGathering
+        for free in barriers.takeUnblocked(hasRecords: isGathering || !output.records.isEmpty) {
             send(free.message, to: free.to, group: free.group)
         }
         if !workers.isEmpty { workers.writeMarks() }
@@ -259,7 +263,7 @@ package final class Shard {
             for payload in box.outbox.take() { output.payloads.append((peer, payload)) }
         }
         alternateWithCommands()
-        output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now)
+        if !isGathering { output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now) }
         defer {
             output = ShardOutput()
             output.records = held
@@ -274,6 +278,11 @@ package final class Shard {
 
     /// Removes and returns the records that can wait for a later tick.
     private func holdRecordsBack() -> [LogRecord] {
+        // Behind a write in progress, records could miss the next one. And the node log must have a record that makes
+        // entries obsolete before it hears that they are.
+        if heldRecords.isGathering && (!barriers.isClear || output.records.contains(where: \.makesEntriesObsolete)) {
+            heldRecords = HeldRecords()
+        }
         guard !output.records.isEmpty,
             heldRecords.holds(
                 output.records.count, bytes: barriers.collectedBytes, now: now, delay: ShardConfiguration.volatileDelay)
@@ -318,5 +327,14 @@ package final class Shard {
         metadataQueries.runTimers()
         clock.runTimers()
         sweep()
+    }
+}
+
+extension LogRecord {
+    fileprivate var makesEntriesObsolete: Bool {
+        switch self {
+        case .truncate, .groupRemoved, .snapshotCurrent: true
+        default: false
+        }
     }
 }

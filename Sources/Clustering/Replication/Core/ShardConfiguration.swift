@@ -37,6 +37,8 @@ package struct ShardConfiguration: Sendable {
     package var verifiesEveryStart = false
     /// How long a restored or new replica waits to hear from a leader before it campaigns.
     package var startDelay = Interval.milliseconds(100)
+    /// `cluster.failure_timeout`.
+    private(set) var failureTimeout = Interval.seconds(1)
     /// The retransmission timeout for an unanswered append.
     package var retransmitAfter = Interval.milliseconds(200)
     /// A leader that is waiting for a quorum steps down after this long without progress.
@@ -89,7 +91,10 @@ package struct ShardConfiguration: Sendable {
 
     /// Raises `stallLimit`, so that leaders do not step down in a network outage shorter than the failure timeout. TCP
     /// backs off exponentially, so a connection can stay silent for twice as long as the network was down.
-    package mutating func fit(failureTimeout: Interval) { stallLimit = max(stallLimit, failureTimeout * 2) }
+    package mutating func fit(failureTimeout: Interval) {
+        self.failureTimeout = failureTimeout
+        stallLimit = max(stallLimit, failureTimeout * 2)
+    }
 
     /// Divides a limit on the traffic to one peer among the shards, leaving each enough to saturate a fast network.
     private func shardShare(of bytes: Int) -> Int { max(bytes / shards, min(bytes, 2 << 20)) }

@@ -21,9 +21,11 @@ extension Shard {
         }
         leadership.awaitsCommit = false
         leadership.lastProgress = now
+        leadership.release(from: &proposalWindow, through: replica.raft.commit)
         guard let timed = leadership.timed, replica.raft.commit >= timed.index else { return }
-        leadership.commitTime = now - timed.since
+        leadership.commitTime = now - timed.sample.time
         reports.times.commits.note(leadership.commitTime)
+        if !replica.isVolatile && !planted(.ignoresSlowCommits) { proposalWindow.committed(timed.sample, now: now) }
         leadership.timed = nil
     }
 }

@@ -8,6 +8,7 @@ protocol CampaignSchedulerHost: ShardContext {
     var lossRecovery: LossRecovery { get }
     var balancer: LeadershipBalancer { get }
     var planted: BugSwitch<ShardBug> { get }
+    var barriers: DurabilityBarriers { get set }
 
     func hearsMajority(_ replica: Replica) -> Bool
     func reaches(_ other: NodeID) -> Bool
@@ -255,7 +256,7 @@ package final class CampaignScheduler {
         case .vote(let request) where request.term == replica.raft.term && replica.raft.vote == node:
             // After granting a vote, postpone this replica's own campaign so that the candidate has time to win.
             replica.election.roundBegan = shard.now
-            var delay = shard.configuration.rankStep * 4 + loadDelay + jitter()
+            var delay = shard.configuration.rankStep * 4 + loadDelay + shard.barriers.writeTime * 2 + jitter()
             // In a leadership transfer the candidate may be taking over many groups. Give it more time for idle ones.
             if request.isTransfer, replica.group != .topology, !isUrgent(replica) {
                 delay = delay + shard.configuration.transferLimit

@@ -23,8 +23,10 @@ final class Leadership {
     var deferral = ProposalDeferral()
     /// Set if the last entry was larger than the shard's window.
     var pause: ProposalWindow.Pause?
-    /// The entry whose commit latency is being measured, and when it was proposed.
-    var timed: (index: LogIndex, since: Instant)?
+    /// The uncommitted entries that the shard's window counts, with their sizes.
+    var windowed = Ring<(index: LogIndex, bytes: Int)>()
+    /// The entry whose commit latency is being measured.
+    var timed: (index: LogIndex, sample: ProposalWindow.Sample)?
     var commitTime = Interval.zero
     /// Entries with traced messages that some member has not stored yet.
     var traced: [TracedEntry] = []
@@ -46,4 +48,14 @@ struct FollowerObservations {
     /// The least time until the next retransmission to a follower that has not answered the last one.
     var backoff = NodeMap<Interval>()
     var membership = MemberObservations()
+}
+
+extension Leadership {
+    /// Takes entries out of the shard's window, because they are committed or this replica no longer leads.
+    func release(from window: inout ProposalWindow, through index: LogIndex = LogIndex(.max)) {
+        while let first = windowed.first, first.index <= index {
+            window.release(bytes: first.bytes)
+            windowed.popFirst()
+        }
+    }
 }

@@ -22,6 +22,8 @@ package final class LeadershipBalancer {
     private static let returnRetry = Interval.seconds(1)
     /// A preferred leader may lag by this many entries and still take over. It receives them during the transfer.
     private static let lagLimit: UInt64 = 64
+    /// The same for the bytes of committed entries. Clients wait until it has stored them.
+    private static let lagBytesLimit = 2 * ShardConfiguration.spareBytesLimit
     private static let reviewInterval = Interval.milliseconds(500)
     /// A node is not ready once a partial partition has cut it off from a queue's leader for this long.
     private static let partitionTimeout = Interval.seconds(5)
@@ -30,6 +32,8 @@ package final class LeadershipBalancer {
 
     private unowned let shard: any LeadershipBalancerHost
     private var returns = PreferredLeaderTransfers()
+    /// For each node that has frozen or been cut off, when it may get its leaderships back.
+    private var settlesAt = NodeMap<Instant>()
     private var claims = LeadershipClaims()
     private var connectivity = Connectivity()
     /// The leaderships that a draining node has yet to hand over.
@@ -54,6 +58,7 @@ package final class LeadershipBalancer {
         continueDraining()
         if claims.next <= shard.now { renewClaims() }
         while let peer = returns.popNode(due: shard.now) {
+            guard settlesAt[peer] ?? .zero <= shard.now else { continue }
             guard !returns.isBusy else {
                 returns.retry(peer, at: shard.now + Self.returnRetry)
                 continue
@@ -259,10 +264,18 @@ package final class LeadershipBalancer {
         returns.expect(peer, at: shard.now + shard.configuration.leaderReturnDelay)
     }
 
+    /// A process that was suspected is back. Its machine or network is likely to fail again soon.
+    func delayReturn(of peer: NodeID) {
+        let time = shard.now + shard.configuration.leaderReturnDelay * 3
+        settlesAt[peer] = time
+        returns.expect(peer, at: time)
+    }
+
     /// Transfers leaderships back to their preferred leader without the usual delay, at an operator's request.
     package func returnLeaderships(to peer: NodeID, now: Instant) {
         shard.now = now
         shard.workers.enqueue(.task { $0.balancer.returnLeaderships(to: peer, now: $0.now) })
+        settlesAt[peer] = nil
         if peer != shard.node { returns.expect(peer, at: now) } else if !isDraining { claims.isSuspended = false }
     }
 
@@ -308,7 +321,9 @@ package final class LeadershipBalancer {
         guard replica.isServing, !replica.isReconciling, replica.leadership?.transferEndsAt == nil,
             isPreferred(peer, by: replica), mayLead(peer, replica), connectivity.advantage(of: peer) >= 0
         else { return false }
-        return replica.match(of: peer).rawValue + Self.lagLimit >= replica.raft.lastIndex.rawValue
+        let match = replica.match(of: peer)
+        return match + Self.lagLimit >= replica.raft.lastIndex
+            && replica.entryBytes(after: match, through: replica.raft.commit) <= Self.lagBytesLimit
     }
 
     // MARK: Connectivity

@@ -4,9 +4,11 @@ import Topology
 
 protocol MetadataQueriesHost: ShardContext {
     var topologyApplied: LogIndex { get }
+    var topologyLeader: NodeID? { get }
     var linearizableReads: LinearizableReads { get }
 
     func nextRequestID() -> UInt64
+    func reaches(_ other: NodeID) -> Bool
 }
 
 /// Finds out how current the nodes' replicas of the metadata are.
@@ -52,13 +54,13 @@ package final class MetadataQueries {
         return open(MetadataQuery(index: nil, behind: [], deadline: now + timeout)) { askLeader($0) }
     }
 
-    /// Asks whether all reachable nodes have applied the metadata as far as this node has. A slow node is awaited
+    /// Asks whether all nodes that may serve have applied the metadata as far as this node has. A slow node is awaited
     /// every time, because it keeps confirming the messages that it routes.
     ///
     /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
     package func awaitFollowers(now: Instant) -> UInt64 {
         shard.now = now
-        let others = Set(shard.peerNodes.filter { shard.isUp($0) && shard.isLinked($0) && supportsQueries($0) })
+        let others = Set(shard.peerNodes.filter { mayServeClients($0) && supportsQueries($0) })
         let query = MetadataQuery(
             index: shard.topologyApplied, behind: others, deadline: now + Self.followerTimeout)
         return open(query) { number in
@@ -165,7 +167,25 @@ package final class MetadataQueries {
         }
     }
 
+    // MARK: Starting nodes
+
+    /// Whether a peer can be reached, and its start is in the local metadata. Otherwise it applies all that this node
+    /// has applied before it admits clients.
+    package func mayServeClients(_ peer: NodeID) -> Bool {
+        guard shard.reaches(peer), let process = shard.peers[peer]?.process else { return false }
+        return shard.topology.incarnation(of: peer).map { $0 >= process } ?? false
+    }
+
+    /// Whether a peer has just come up, and is busy replaying its logs. One that is stuck does not count.
+    package func isStarting(_ peer: NodeID) -> Bool {
+        !mayServeClients(peer) && shard.topologyLeader != nil
+            && shard.now - (shard.peers[peer]?.upSince ?? .zero) < .seconds(5)
+    }
+
     // MARK: Progress
+
+    /// Reviews the queries without waiting for the next retry, because a node is down or the leader has changed.
+    func review() { if !queries.isEmpty { nextDeadline = shard.now } }
 
     /// The local replica has applied more of the metadata.
     func metadataAdvanced() {

@@ -29,6 +29,7 @@ struct PeerState {
     /// The durable log position that this node last sent the peer, so that the peer can detect a later rollback.
     var reportedFrame: UInt64 = 0
     var isUp = false
+    var upSince = Instant.zero
     var isBackedUp = false
     /// Appends that did not fit into this tick take priority over client commands in the next one.
     var isAppendsTurn = false

@@ -10,6 +10,8 @@ extension Shard {
     /// Whether a node's heartbeats arrive and its data connection is open. Always true for this node.
     func reaches(_ other: NodeID) -> Bool { other == node || isUp(other) && isLinked(other) }
 
+    package var failureTimeout: Interval { configuration.failureTimeout }
+
     /// Whether the release of a connected peer knows a feature, so that it can be sent the feature's messages.
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool {
         isLinked(peer) && peers[peer]?.featureLevel ?? .first >= feature.level
@@ -67,7 +69,9 @@ extension Shard {
         guard peers[node] != nil else { return }
         workers.enqueue(.nodeUp(node, incarnation))
         let isNewProcess = peers[node]?.incarnation.map { $0 < incarnation } ?? false
+        if peers[node]?.incarnation == incarnation { balancer.delayReturn(of: node) }
         peers[node]?.isUp = true
+        peers[node]?.upSince = now
         peers[node]?.isSuspected = false
         peers[node]?.end = .open
         peers[node]?.incarnation = incarnation
@@ -92,6 +96,7 @@ extension Shard {
         clock.forget(node)
         balancer.updateConnectivity()
         if isMain { absences.watch(node) }
+        metadataQueries.review()
         idle.record(.suspected(node))
         let affected = idle.inUse.filter { $0.isLeader || $0.knownLeader == node }.sorted {
             ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group)

@@ -79,12 +79,14 @@ extension NodeView {
         }
     }
 
-    /// The answers of all nodes that can be reached, this one's first.
+    /// The answers of all nodes that can be reached and are not just starting, this one's first.
     func askAll<Request: NodeRequest>(
         _ request: Request, within timeout: Interval = NodeView.peerTimeout
     ) async throws -> [Request.Answer] {
         let others = try await read { broker in
-            broker.topology.nodes.map(\.id).filter { $0 != broker.nodeID && broker.isUp($0) }
+            broker.topology.nodes.map(\.id).filter {
+                $0 != broker.nodeID && broker.isUp($0) && !broker.shard.metadataQueries.isStarting($0)
+            }
         }
         return try await withThrowingTaskGroup(of: (Int, Request.Answer?).self) { group in
             for (index, node) in others.enumerated() {

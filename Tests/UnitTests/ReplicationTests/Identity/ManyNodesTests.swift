@@ -55,6 +55,7 @@ import Topology
 
     @Test func aNodeThatMissedOneChangeIsAwaitedForTheNext() {
         let nodes = nineNodes()
+        announce(NodeID(9), in: nodes)
         nodes.cut = [NodeID(9)]
         for _ in 0..<2 {
             let request = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)

@@ -67,6 +67,7 @@ import Topology
             nodes.release(NodeID(1))
         }
         #expect(queues.allSatisfy { nodes.server(of: $0) == 1 })
-        #expect(queues.map { nodes[1].leader(of: $0.group).term } == terms.map(\.next))
+        // A restarted replica skips one term.
+        #expect(queues.map { nodes[1].leader(of: $0.group).term } == terms.map(\.next.next))
     }
 }

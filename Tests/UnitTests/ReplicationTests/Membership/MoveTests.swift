@@ -131,14 +131,13 @@ import Topology
         expect(queue, on: MoveTests.move, nodes)
     }
 
-    /// Where a leadership should be it is again some time after its node is back.
-    @Test func aLeaderReturns() throws {
+    @Test func aNodeThatWasCutOffGetsItsLeadershipBackAfterHalfAMinute() throws {
         let (nodes, queue) = try cluster()
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 500)
         #expect(leader(of: queue, nodes) != NodeID(1))
         nodes.heal(NodeID(1))
-        nodes.advance(milliseconds: 5_000)
+        nodes.advance(milliseconds: 25_000)
         #expect(leader(of: queue, nodes) != NodeID(1))
         nodes.advance(milliseconds: 6_000)
         #expect(leader(of: queue, nodes) == NodeID(1))
