@@ -2,11 +2,16 @@
 know waits for the last of them."""
 import json
 import os
+import signal
+import subprocess
 import time
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
 
+import pika
 import pytest
 
+from channels import confirming
 from local_cluster import amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
 from many_queues import PacedLoad, assert_delivered, declare_all
 from placement import (
@@ -152,3 +157,40 @@ def test_the_older_release_does_not_come_back(older):
         assert "older release than the rest of the cluster" in run("Cluster/node", 3, "log").stdout
         run("Cluster/node", 3, "start")
     wait_for(is_healthy, seconds=60, what="a healthy cluster")
+
+
+@pytest.mark.parametrize("upgraded", [(1,), (1, 2)])
+@pytest.mark.parametrize("frozen", [1, 3])
+def test_a_binding_holds_on_a_frozen_node_of_either_release(older, upgraded, frozen):
+    """The node finds the messages in its socket when it resumes, before it has heard of the binding."""
+    for node in upgraded:
+        run("Cluster/node", node, "stop")
+        run("Cluster/node", node, "start")
+        wait_for(is_healthy, seconds=60, what="a healthy cluster")
+    pid = int(run("Cluster/node", frozen, "pid").stdout)
+    with connect(2) as binder, ThreadPoolExecutor() as pool:
+        channel = binder.channel()
+        for name in ("old", "new"):
+            channel.queue_declare(name, durable=True)
+        for key in ("a", "b", "c"):
+            channel.queue_bind("old", "amq.direct", key)
+            with connect(frozen) as publisher:
+                publishing = confirming(publisher)
+                publishing.basic_publish("amq.direct", key, b"before")
+                os.kill(pid, signal.SIGSTOP)
+                try:
+                    channel.queue_bind("new", "amq.direct", key)
+                    answer = pool.submit(publishing.basic_publish, "amq.direct", key, key.encode())
+                    wait_for(lambda: has_unread_input(amqp_port(frozen)), what="the message in the socket")
+                finally:
+                    os.kill(pid, signal.SIGCONT)
+                if answer.exception():
+                    assert isinstance(answer.exception(), pika.exceptions.NackError)
+                    publishing.basic_publish("amq.direct", key, key.encode())
+            assert set(drain("new", 2)) == {key.encode()}
+            wait_for(is_healthy, seconds=60, what="a healthy cluster")
+
+
+def has_unread_input(port):
+    sockets = subprocess.run(["ss", "-Htn", "sport", f"= :{port}"], capture_output=True, text=True, check=True).stdout
+    return any(int(line.split()[1]) for line in sockets.splitlines())

@@ -5,13 +5,17 @@
    PENDING  a node grants nothing while its log has a change of the voters that it has not applied
    INHERIT  a new voter assumes that it has granted a lease
    SETTLE   the leader waits for longer than a lease between two changes
+   HALF     the grants of half of the voters are a lease
 
-   holds: -DPENDING=1 -DINHERIT=1 -DSETTLE=1
-   fails: -DPENDING=0 -DINHERIT=1 -DSETTLE=1
-   fails: -DPENDING=1 -DINHERIT=0 -DSETTLE=0 */
+   holds: -DPENDING=1 -DINHERIT=1 -DSETTLE=1 -DHALF=0
+   fails: -DPENDING=0 -DINHERIT=1 -DSETTLE=1 -DHALF=0
+   fails: -DPENDING=1 -DINHERIT=0 -DSETTLE=0 -DHALF=0
+   fails: -DPENDING=1 -DINHERIT=1 -DSETTLE=1 -DHALF=1 */
 #define D 1  /* A grant ends at the next tick. */
 #define VOTES(i, at) ((at) == 0 -> (i) != 3 : ((at) == 1 -> 1 : (i) != 0))
-#define MAJORITY(at, P) (VOTES(0,at)*P(0) + VOTES(1,at)*P(1) + VOTES(2,at)*P(2) + VOTES(3,at)*P(3) >= ((at) == 1 -> 3 : 2))
+#define COUNT(at, P) (VOTES(0,at)*P(0) + VOTES(1,at)*P(1) + VOTES(2,at)*P(2) + VOTES(3,at)*P(3))
+#define MAJORITY(at, P) (COUNT(at, P) >= ((at) == 1 -> 3 : 2))
+#define LEASED(at) (HALF -> COUNT(at, HELD) >= 2 : MAJORITY(at, HELD))
 #define GRANTS(i) (!PENDING || applied[i] >= 2 || stored[i] == applied[i])
 #define STORED(i) (stored[i] == last)
 #define HELD(i) (held[i] > 0)
@@ -40,6 +44,6 @@ active proctype cluster() {
         LOWER(settling);
         for (i : 0 .. 3) { LOWER(held[i]); LOWER(granted[i]); LOWER(open[i]) }
         i = 0 }
-    :: assert(!(MAJORITY(3, CLEARED) && MAJORITY(applied[0], HELD) && applied[0] < 3))
+    :: assert(!(MAJORITY(3, CLEARED) && LEASED(applied[0]) && applied[0] < 3))
     od
 }

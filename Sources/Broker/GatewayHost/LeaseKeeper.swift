@@ -7,7 +7,6 @@ import Topology
 /// Runs a node's ``Gateway/MetadataLease`` on its shard, decides whether the node is in a minority, and tells the
 /// event loops.
 final class LeaseKeeper {
-    private static let renewalInterval = Interval.milliseconds(250)
     /// How long a node has to be without a majority before its clients are told. Elections end much sooner.
     private static let minorityDelay = Interval.seconds(3)
     /// A longer gap between ticks counts as this long, because a paused process could not hear its peers.
@@ -29,9 +28,12 @@ final class LeaseKeeper {
     private var hasDeletion = false
     /// Whether a `NewRoute` has been applied since the last tick ended.
     private var hasNewRoute = false
-    /// No later entry has added a route.
-    private(set) var routeBarrier: LogIndex
-    private var routeWaiters = Ring<RouteWaiter>()
+    /// The routes that are not fenced yet, with their barriers.
+    private var newRoutes: [NewRoute: LogIndex] = [:]
+    /// The index of the last snapshot, or of the start. Any route may be that new.
+    private var snapshotIndex: LogIndex
+    /// Sorted by barrier.
+    private var routeWaiters: [RouteWaiter] = []
     private var nextRenewal = Instant.zero
     /// Until this time progress is reported at once, because a declaration may be waiting for it.
     private var urgentUntil: Instant
@@ -39,15 +41,18 @@ final class LeaseKeeper {
     private var reportedCleared = LogIndex.zero
     private var lastTick: Instant
     private var timeWithoutMajority = Interval.zero
+    private var isTimerSet = false
+    private var isStopping = false
 
     init(_ shard: Shard, node: any BrokerNode, brokers: GatewayLoops) {
         self.shard = shard
         self.node = node
         self.brokers = brokers
-        routeBarrier = shard.topologyApplied
+        snapshotIndex = shard.topologyApplied
         lastTick = node.instant
-        urgentUntil = lastTick + MetadataLease.duration
-        lease = MetadataLease(node: shard.node, incarnation: shard.incarnation, now: lastTick)
+        urgentUntil = lastTick + MetadataLease.longestDuration
+        lease = MetadataLease(
+            node: shard.node, incarnation: shard.incarnation, failureTimeout: shard.failureTimeout, now: lastTick)
         brokers.setLease(status)
     }
 
@@ -55,18 +60,23 @@ final class LeaseKeeper {
         switch event {
         case .tick(let now):
             // Before the metadata is current, the node is still starting and has no clients.
-            let isServing = !shard.isMetadataCurrent || reachesMajority && now < status.expiry
+            let isServing = !shard.isMetadataCurrent || isStopping || reachesMajority && now < status.expiry
             timeWithoutMajority = isServing ? .zero : timeWithoutMajority + min(now - lastTick, LeaseKeeper.longestTick)
             lastTick = now
             if status.expiry <= now { nextRenewal = now }
         case .nodeUp: nextRenewal = .zero
+        case .nodeDown: urgentUntil = node.instant + MetadataLease.longestDuration
         case .topologyApplied(let applied):
             if applied.contains(where: { $0.changes.contains(where: \.mayDeleteReplicatedQueue) }) {
                 hasDeletion = true
             }
-            if applied.contains(where: { $0.changes.contains { NewRoute($0, in: shard.topology) != nil } }) {
+            for route in applied.lazy.flatMap(\.changes).compactMap({ [shard] in NewRoute($0, in: shard.topology) }) {
                 hasNewRoute = true
-                routeBarrier = shard.topologyApplied
+                if route.isAny {
+                    snapshotIndex = shard.topologyApplied
+                } else {
+                    newRoutes[route] = shard.topologyApplied
+                }
             }
         default: return
         }
@@ -82,11 +92,23 @@ final class LeaseKeeper {
         }
     }
 
+    /// Tells the other nodes not to wait for this one any more. Call it once the node has stopped serving for good.
+    func release() {
+        isStopping = true
+        lease.release()
+        nextRenewal = .zero
+        advance()
+    }
+
+    /// The barrier that has to hold before a command that asks for this route is answered.
+    func barrier(of route: NewRoute) -> LogIndex { max(newRoutes[route] ?? .zero, snapshotIndex) }
+
     /// Answers true when every node that has a lease knows the routes up to `barrier`, or false after a timeout.
     func whenRoutesHold(through barrier: LogIndex, _ answer: @escaping (Bool) -> Void) {
         guard !routesHold(through: barrier) else { return answer(true) }
-        routeWaiters.append(
-            RouteWaiter(barrier: barrier, deadline: node.instant + LoopLease.fenceTimeout, answer: answer))
+        routeWaiters.insert(
+            RouteWaiter(barrier: barrier, deadline: node.instant + LoopLease.fenceTimeout, answer: answer),
+            at: routeWaiters.partitioningIndex { $0.barrier > barrier })
     }
 
     private func routesHold(through barrier: LogIndex) -> Bool {
@@ -95,12 +117,9 @@ final class LeaseKeeper {
     }
 
     private func answerRouteWaiters() {
-        while let waiter = routeWaiters.first {
-            let holds = routesHold(through: waiter.barrier)
-            guard holds || waiter.deadline <= node.instant else { return }
-            routeWaiters.popFirst()
-            waiter.answer(holds)
-        }
+        let due = Array(routeWaiters.prefix { routesHold(through: $0.barrier) || $0.deadline <= node.instant })
+        routeWaiters.removeFirst(due.count)
+        for waiter in due { waiter.answer(routesHold(through: waiter.barrier)) }
     }
 
     /// Ends a tick. Only at this point have the gateways been notified of everything that the shard has applied.
@@ -114,7 +133,10 @@ final class LeaseKeeper {
         if shard.topologyApplied != lease.applied { followMetadata(now: now) }
         hasWork = false
         lease.setChangePending(mayOutgrowGrantors && shard.hasUnappliedVoterChange)
-        for (peer, grant) in lease.advance(now: now) { send(grant, to: peer) }
+        for (peer, grant) in lease.advance(now: now, isServing: shard.metadataQueries.mayServeClients) {
+            send(grant, to: peer)
+        }
+        setTimer(now: now)
         var next = LeaseStatus(
             fencedThrough: lease.applied, isInMinority: timeWithoutMajority >= LeaseKeeper.minorityDelay)
         next.voters = shard.chosenVoters
@@ -122,10 +144,23 @@ final class LeaseKeeper {
             renewIfDue(now: now)
             next.expiry = lease.expiry
             next.fencedThrough = max(status.fencedThrough, lease.fencedThrough)
+            next.skippedThrough = lease.skippedThrough
         }
         guard next != status else { return }
+        if next.fencedThrough != status.fencedThrough { newRoutes = newRoutes.filter { $1 > next.fencedThrough } }
         status = next
         brokers.setLease(next)
+    }
+
+    /// Clears a barrier as soon as the last grant ends, and not only at the following tick.
+    private func setTimer(now: Instant) {
+        guard !isTimerSet, let due = lease.nextClearing, due > now, due - now < LeaseKeeper.longestTick else { return }
+        isTimerSet = true
+        node.schedule(after: due - now) { [weak self] in
+            self?.isTimerSet = false
+            self?.hasWork = true
+            self?.node.setNeedsFlush()
+        }
     }
 
     /// Whether there are enough nodes for a majority of later voters to bypass a majority of the present ones.
@@ -140,11 +175,10 @@ final class LeaseKeeper {
         let index = shard.topologyApplied
         lease.apply(
             through: index, hasBarrier: hasDeletion || hasNewRoute, grantors: shard.metadataVoters,
-            isCurrent: shard.isMetadataCurrent
-        )
+            isCurrent: shard.isMetadataCurrent, now: now)
         // A new route waits for the fence only if some node does not report it.
         if hasDeletion || hasNewRoute && !shard.balancer.isFullyConnected {
-            urgentUntil = now + MetadataLease.duration
+            urgentUntil = now + MetadataLease.longestDuration
         }
         hasDeletion = false
         hasNewRoute = false
@@ -164,14 +198,16 @@ final class LeaseKeeper {
 
     private func renewIfDue(now: Instant) {
         let hasProgressed = lease.appliedByAllLoops != reportedApplied || lease.cleared != reportedCleared
-        guard now >= nextRenewal || hasProgressed && now < urgentUntil else { return }
-        nextRenewal = now + LeaseKeeper.renewalInterval
+        // A node that is starting needs no lease, and with one it would delay barriers for as long as it replays.
+        guard shard.isMetadataCurrent, now >= nextRenewal || hasProgressed && now < urgentUntil else { return }
+        nextRenewal = now + lease.usualDuration / 8
         reportedApplied = lease.appliedByAllLoops
         reportedCleared = lease.cleared
         // A learner asks only the voters, because the grants of other learners do not count.
         let tellsAll = shard.chosenVoters == nil || lease.grantors.contains(shard.node)
         for peer in tellsAll ? shard.peerNodes : lease.grantors {
-            send(lease.request(suspectsReceiver: !shard.isUp(peer), now: now), to: peer)
+            let request = lease.request(suspectsReceiver: !shard.isUp(peer), now: now)
+            send(request, to: peer)
         }
     }
 

@@ -85,13 +85,13 @@ package final class MetadataRequests {
         var answers: [() -> Void] = []
         for one in applied where one.request.node == shard.node && one.request.incarnation == shard.incarnation {
             guard let proposal = proposals.removeValue(forKey: one.request.counter) else { continue }
-            guard NewRoute.isRequested(by: proposal.command, in: shard.topology), !planted(.bindsUnfenced),
+            guard let route = NewRoute(requestedBy: proposal.command, in: shard.topology), !planted(.bindsUnfenced),
                 !planted(.answersAlone)
             else {
                 answers.append { proposal.completion(.success(one.outcome)) }
                 continue
             }
-            answers.append { [leases, barrier = leases.routeBarrier] in
+            answers.append { [leases, barrier = leases.barrier(of: route)] in
                 leases.whenRoutesHold(through: barrier) {
                     proposal.completion($0 ? .success(one.outcome) : .failure(.unavailable))
                 }

@@ -38,6 +38,12 @@ package final class NodeWiring {
         requests.handle(event)
     }
 
+    /// Stops the gateways for good, and gives up the node's lease. The clients must have been disconnected.
+    package func stop() {
+        brokers.stop()
+        leases.release()
+    }
+
     /// Sends the gateways' buffered output. It is called before each flush of the shard.
     package func flush() {
         brokers.flush()

@@ -1,4 +1,5 @@
 package import Gateway
+import GatewayHost
 import Logging
 package import NIOCore
 import Primitives
@@ -144,7 +145,7 @@ extension NodeBroker {
     /// Closes all client connections because the node is stopping.
     package func stop() -> EventLoopFuture<Void> {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        return closeClients().map { bound.value.brokers?.stop() }
+        return closeClients().map { bound.value.wiring?.stop() }
     }
 
     /// Asks all clients to close (reply code 320). Waits until they have disconnected, five seconds have passed, or the

@@ -10,30 +10,40 @@ import Testing
         var leases: [MetadataLease] = []
         private var starts: UInt32 = 1
 
-        init() {
-            leases = Nodes.ids.map { MetadataLease(node: $0, incarnation: Incarnation(1), now: now) }
+        private let timeout: Interval
+        /// The nodes that the others believe to be up.
+        var serving: [NodeID] = []
+
+        init(timeout: Interval = .seconds(1)) {
+            self.timeout = timeout
+            leases = Nodes.ids.map {
+                MetadataLease(node: $0, incarnation: Incarnation(1), failureTimeout: timeout, now: now)
+            }
             for node in 0..<5 { apply(1, on: node) }
         }
 
         /// Every entry is a deletion.
         mutating func apply(_ index: UInt64, on node: Int, isCurrent: Bool = true) {
-            leases[node].apply(through: LogIndex(index), hasBarrier: true, grantors: Nodes.ids, isCurrent: isCurrent)
+            leases[node].apply(
+                through: LogIndex(index), hasBarrier: true, grantors: Nodes.ids, isCurrent: isCurrent, now: now)
             leases[node].appliedByAllLoops = LogIndex(index)
         }
 
         mutating func restart(_ node: Int) {
             starts += 1
-            leases[node] = MetadataLease(node: Nodes.ids[node], incarnation: Incarnation(starts), now: now)
+            leases[node] = MetadataLease(
+                node: Nodes.ids[node], incarnation: Incarnation(starts), failureTimeout: timeout, now: now)
             apply(0, on: node, isCurrent: false)
         }
 
         mutating func request(from node: Int, to other: Int) throws {
             let request = leases[node].request(suspectsReceiver: false, now: now)
             leases[other].receive(try LeaseMessage(decoding: request.encoded()), from: Nodes.ids[node], now: now)
-            for (holder, grant) in leases[other].advance(now: now) where holder == Nodes.ids[node] {
+            for (holder, grant) in leases[other].advance(now: now, isServing: serving.contains)
+            where holder == Nodes.ids[node] {
                 leases[node].receive(try LeaseMessage(decoding: grant.encoded()), from: Nodes.ids[other], now: now)
             }
-            _ = leases[node].advance(now: now)
+            _ = leases[node].advance(now: now, isServing: serving.contains)
         }
 
         mutating func exchange(among side: Range<Int>) throws {
@@ -58,13 +68,13 @@ import Testing
     func aRestartedOrNewGrantorOutwaitsTheLeaseOfALearner(isNew: Bool) {
         let node = NodeID(1)
         var now = Instant.zero
-        var lease = MetadataLease(node: node, incarnation: Incarnation(2), now: now)
+        var lease = MetadataLease(node: node, incarnation: Incarnation(2), failureTimeout: .zero, now: now)
         lease.addHolders([NodeID(9)])
         if isNew {
             now = now + .seconds(60)
             lease.inheritGrants(now: now)
         }
-        lease.apply(through: LogIndex(5), hasBarrier: true, grantors: [node], isCurrent: true)
+        lease.apply(through: LogIndex(5), hasBarrier: true, grantors: [node], isCurrent: true, now: now)
         lease.appliedByAllLoops = LogIndex(5)
         _ = lease.advance(now: now + .seconds(2))
         #expect(lease.fencedThrough == .zero)
@@ -102,24 +112,106 @@ import Testing
         #expect(nodes.holders == [0, 2, 3, 4])
     }
 
-    @Test(arguments: 1...5 as ClosedRange<UInt64>)
+    /// Nodes with the default failure timeout, which have run for long enough to forget their starts.
+    private func settled() throws -> Nodes {
+        var nodes = Nodes(timeout: .milliseconds(200))
+        for _ in 0..<25 {
+            nodes.now = nodes.now + .milliseconds(100)
+            try nodes.exchange(among: 0..<5)
+        }
+        for node in 1..<5 { nodes.apply(2, on: node) }
+        return nodes
+    }
+
+    @Test(arguments: [false, true]) func aSilentNodeDelaysABarrierBrieflyUnlessItIsUp(isUp: Bool) throws {
+        var nodes = try settled()
+        if isUp { nodes.serving = Nodes.ids }
+        nodes.now = nodes.now + .milliseconds(400)
+        try nodes.exchange(among: 1..<5)
+        #expect(nodes.leases[1].fencedThrough == LogIndex(1) && !nodes.holders.contains(0))
+        nodes.now = nodes.now + .milliseconds(20)
+        try nodes.exchange(among: 1..<5)
+        #expect(nodes.leases[1].fencedThrough == LogIndex(isUp ? 1 : 2))
+        try nodes.request(from: 0, to: 1)
+        nodes.apply(2, on: 0)
+        try nodes.exchange(among: 0..<5)
+        #expect(nodes.holders.count == 5 && nodes.leases[0].skippedThrough == LogIndex(isUp ? 1 : 2))
+    }
+
+    @Test func aNodeThatStopsDelaysNoBarrier() throws {
+        var nodes = try settled()
+        nodes.serving = Nodes.ids
+        nodes.leases[0].release()
+        for other in 1..<5 { try nodes.request(from: 0, to: other) }
+        try nodes.exchange(among: 1..<5)
+        #expect(nodes.leases[1].fencedThrough == LogIndex(2) && nodes.holders == [1, 2, 3, 4])
+    }
+
+    @Test func aNodeThatHasStoppedIsToldWhatItsNextProcessHasMissed() throws {
+        var nodes = try settled()
+        nodes.leases[0].release()
+        for other in 1..<5 { try nodes.request(from: 0, to: other) }
+        nodes.restart(0)
+        nodes.apply(2, on: 0)
+        for node in 1..<5 { nodes.apply(3, on: node) }
+        try nodes.exchange(among: 1..<5)
+        try nodes.exchange(among: 0..<5)
+        nodes.apply(3, on: 0)
+        try nodes.exchange(among: 0..<5)
+        #expect(nodes.holders.contains(0) && nodes.leases[0].skippedThrough == LogIndex(3))
+    }
+
+    @Test func aNodeWhoseGrantsAreLateAsksForLongerOnes() throws {
+        var nodes = try settled()
+        nodes.apply(2, on: 0)
+        nodes.now = nodes.now + .milliseconds(700)
+        try nodes.exchange(among: 0..<5)
+        #expect(nodes.leases[0].expiry == nodes.now + .milliseconds(1_400))
+    }
+
+    @Test func messagesOfTheLastReleaseMeanTheLongestGrant() throws {
+        var nodes = try settled()
+        let request = nodes.leases[0].request(suspectsReceiver: false, now: nodes.now).encoded()
+        let old = try LeaseMessage(decoding: request[0..<request.count - 8])
+        nodes.leases[1].receive(old, from: NodeID(1), now: nodes.now)
+        let grant = try #require(nodes.leases[1].advance(now: nodes.now).first).message.encoded()
+        #expect(nodes.leases[1].nextClearing == nodes.now + .milliseconds(2_100))
+        guard case .grant(_, let barrier, let skipped) = try LeaseMessage(decoding: grant[0..<grant.count - 16]) else {
+            throw DecodingFailure.invalid("grant")
+        }
+        #expect(barrier == LogIndex(2) && skipped == barrier)
+    }
+
+    @Test(arguments: 1...6 as ClosedRange<UInt64>)
     func aNodeWithALeaseHasAppliedEveryFencedDeletion(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
-        var nodes = Nodes()
+        var nodes = Nodes(timeout: .milliseconds(seed.isMultiple(of: 2) ? 200 : 1_000))
+        var missed = [LogIndex](repeating: .zero, count: 5)
         var committed: UInt64 = 1
         var fenced = LogIndex.zero
         var staleHolders = 0
         for _ in 0..<3_000 {
             let node = Int(random.next(below: 5))
             switch random.next(below: 100) {
-            case 0: nodes.restart(node)
+            case 0:
+                if random.oneIn(2) {
+                    nodes.leases[node].release()
+                    for other in 0..<5 where other != node { try nodes.request(from: node, to: other) }
+                }
+                nodes.restart(node)
+                missed[node] = .zero
             case 1..<3: committed += 1
             case 3..<13 where nodes.leases[node].applied.rawValue < committed: nodes.apply(committed, on: node)
             case 13..<20: nodes.now = nodes.now + .milliseconds(random.next(below: 800))
             default: try nodes.request(from: node, to: (node + 1 + Int(random.next(below: 4))) % 5)
             }
             fenced = nodes.leases.reduce(fenced) { max($0, $1.fencedThrough) }
+            // A node has no clients until its metadata is current.
+            for node in 0..<5 where nodes.leases[node].applied < fenced && nodes.leases[node].applied > .zero {
+                missed[node] = fenced
+            }
             for holder in nodes.holders {
+                try #require(nodes.leases[holder].skippedThrough >= missed[holder])
                 try #require(nodes.leases[holder].applied >= fenced)
                 if nodes.leases[holder].applied.rawValue < committed { staleHolders += 1 }
             }

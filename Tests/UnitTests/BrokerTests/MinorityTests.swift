@@ -8,7 +8,10 @@ import Topology
 @Suite struct MinorityTests {
     private let blockable: FieldTable = ["capabilities": .table(["connection.blocked": true])]
 
-    private func set(_ status: LeaseStatus, in cluster: FakeCluster) {
+    /// - Parameter wasSkipped: whether the other nodes have gone on without this one.
+    private func set(_ status: LeaseStatus, in cluster: FakeCluster, wasSkipped: Bool = true) {
+        var status = status
+        if wasSkipped { status.skippedThrough = cluster[1].topology.lastApplied }
         cluster[1].brokers.setLease(status)
         cluster[1].runLoops()
         cluster.run()
@@ -81,6 +84,20 @@ import Topology
         properties.headers = ["CC": .array([.longString(Bytes(copy))])]
         client.publish("a", key: "old", properties: properties)
         #expect(client.hear() == [copy == "new" ? "ack 1" : "nack 1"])
+    }
+
+    @Test func aMessageIsNotRefusedIfTheBindingHasWaitedForItsNode() {
+        let cluster = FakeCluster()
+        let binder = openBinder(cluster)
+        let client = TestClient.open(cluster)
+        client.send(.confirmSelect(ConfirmSelect()))
+        _ = client.hear()
+        set(LeaseStatus(expiry: .zero), in: cluster, wasSkipped: false)
+        client.publish("a", exchange: "amq.fanout", key: "")
+        binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.fanout")))
+        _ = binder.hear()
+        set(LeaseStatus(), in: cluster, wasSkipped: false)
+        #expect(client.hear() == ["ack 1"])
     }
 
     @Test(arguments: [false, true]) func anExchangeWithOnlyNodeLocalQueuesConfirmsWithALease(isBound: Bool) {

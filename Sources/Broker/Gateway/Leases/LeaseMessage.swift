@@ -4,25 +4,27 @@ package import Primitives
 /// A message of the ``MetadataLease`` protocol.
 ///
 /// The payload is the byte `GatewayPayload.lease`, a kind byte, and the fields in little-endian order. Further bytes
-/// are ignored, so that a later release can add fields.
+/// are ignored, so that a later release can add fields. Release 0.3.0 sends neither `duration` nor `skipped`.
 package enum LeaseMessage: Equatable, Sendable {
     /// Identifies a request by the requester's process and monotonic clock. A lease runs from this time.
     package struct Stamp: Equatable, Sendable {
         var incarnation: Incarnation
         var time: Instant
+        var duration: Interval
     }
 
     /// Asks for a grant, and reports the sender's progress.
     case request(Stamp, applied: LogIndex, cleared: LogIndex, suspectsReceiver: Bool)
-    /// A grant that counts once its receiver has applied the metadata up to `barrier`.
-    case grant(Stamp, barrier: LogIndex)
+    /// A grant that counts once its receiver has applied the metadata up to `barrier`. No barrier after `skipped` is
+    /// cleared without the receiver's report while the grant lasts.
+    case grant(Stamp, barrier: LogIndex, skipped: LogIndex)
 
     package static func isOne(_ payload: Bytes) -> Bool {
         !payload.isEmpty && payload[0] == GatewayPayload.lease.rawValue
     }
 
     package func encoded() -> Bytes {
-        var writer = ByteWriter(capacity: 32)
+        var writer = ByteWriter(capacity: 40)
         func begin(kind: UInt8, _ stamp: Stamp, _ index: LogIndex) {
             writer.write(GatewayPayload.lease.rawValue)
             writer.write(kind)
@@ -35,7 +37,11 @@ package enum LeaseMessage: Equatable, Sendable {
             begin(kind: 1, stamp, applied)
             writer.write(cleared.rawValue)
             writer.write(UInt8(suspectsReceiver ? 1 : 0))
-        case .grant(let stamp, let barrier): begin(kind: 2, stamp, barrier)
+            writer.write(stamp.duration.nanoseconds)
+        case .grant(let stamp, let barrier, let skipped):
+            begin(kind: 2, stamp, barrier)
+            writer.write(stamp.duration.nanoseconds)
+            writer.write(skipped.rawValue)
         }
         return writer.take()
     }
@@ -45,15 +51,20 @@ package enum LeaseMessage: Equatable, Sendable {
             var reader = ByteReader(buffer)
             guard try reader.read(UInt8.self) == GatewayPayload.lease.rawValue else { throw .invalid("lease message") }
             let kind = try reader.read(UInt8.self)
-            let stamp = Stamp(
-                incarnation: Incarnation(try reader.read()), time: Instant(nanoseconds: try reader.read()))
+            var stamp = Stamp(
+                incarnation: Incarnation(try reader.read()), time: Instant(nanoseconds: try reader.read()),
+                duration: MetadataLease.longestDuration)
             let index = LogIndex(try reader.read())
             switch kind {
             case 1:
-                return .request(
-                    stamp, applied: index, cleared: LogIndex(try reader.read()),
-                    suspectsReceiver: try reader.read(UInt8.self) != 0)
-            case 2: return .grant(stamp, barrier: index)
+                let cleared = LogIndex(try reader.read())
+                let suspectsReceiver = try reader.read(UInt8.self) != 0
+                if !reader.isAtEnd { stamp.duration = min(stamp.duration, Interval(nanoseconds: try reader.read())) }
+                return .request(stamp, applied: index, cleared: cleared, suspectsReceiver: suspectsReceiver)
+            case 2:
+                guard !reader.isAtEnd else { return .grant(stamp, barrier: index, skipped: index) }
+                stamp.duration = min(stamp.duration, Interval(nanoseconds: try reader.read()))
+                return .grant(stamp, barrier: index, skipped: LogIndex(try reader.read()))
             default: throw .invalid("lease message kind")
             }
         }

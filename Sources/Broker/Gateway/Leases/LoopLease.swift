@@ -7,6 +7,7 @@ package import Topology
 package struct LeaseStatus: Equatable, Sendable {
     package var expiry: Instant
     package var fencedThrough: LogIndex
+    package var skippedThrough = LogIndex.zero
     /// Whether the node has been without a majority for so long that its clients should use another one.
     var isInMinority: Bool
     /// The nodes that vote on the metadata; nil if all are meant to.
@@ -93,7 +94,7 @@ package final class LoopLease {
     func topologyChanged(_ changes: [TopologyChange]) {
         if !isHeld && !broker.planted(.confirmsStaleRoutes) {
             for route in changes.compactMap({ NewRoute($0, in: broker.node.topology) }) {
-                missedRoutes.refusePublishes(thatMayMiss: route, on: broker)
+                missedRoutes.noteChannels(thatMayMiss: route, on: broker)
             }
         }
         let index = broker.node.topology.lastApplied
@@ -110,7 +111,10 @@ package final class LoopLease {
     func update(_ next: LeaseStatus) {
         let previous = status
         status = next
-        if next.expiry != previous.expiry { missedRoutes = MissedRoutes() }
+        if next.expiry != previous.expiry && isHeld {
+            missedRoutes.refusePublishesIfSkipped(on: broker)
+            missedRoutes = MissedRoutes()
+        }
         if hasHeldCommands && next.expiry > previous.expiry {
             hasHeldCommands = false
             broker.peerLinkDrained()

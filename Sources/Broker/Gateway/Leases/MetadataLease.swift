@@ -5,14 +5,18 @@ package import Primitives
 /// **Invariant:** if `fencedThrough` of any node has reached the index of a barrier, every node whose `expiry` is in
 /// the future has applied that barrier. <doc:Leases> explains why.
 package struct MetadataLease {
-    /// How long a grant lasts. Both sides rely on it, so it is part of the protocol and not a setting.
-    package static let duration = Interval.seconds(2)
-    /// How long the granting node assumes that it lasts, because clocks run at slightly different rates.
-    private static let assumedDuration = Interval.milliseconds(2_100)
+    /// No grant lasts longer. A restarted grantor relies on it, so it is part of the protocol and not a setting.
+    package static let longestDuration = Interval.seconds(2)
+    /// Four of the ticks at which a lease is renewed.
+    private static let shortestDuration = Interval.milliseconds(400)
+
+    /// How long the grantor assumes that a grant lasts, because clocks run at slightly different rates.
+    private static func assumed(_ duration: Interval = longestDuration) -> Interval { duration + duration / 20 }
 
     private struct Grant {
         var expiry: Instant
         var barrier: LogIndex
+        var skipped: LogIndex
     }
 
     private struct Peer {
@@ -20,8 +24,12 @@ package struct MetadataLease {
         var cleared = LogIndex.zero
         var suspectsThisNode = false
         var unansweredRequest: LeaseMessage.Stamp?
-        /// When this node's last grant to the peer ends.
+        /// When this node's grants to the peer end.
         var grantedUntil: Instant
+        /// The last barrier that this node may have cleared without the peer's report.
+        var skipped = LogIndex.zero
+        /// When this node sent the last request that the peer has answered.
+        var answeredRequest = Instant.zero
         /// When the peer's last usable grant to this node ends.
         var heldUntil = Instant.zero
         /// The oldest and the newest of the peer's grants whose barriers this node has not applied.
@@ -34,12 +42,18 @@ package struct MetadataLease {
         var previous: LogIndex
         var index: LogIndex
         var earlierGrants: [NodeID: Instant]
+        /// Until this time a holder that is up is awaited even without a grant. Skipping it would refuse its publishes.
+        var awaitedUntil: Instant
     }
 
     private let node: NodeID
     private let incarnation: Incarnation
     /// The state of a peer that this process has not heard from. An earlier process may have given it a grant.
-    private let unheardPeer: Peer
+    private var unheardPeer: Peer
+    /// How long this node's grants last while they are answered promptly. A new binding waits this long after a crash.
+    package let usualDuration: Interval
+    private var firstRequest: Instant?
+    private var isReleased = false
     private var peers: [NodeID: Peer] = [:]
     private var openBarriers = Ring<OpenBarrier>()
     /// The last barrier. It is nil until the metadata is current, and this node grants nothing until then.
@@ -52,11 +66,14 @@ package struct MetadataLease {
     package private(set) var applied = LogIndex.zero
     /// How far all event loops of this node have applied the metadata.
     package var appliedByAllLoops = LogIndex.zero
+    /// The last barrier that may have been fenced before this node had applied it.
+    package private(set) var skippedThrough = LogIndex.zero
 
-    package init(node: NodeID, incarnation: Incarnation, now: Instant) {
+    package init(node: NodeID, incarnation: Incarnation, failureTimeout: Interval, now: Instant) {
         self.node = node
         self.incarnation = incarnation
-        unheardPeer = Peer(grantedUntil: now + MetadataLease.assumedDuration)
+        usualDuration = min(max(failureTimeout * 2, MetadataLease.shortestDuration), MetadataLease.longestDuration)
+        unheardPeer = Peer(grantedUntil: now + MetadataLease.assumed())
     }
 
     // MARK: Inputs
@@ -68,13 +85,16 @@ package struct MetadataLease {
 
     /// Makes the next barrier outlast the leases that former grantors have given. Call it before applying their change.
     package mutating func inheritGrants(now: Instant) {
-        for holder in Array(peers.keys) { peers[holder]?.grantedUntil = now + MetadataLease.assumedDuration }
+        for holder in Array(peers.keys) { peers[holder]?.grantedUntil = now + MetadataLease.assumed() }
     }
+
+    /// Gives the lease up for good, so that no barrier waits for a node that is stopping. Its next request says so.
+    package mutating func release() { isReleased = true }
 
     /// Suspends grants while the log holds an unapplied change of the grantors. It may be committed without this node's
     /// knowledge, and a majority after the following change need not overlap with one of the present grantors.
     package mutating func setChangePending(_ isPending: Bool) {
-        ownGrantEnd = isPending ? min(ownGrantEnd, lastAdvance + MetadataLease.duration) : .distantFuture
+        ownGrantEnd = isPending ? min(ownGrantEnd, lastAdvance + usualDuration) : .distantFuture
     }
 
     /// Records that the node has applied more of the metadata.
@@ -82,15 +102,22 @@ package struct MetadataLease {
     /// - Parameters:
     ///   - hasBarrier: whether the new entries may have deleted a replicated queue, or added a route to one.
     ///   - isCurrent: whether the metadata includes everything that earlier processes of this node had applied.
-    package mutating func apply(through index: LogIndex, hasBarrier: Bool, grantors: [NodeID], isCurrent: Bool) {
+    package mutating func apply(
+        through index: LogIndex, hasBarrier: Bool, grantors: [NodeID], isCurrent: Bool, now: Instant
+    ) {
         for other in grantors where other != node && peers[other] == nil { peers[other] = unheardPeer }
         if barrier == nil ? isCurrent : hasBarrier || grantors != self.grantors {
             openBarriers.append(
                 OpenBarrier(
                     previous: barrier == nil ? .zero : applied, index: index,
-                    earlierGrants: peers.mapValues(\.grantedUntil)))
+                    earlierGrants: peers.mapValues(\.grantedUntil), awaitedUntil: now + MetadataLease.assumed()))
+            // An earlier process may have skipped any node.
+            if barrier == nil { for holder in Array(peers.keys) { peers[holder]?.skipped = index } }
+            unheardPeer.skipped = index
             barrier = index
         }
+        // New grantors do not know whom the former ones have skipped.
+        if grantors != self.grantors { skippedThrough = index }
         self.grantors = grantors
         applied = index
     }
@@ -100,45 +127,84 @@ package struct MetadataLease {
         switch message {
         case .request(let stamp, let applied, let cleared, let suspectsReceiver):
             peer.unansweredRequest = stamp
+            // The peer's last process has given up its lease, so barriers were cleared without this one.
+            if applied < peer.applied { peer.skipped = barrier ?? .zero }
             peer.applied = applied
             peer.cleared = cleared
             peer.suspectsThisNode = suspectsReceiver
-        case .grant(let stamp, let barrier):
+        case .grant(let stamp, let barrier, let skipped):
             guard stamp.incarnation == incarnation, stamp.time <= now else { return }
             if peer.waitingGrants.count == 2 { peer.waitingGrants.removeLast() }
-            peer.waitingGrants.append(Grant(expiry: stamp.time + MetadataLease.duration, barrier: barrier))
+            peer.waitingGrants.append(Grant(expiry: stamp.time + stamp.duration, barrier: barrier, skipped: skipped))
+            peer.answeredRequest = max(peer.answeredRequest, stamp.time)
         }
         peers[sender] = peer
     }
 
     /// Acts on the inputs and on the time that has passed, and returns the grants to send.
-    package mutating func advance(now: Instant) -> [(to: NodeID, message: LeaseMessage)] {
+    ///
+    /// - Parameter isServing: whether a peer is up and may have clients.
+    package mutating func advance(
+        now: Instant, isServing: (NodeID) -> Bool = { _ in false }
+    ) -> [(to: NodeID, message: LeaseMessage)] {
         lastAdvance = now
         var grants: [(to: NodeID, message: LeaseMessage)] = []
         for (other, var peer) in peers.sorted(by: { $0.key < $1.key }) {
             for grant in peer.waitingGrants where grant.barrier <= applied {
                 peer.heldUntil = max(peer.heldUntil, grant.expiry)
+                skippedThrough = max(skippedThrough, grant.skipped)
             }
             peer.waitingGrants.removeAll { $0.barrier <= applied || $0.expiry <= now }
             if let barrier, ownGrantEnd == .distantFuture, let stamp = peer.unansweredRequest.take() {
-                peer.grantedUntil = now + MetadataLease.assumedDuration
-                grants.append((other, .grant(stamp, barrier: barrier)))
+                recordGrant(to: other, &peer, until: now + MetadataLease.assumed(stamp.duration))
+                grants.append((other, .grant(stamp, barrier: barrier, skipped: peer.skipped)))
             }
             peers[other] = peer
         }
-        while let first = openBarriers.first, isCleared(first, now: now) { openBarriers.popFirst() }
+        while let first = openBarriers.first {
+            let behind = holdersBehind(first)
+            guard behind.allSatisfy({ $1 <= now && (first.awaitedUntil <= now || !isServing($0)) }) else { break }
+            for (holder, peer) in peers where peer.applied < first.index {
+                peers[holder]?.skipped = max(peer.skipped, first.index)
+            }
+            openBarriers.popFirst()
+        }
         return grants
     }
 
-    private func isCleared(_ open: OpenBarrier, now: Instant) -> Bool {
-        open.earlierGrants.allSatisfy { holder, end in end <= now || peers[holder]?.applied ?? .zero >= open.index }
+    /// Each barrier that the holder has not reported either waits for the new grant too, or counts as skipped already.
+    private mutating func recordGrant(to holder: NodeID, _ peer: inout Peer, until end: Instant) {
+        peer.grantedUntil = max(peer.grantedUntil, end)
+        for position in 0..<openBarriers.count where openBarriers[position].index > peer.applied {
+            if end <= openBarriers[position].awaitedUntil {
+                let earlier = openBarriers[position].earlierGrants[holder] ?? .zero
+                openBarriers[position].earlierGrants[holder] = max(earlier, end)
+            } else {
+                peer.skipped = max(peer.skipped, openBarriers[position].index)
+            }
+        }
+    }
+
+    /// The holders that have not reported a barrier, with the ends of their grants.
+    private func holdersBehind(_ open: OpenBarrier) -> [NodeID: Instant] {
+        open.earlierGrants.filter { peers[$0.key]?.applied ?? .zero < open.index }
     }
 
     // MARK: Results
 
-    package func request(suspectsReceiver: Bool, now: Instant) -> LeaseMessage {
-        .request(
-            LeaseMessage.Stamp(incarnation: incarnation, time: now), applied: appliedByAllLoops, cleared: cleared,
+    /// When the grants end that keep the oldest barrier open.
+    package var nextClearing: Instant? { openBarriers.first.flatMap { holdersBehind($0).values.max() } }
+
+    package mutating func request(suspectsReceiver: Bool, now: Instant) -> LeaseMessage {
+        let first = firstRequest ?? now
+        firstRequest = first
+        // On a slow or congested link, the usual duration would be over before the next grant arrives.
+        let age = now - max(reachedByMajority(own: now, \.answeredRequest) ?? now, first)
+        let duration = isReleased ? .zero : min(max(usualDuration, age * 2), MetadataLease.longestDuration)
+        // Without a lease, no barrier concerns this node. Grantors of release 0.3.0 understand that too.
+        return .request(
+            LeaseMessage.Stamp(incarnation: incarnation, time: now, duration: duration),
+            applied: isReleased ? LogIndex(.max) : appliedByAllLoops, cleared: cleared,
             suspectsReceiver: suspectsReceiver)
     }
 
@@ -149,7 +215,7 @@ package struct MetadataLease {
 
     /// Until this time the node holds the grants of a majority.
     package var expiry: Instant {
-        reachedByMajority(own: barrier == nil ? .zero : ownGrantEnd, \.heldUntil) ?? .zero
+        isReleased ? .zero : reachedByMajority(own: barrier == nil ? .zero : ownGrantEnd, \.heldUntil) ?? .zero
     }
 
     /// A majority has cleared all barriers up to this index.

@@ -22,8 +22,9 @@ struct UsedExchanges {
 
 /// Refuses the messages that an event loop may have routed without a route that it learns of while it has no lease.
 ///
-/// The route may have been acknowledged before those messages arrived. They are still unconfirmed, because no command
-/// goes to a replicated queue without a lease, and because of `HeldConfirms`.
+/// The route may have been acknowledged before those messages arrived, and the next lease tells whether that is so.
+/// They are unconfirmed until then, because no command goes to a replicated queue without a lease, and because of
+/// `HeldConfirms`.
 struct MissedRoutes {
     private struct Origin: Hashable {
         let vhost: Bytes
@@ -32,9 +33,15 @@ struct MissedRoutes {
 
     /// The exchanges that each origin reaches. They are cached because a returning node applies many changes in a row.
     private var reached: [Origin: Set<Bytes>] = [:]
+    /// The serial numbers of the channels with such messages.
+    private var channels: Set<UInt64> = []
+    /// `LeaseStatus.skippedThrough` before the first of the routes.
+    private var skippedBefore: LogIndex?
 
-    mutating func refusePublishes(thatMayMiss route: NewRoute, on broker: GatewayLoop) {
+    mutating func noteChannels(thatMayMiss route: NewRoute, on broker: GatewayLoop) {
         let topology = broker.node.topology
+        skippedBefore = skippedBefore ?? broker.lease.status.skippedThrough
+        channels = channels.filter { broker.channels[$0] != nil }
         for channel in broker.channels.values {
             let publisher = channel.publisher
             let used = publisher.usedExchanges
@@ -47,12 +54,23 @@ struct MissedRoutes {
             {
                 continue
             }
-            publisher.ledger.refuseIncomplete(.staleRoute)
-            publisher.held.hasStaleRoutes = !publisher.held.messages.isEmpty
+            // A commit sends its acknowledgements with its messages, and could not take them back.
+            if publisher.mode == .transactional { refuse(publisher) } else { channels.insert(channel.serial) }
             publisher.usedExchanges = UsedExchanges()
         }
         guard let source = route.exchange.map({ Bytes($0) }) else { return reached = [:] }
         reached = reached.filter { !$0.value.contains(source) }
+    }
+
+    /// Call this when the loop has a lease again, before it sends any command.
+    func refusePublishesIfSkipped(on broker: GatewayLoop) {
+        guard let skippedBefore, broker.lease.status.skippedThrough > skippedBefore else { return }
+        for publisher in channels.compactMap({ broker.channels[$0]?.publisher }) { refuse(publisher) }
+    }
+
+    private func refuse(_ publisher: Publisher) {
+        publisher.ledger.refuseIncomplete(.staleRoute)
+        publisher.held.hasStaleRoutes = !publisher.held.messages.isEmpty
     }
 
     private mutating func exchanges(from name: String, vhost: String, in topology: Topology) -> Set<Bytes> {

@@ -1,11 +1,15 @@
+import Primitives
 package import Topology
 
 /// Where a metadata change may have added a route to a replicated queue. Such a change is a barrier (<doc:Leases>).
-package struct NewRoute {
+package struct NewRoute: Hashable {
     /// Nil if any virtual host may be affected.
     private(set) var vhost: String?
     /// The exchange at which the route starts; nil if it may be any.
     private(set) var exchange: String?
+    // They tell the bindings of one exchange apart.
+    private var destination: BindingDestination?
+    private var routingKey = Bytes()
 
     package init?(_ change: TopologyChange, in topology: Topology) {
         switch change {
@@ -18,6 +22,8 @@ package struct NewRoute {
             }
             vhost = binding.vhost
             exchange = binding.source
+            destination = binding.destination
+            routingKey = binding.routingKey
         case .exchangeCreated(let record) where record.alternate != nil:
             vhost = record.vhost
             exchange = record.name
@@ -30,17 +36,23 @@ package struct NewRoute {
         }
     }
 
-    /// Whether a command asks for such a route. It may exist already, without being in effect on all nodes.
-    package static func isRequested(by command: TopologyCommand, in topology: Topology) -> Bool {
+    /// The route that a command asks for. It may exist already, without being in effect on all nodes.
+    package init?(requestedBy command: TopologyCommand, in topology: Topology) {
         switch command {
-        case .bind(let binding): NewRoute(.bindingCreated(binding), in: topology) != nil
-        case .declareExchange(let record): NewRoute(.exchangeCreated(record), in: topology) != nil
-        case .putPolicy(let policy): NewRoute(.policySet(policy), in: topology) != nil
-        case .deletePolicy(_, let vhost, _): mayUncoverAlternate(in: vhost, topology)
-        case .ifUnchanged(_, let inner): isRequested(by: inner, in: topology)
-        default: false
+        case .bind(let binding): self.init(.bindingCreated(binding), in: topology)
+        case .declareExchange(let record): self.init(.exchangeCreated(record), in: topology)
+        case .putPolicy(let policy): self.init(.policySet(policy), in: topology)
+        case .deletePolicy(_, let vhost, _) where NewRoute.mayUncoverAlternate(in: vhost, topology):
+            self.init(vhost: vhost)
+        case .ifUnchanged(_, let inner): self.init(requestedBy: inner, in: topology)
+        default: return nil
         }
     }
+
+    private init(vhost: String) { self.vhost = vhost }
+
+    /// Whether it stands for a snapshot, which may have added any route.
+    package var isAny: Bool { vhost == nil }
 
     /// Only one policy applies to an exchange, so changing or deleting it can put another into effect.
     private static func mayUncoverAlternate(in vhost: String, _ topology: Topology) -> Bool {
