@@ -99,6 +99,8 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case droppedConnection = "connections whose packets were dropped"
     case silentConnection = "silent connections that a watchdog reset"
     case shortFault = "faults shorter than half the failure timeout"
+    case timedRequest = "requests whose wait was bounded"
+    case forgottenCandidacy = "candidates that crashed before their vote was synced"
     case misplacedLeader = "leaderships moved away from the preferred node"
     case readAtDeposedLeader = "reads at a leader that has been replaced"
     case damagedLeader = "damaged entries met by a leader"

@@ -34,6 +34,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "lapsed-reservation-lost", "absent-voter-kept", "voters-ignore-zones", "healing-ignores-zones",
         "healed-by-shrinking", "healed-during-partition", "missed-events-skipped",
         "learner-log-ignored", "queue-ids-reused", "empty-replica-counted", "alarmed-node-chosen",
+        "term-reused", "unsynced-vote-counts", "first-entry-synced-alone", "slow-commits-ignored", "lease-kept-at-stop",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

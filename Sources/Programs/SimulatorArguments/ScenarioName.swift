@@ -7,7 +7,8 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "damaged-leader",
         "interrupted-transfer", "survivor-in-transfer", "survivor-ahead-of-metadata", "uncommitted-promotion",
         "unreadable-segment", "trimmed-stream", "shared-log", "stalled-replica", "mqtt-cut-link", "mqtt-isolated-node",
-        "mqtt-slow-commit", "lost-zone", "lost-node", "growth",
+        "mqtt-slow-commit", "lost-zone", "lost-node", "growth", "forgotten-candidacy", "bounded-waits", "slow-syncs",
+        "slow-followers",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -10,10 +10,13 @@ struct DiskLog {
         case entry(GroupID, LogIndex, Term)
         case truncation(GroupID, LogIndex)
         case snapshot(GroupID, LogIndex)
+        case vote(GroupID, Term)
     }
 
     private var terms: [GroupID: [LogIndex: Term]] = [:]
     private var snapshots: [GroupID: LogIndex] = [:]
+    /// The last term in which this process has recorded a vote.
+    private(set) var votedTerms: [GroupID: Term] = [:]
     /// The records that await their sync, by shard.
     private var staged: [Int: Ring<(ticket: UInt64, records: [Record])>] = [:]
     /// Groups whose last record is their removal.
@@ -64,6 +67,7 @@ struct DiskLog {
                     var index = from
                     while terms[group]?.removeValue(forKey: index) != nil { index = index.next }
                 case .snapshot(let group, let index): snapshots[group] = index
+                case .vote(let group, let term): votedTerms[group] = term
                 }
             }
             staged[shard]?.popFirst()
@@ -87,6 +91,7 @@ extension Checker {
                     records.append(.entry(entry.group, entry.index, entry.term))
                 }
             case .truncate(let group, let from): records.append(.truncation(group, from))
+            case .hardState(let group, let term, _?): records.append(.vote(group, term))
             case .snapshotCurrent(let mark): records.append(.snapshot(mark.group, mark.index))
             default: break
             }

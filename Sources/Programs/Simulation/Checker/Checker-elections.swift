@@ -73,3 +73,25 @@ extension Checker {
         }
     }
 }
+
+// Checks what a candidate may do before its own vote is durable.
+extension Checker {
+    /// A grant for an earlier process of the candidate may be based on entries that it has lost.
+    func checkCandidacy(of process: SimulatedProcess, _ group: GroupID, in term: Term) {
+        let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: process))
+        guard let earlier = candidacies.updateValue(process.startedAt, forKey: ballot), earlier != process.startedAt,
+            term > Term(1), !forgetful.contains(process.shard.store), !simulation.isSuspect(process.node),
+            !simulation.plan.disks.losesEntries
+        else { return }
+        fail("one candidacy per term", "\(process.node) asks for votes in \(term) of \(group) again after a restart")
+    }
+
+    func checkOwnVote(of process: SimulatedProcess, _ group: GroupID, in term: Term) {
+        guard candidacies[Ballot(group: group, term: term, voter: instance(of: group, in: process))] != nil else {
+            return
+        }
+        voted(group, term, voter: process, for: process.node)
+        guard let disk = disks[process.shard.store], disk.votedTerms[group] ?? .zero < term else { return }
+        fail("durable ⊇ acknowledged", "\(process.node) leads \(group) in \(term) before its own vote is durable")
+    }
+}

@@ -34,6 +34,9 @@ extension Checker {
         // Replaying old metadata at startup may recreate a removed replica, empty. No peer listens to it.
         let instance = instance(of: group, in: process)
         for ballot in votes.keys where ballot.group == group && ballot.voter == instance { votes[ballot] = nil }
+        for ballot in candidacies.keys where ballot.group == group && ballot.voter == instance {
+            candidacies[ballot] = nil
+        }
     }
 
     /// Checks that a replica is removed only with its queue, or when its group no longer needs it.

@@ -77,6 +77,8 @@ final class Checker {
     unowned let simulation: Simulation
     var leaders: [GroupTerm: NodeID] = [:]
     var votes: [Ballot: NodeID] = [:]
+    /// When the process started that has asked for votes in a term.
+    var candidacies: [Ballot: Instant] = [:]
     /// The highest index that each replica has acknowledged to the leader of a term.
     var acknowledgements: [Acknowledger: LogIndex] = [:]
     /// The restarted peers that each shard of each node has met since its last observed tick.
@@ -277,8 +279,9 @@ final class Checker {
         switch message {
         case .preVote, .preVoteReply: break
         case .vote(let vote):
-            revealed = vote.term
-            voted(item.group, vote.term, voter: process, for: process.node)
+            // The candidate's own vote binds it only once it leads.
+            revealed = Term(vote.term.rawValue - 1)
+            checkCandidacy(of: process, item.group, in: vote.term)
             leaderTerms[item.group]?.challenged(in: vote.term, at: simulation.now)
             if vote.isTransfer { noteTransfer(to: process, item.group, in: vote.term) }
         case .voteReply(let reply):
@@ -312,7 +315,7 @@ final class Checker {
         if revealed > promises[replica]?.term ?? .zero { promises[replica, default: Promise()].term = revealed }
     }
 
-    private func voted(_ group: GroupID, _ term: Term, voter: SimulatedProcess, for candidate: NodeID) {
+    func voted(_ group: GroupID, _ term: Term, voter: SimulatedProcess, for candidate: NodeID) {
         let ballot = Ballot(group: group, term: term, voter: instance(of: group, in: voter))
         if let known = votes[ballot], known != candidate {
             fail("vote uniqueness", "\(voter.node) voted for \(known) and for \(candidate) in \(term) of \(group)")
@@ -329,6 +332,7 @@ final class Checker {
             fail("one leader per term", "\(known) and \(process.node) lead \(group) in \(term)")
         }
         leaders[name] = process.node
+        checkOwnVote(of: process, group, in: term)
         // A group that was deleted in the same tick has no log any more.
         guard let state = process.shard(of: group).replicaState(of: group) else { return }
         checkElection(process, state, in: term)

@@ -91,7 +91,8 @@ final class ClientPool {
 
     /// A socket to any of the event loops. One client in four reads slowly.
     private func newSocket() -> SimulatedSocket {
-        let delay = Interval.microseconds(random.oneIn(4) ? random.next(below: 100_000) : 10)
+        let isSlow = random.oneIn(4) && !simulation.plan.load.isSteady
+        let delay = Interval.microseconds(isSlow ? random.next(below: 100_000) : 10)
         let loops = process.broker.loops
         return SimulatedSocket(process, on: loops[Int(random.next(below: UInt64(loops.count)))], readDelay: delay)
     }

@@ -2,11 +2,15 @@ import PeerLink
 import Primitives
 import Replication
 
-/// How slow the processors of a run are, and how many idle queues they host.
+/// How slow the processors and disks of a run are, and how many idle queues they host.
 struct LoadPlan {
     /// The time that a loop needs for one peer message, log record or change of leader. A real core needs about 20 µs.
     var workCost = Interval.zero
     var idleQueues = 0
+    /// The bytes per second that each node's disk writes. A missing one has no limit.
+    var diskRates: [NodeID: UInt64] = [:]
+    /// Whether every write and sync takes exactly the planned time, and no client or event loop is slow.
+    var isSteady = false
 }
 
 extension FaultPlan {
@@ -44,5 +48,7 @@ extension FaultPlan {
         if random.oneIn(6) && !disks.losesEntries { load.idleQueues = 8 + Int(random.next(below: 24)) }
         if random.oneIn(3) { connectionDrop = .milliseconds(2_000 + random.next(below: 13_000)) }
         if !random.oneIn(4) { shard.leaderReturnDelay = .milliseconds(500 + random.next(below: 2_500)) }
+        guard random.oneIn(4) else { return }
+        for node in 1...UInt16(nodes) { load.diskRates[NodeID(node)] = 4_000_000 << random.next(below: 7) }
     }
 }

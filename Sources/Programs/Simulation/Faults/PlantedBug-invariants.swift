@@ -8,8 +8,10 @@ extension PlantedBug {
         case .damagedLeaderCampaigns: "a damaged leader gives way"
         case .leadershipNotClaimed: "liveness"
         case .voteNotPersisted, .ackBeforeFsync, .damageCut, .overwrittenWriteCounts,
-            .snapshotAckBeforeFsync, .termNotPersisted, .relocationBeforeFsync:
+            .snapshotAckBeforeFsync, .termNotPersisted, .relocationBeforeFsync, .unsyncedVoteCounts:
             "durable ⊇ acknowledged"
+        case .termReused: "one candidacy per term"
+        case .firstEntrySyncedAlone, .slowCommitsIgnored, .leaseKeptAtStop: WaitScenarios.invariant
         case .commitOldTermByCounting: "commit rule"
         case .snapshotForgetsSessions, .snapshotForgetsDeliveries, .dictionaryOrder, .snapshotForgetsSequences:
             "equal states"

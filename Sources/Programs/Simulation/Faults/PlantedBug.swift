@@ -234,6 +234,16 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case emptyReplicaCounted = "empty-replica-counted"
     /// New replicas are placed on nodes that have an alarm.
     case alarmedNodeChosen = "alarmed-node-chosen"
+    /// A candidate that has crashed before its vote was synced asks for votes in the same term again.
+    case termReused = "term-reused"
+    /// A candidate leads before its own vote is synced.
+    case unsyncedVoteCounts = "unsynced-vote-counts"
+    /// A new leader's first entry gets a sync of its own.
+    case firstEntrySyncedAlone = "first-entry-synced-alone"
+    /// Busy queues are not slowed down when their followers' disks are congested.
+    case slowCommitsIgnored = "slow-commits-ignored"
+    /// A node that stops does not give up its metadata lease.
+    case leaseKeptAtStop = "lease-kept-at-stop"
 }
 
 extension PlantedBug {
@@ -248,6 +258,8 @@ extension PlantedBug {
         case .unwrittenEntryCounts: .countsUnwritten
         case .leaderNotHeldOnTo: .ignoresLeader
         case .noPreVote: .skipsPreVote
+        case .termReused: .reusesTerm
+        case .unsyncedVoteCounts: .countsUnsyncedVote
         case .matchingEntriesTruncated: .truncatesMatching
         case .unverifiedCommit: .commitsUnverified
         case .blindVote: .votesBlindly
@@ -267,6 +279,8 @@ extension PlantedBug {
         switch self {
         case .emptyStoreVotes: .acceptsAnyStore
         case .damagedLeaderCampaigns: .campaignsWhileDamaged
+        case .firstEntrySyncedAlone: .syncsNoopAlone
+        case .slowCommitsIgnored: .ignoresSlowCommits
         case .absentVoterKept: .keepsAbsentVoters
         case .votersIgnoreZones: .choosesVotersWithoutZones
         case .healingIgnoresZones: .healsWithoutZones

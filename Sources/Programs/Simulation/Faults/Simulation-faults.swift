@@ -1,3 +1,4 @@
+import GatewayHost
 import Primitives
 import Raft
 import Replication
@@ -91,12 +92,24 @@ extension Simulation {
         process.loop(after: .milliseconds(20)) { [unowned self] in
             guard hasFaults else { return process.revive() }
             guard process.shard.balancer.ledGroups > 0, attempts > 0 else {
-                coverage.add(.orderlyStop)
-                return crash(process.node, isMachine: false)
+                return exit(process)
             }
             process.shard.balancer.handOver(now: now)
             process.setNeedsFlush()
             stop(process, attempts: attempts - 1)
+        }
+    }
+
+    /// Ends a process that has handed over what it could. Call it on the process's loop.
+    func exit(_ process: SimulatedProcess) {
+        coverage.add(.orderlyStop)
+        if plant != .leaseKeptAtStop { process.broker.wiring.stop() }
+        process.flush()
+        // Its last messages arrive before its connections are closed.
+        scheduler.after(.milliseconds(2)) { [unowned self] in
+            guard process.isAlive else { return }
+            crash(process.node, isMachine: false)
+            if !hasFaults { start(process.node) }
         }
     }
 

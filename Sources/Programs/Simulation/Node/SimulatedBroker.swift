@@ -26,7 +26,7 @@ final class SimulatedBroker {
         shard = process.shard
         queues = process.shard.queues
         var random = SeededRandom(seed: seed)
-        let plan = LoopPlan(process.simulation.options)
+        let plan = LoopPlan(process.simulation.options, isSteady: process.simulation.plan.load.isSteady)
         // Now and then a node restarts with fewer loops.
         let count = random.oneIn(4) ? 1 + random.next(below: plan.mostLoops) : plan.mostLoops
         let executors: [any LoopExecutor] = (0..<count).map { _ in

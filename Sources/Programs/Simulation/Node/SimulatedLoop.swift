@@ -8,12 +8,12 @@ struct LoopPlan {
     /// The longest that a busy loop serves its sockets before it runs its tasks.
     private(set) var longestDelay = Interval.zero
 
-    init(_ options: SimulationOptions) {
+    init(_ options: SimulationOptions, isSteady: Bool) {
         var random = SeededRandom(seed: options.seed ^ 0x100F_5EED)
         // The other planted bugs have nothing to do with event loops.
         guard options.plant == .answeredForMainLoop || options.plant == nil && random.oneIn(3) else { return }
         mostLoops = 2 + random.next(below: 3)
-        longestDelay = .milliseconds(1 + random.next(below: 30))
+        longestDelay = isSteady ? .microseconds(100) : .milliseconds(1 + random.next(below: 30))
     }
 }
 

@@ -92,7 +92,8 @@ extension SimulatedProcess {
             return attest()
         }
         if writeBegan == nil { writeBegan = now }
-        thread(after: scaled(simulation.plan.write)) { [unowned self] in put(frame) }
+        let transfer = simulation.plan.load.diskRates[node].map { Interval.seconds(UInt64(frame.byteCount)) / $0 }
+        thread(after: scaled(simulation.plan.write) + (transfer ?? .zero)) { [unowned self] in put(frame) }
     }
 
     private func put(_ frame: FrameWrite<VirtualDisk.File>) {
@@ -232,7 +233,9 @@ extension SimulatedProcess {
     func scaled(_ time: Interval) -> Interval {
         let spread = time.nanoseconds / 2 + random.next(below: time.nanoseconds)
         // Now and then a device takes a hundred times as long.
-        let long = spread * diskSlowness * (random.oneIn(2_000) ? 100 : 1)
+        let long =
+            simulation.plan.load.isSteady
+            ? time.nanoseconds : spread * diskSlowness * (random.oneIn(2_000) ? 100 : 1)
         let stall = diskStalledUntil > now ? diskStalledUntil - now : .zero
         if long > 50_000_000 { simulation.disturbed(node, until: now + Interval(nanoseconds: long)) }
         let time = Interval(nanoseconds: min(long, 3_000_000_000)) + stall

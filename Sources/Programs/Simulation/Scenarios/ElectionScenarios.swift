@@ -111,6 +111,28 @@ struct ElectionScenarios {
         }
     }
 
+    // MARK: Candidates
+
+    /// Cuts the power of a candidate and its voter after the request for votes, and before either has synced.
+    func crashCandidates() throws {
+        let queue = try ScriptedQueue(script)
+        for _ in 0..<4 {
+            try script.settle()
+            let (leader, others) = try script.roles(in: queue.group)
+            for node in others { try script.process(node).diskStalledUntil = simulation.now + .milliseconds(900) }
+            script.kill(leader)
+            try script.wait("a follower asks for votes", step: .milliseconds(1)) {
+                try others.contains { try script.state(of: queue.group, on: $0).role == .candidate }
+            }
+            try script.sleep(.milliseconds(10))
+            simulation.coverage.add(.forgottenCandidacy)
+            for node in others { simulation.crash(node, isMachine: true) }
+            for node in others { simulation.start(node) }
+            try queue.publish(through: others[0])
+            simulation.start(leader)
+        }
+    }
+
     // MARK: Reads
 
     /// Asks a leader for a queue's counts after its successor has confirmed a message, and before it hears of that.

@@ -27,6 +27,10 @@ package enum Scenario: String, CaseIterable, Sendable {
     case lostZone = "lost-zone"
     case lostNode = "lost-node"
     case growth
+    case forgottenCandidacy = "forgotten-candidacy"
+    case boundedWaits = "bounded-waits"
+    case slowSyncs = "slow-syncs"
+    case slowFollowers = "slow-followers"
 
     /// The coverage point that shows that a run has produced the intended situation.
     package var goal: CoveragePoint {
@@ -51,6 +55,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .lostZone: .suspendedHealing
         case .lostNode: .replacedVoter
         case .growth: .joinedNode
+        case .forgottenCandidacy: .forgottenCandidacy
+        case .boundedWaits, .slowSyncs, .slowFollowers: .timedRequest
         }
     }
 
@@ -61,6 +67,10 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .shortFaults: try ElectionScenarios(script: script).injectShortFaults()
         case .misplacedLeader: try ElectionScenarios(script: script).misplaceLeader()
         case .deposedLeader: try ElectionScenarios(script: script).readAtDeposedLeader()
+        case .forgottenCandidacy: try ElectionScenarios(script: script).crashCandidates()
+        case .boundedWaits: try WaitScenarios(script: script).timeRequestsAfterFaults()
+        case .slowSyncs: try WaitScenarios(script: script).countSyncsOfFailover()
+        case .slowFollowers: try WaitScenarios(script: script).timeQuietQueueBesideBusyOnes()
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
         case .mqttCutLink: try NetworkScenarios(script: script).separateMQTTGateways()
         case .mqttIsolatedNode: try NetworkScenarios(script: script).isolateMQTTSubscriber()
@@ -90,6 +100,10 @@ extension PlantedBug {
         case .fixedStallLimit: .shortFaults
         case .leadershipNotClaimed: .misplacedLeader
         case .unpacedElections: .massPause
+        case .termReused: .forgottenCandidacy
+        case .leaseKeptAtStop: .boundedWaits
+        case .firstEntrySyncedAlone: .slowSyncs
+        case .slowCommitsIgnored: .slowFollowers
         case .damagedLeaderCampaigns: .damagedLeader
         case .unconfirmedRead: .deposedLeader
         case .transferTakenForLoss: .interruptedTransfer
@@ -133,6 +147,12 @@ extension FaultPlan {
             choose(nodes: 9, zones: 3)
             layout.joiners = 6
             shard.voterReplacementDelay = .seconds(1)
+        case .boundedWaits: prepareForTiming(sync: .milliseconds(1))
+        case .slowSyncs: prepareForTiming(sync: WaitScenarios.slowSync)
+        case .slowFollowers:
+            prepareForTiming(sync: .milliseconds(2))
+            shard = ShardConfiguration()
+            load.diskRates = [NodeID(2): WaitScenarios.slowRate, NodeID(3): WaitScenarios.slowRate]
         case .damagedLeader: shard.cacheLimit = 8 << 10
         case .interruptedTransfer: shard.readAhead = 4 << 10
         case .survivorInTransfer:
@@ -146,8 +166,17 @@ extension FaultPlan {
         case .stalledReplica: shard = ShardConfiguration()
         case .trimmedStream, .sharedLog: shard.snapshotThreshold = 8 << 10
         case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
-            .mqttIsolatedNode, .mqttSlowCommit, .shortFaults, .deposedLeader:
+            .mqttIsolatedNode, .mqttSlowCommit, .shortFaults, .deposedLeader, .forgottenCandidacy:
             break
         }
+    }
+
+    /// A steady machine on which the other clients are rarely active.
+    private mutating func prepareForTiming(sync: Interval) {
+        self.sync = sync
+        (latency, jitter) = (.microseconds(100), .microseconds(100))
+        load.isSteady = true
+        (operation, burst) = (.seconds(1), 1)
+        (freshQueues, leasedQueues, rounds) = (nil, nil, nil)
     }
 }

@@ -14,50 +14,61 @@ struct ScriptedQueue {
     var group: GroupID { record.group }
 
     /// Declares the queue. The first member is its preferred leader.
-    init(_ script: Script, members: [NodeID] = [NodeID(1), NodeID(2), NodeID(3)]) throws {
-        try self.init(script, .quorum(members: members.sorted(), preferredLeader: members[0]), through: members[0])
+    init(_ script: Script, members: [NodeID] = [NodeID(1), NodeID(2), NodeID(3)], name: String = name) throws {
+        let placement = QueuePlacement.quorum(members: members.sorted(), preferredLeader: members[0])
+        try self.init(script, placement, through: members[0], name: name)
     }
 
     /// Declares the queue with the three members that a client of `node` would get.
     init(_ script: Script, placedBy node: NodeID) throws {
         let placement = try script.process(node).broker.loop.placeQuorumQueue(size: 3, isBalanced: false)
-        try self.init(script, placement, through: node)
+        try self.init(script, placement, through: node, name: Self.name)
     }
 
-    private init(_ script: Script, _ placement: QueuePlacement, through node: NodeID) throws {
+    private init(_ script: Script, _ placement: QueuePlacement, through node: NodeID, name: String) throws {
         self.script = script
         let simulation = script.simulation
         let declaration = QueueDeclaration(
-            vhost: "/", name: ScriptedQueue.name, durable: true, autoDelete: false,
+            vhost: "/", name: name, durable: true, autoDelete: false,
             arguments: ["x-delivery-limit": .int(-1)], placement: placement)
         _ = try script.process(node).propose(.declareQueue(declaration))
         try script.wait("all nodes know the queue") {
-            simulation.processes.allSatisfy { $0.broker.oldestTopology.queue(ScriptedQueue.name, vhost: "/") != nil }
+            simulation.processes.allSatisfy { $0.broker.oldestTopology.queue(name, vhost: "/") != nil }
         }
-        record = try script.unwrap(simulation.checker.topology.queue(ScriptedQueue.name, vhost: "/"), "queue")
+        record = try script.unwrap(simulation.checker.topology.queue(name, vhost: "/"), "queue")
     }
 
     /// Requires that a client of `node` gets its messages confirmed in time.
     func publish(
         _ count: Int = 1, through node: NodeID, invariant: String = "liveness", within limit: Interval = .seconds(10)
     ) throws {
-        let checker: Checker = script.simulation.checker
         try use(node, "a client of \(node) gets confirms", invariant: invariant, within: limit) { channel, done in
-            let client = SimulatedAMQPClient(channel)
             var unconfirmed = count
-            client.onEvent = { event in
-                guard case .answered(let messages, true) = event else { return }
-                for message in messages { checker.confirmed(message) }
-                unconfirmed -= messages.count
+            let send = publisher(on: channel) {
+                unconfirmed -= $0
                 if unconfirmed == 0 { done() }
             }
-            let publisher = checker.newPublisher(of: group)
-            for _ in 0..<count {
-                let stamp = checker.newMessage(publisher, PublishOptions())
-                var message = OutgoingMessage(stamp, exchange: "", routingKey: ScriptedQueue.name)
-                message.size = ScriptedQueue.messageSize
-                client.publish(message)
-            }
+            for _ in 0..<count { send(ScriptedQueue.messageSize) }
+        }
+    }
+
+    /// Returns a function that publishes a message of some size.
+    ///
+    /// - Parameter onConfirm: gets the number of messages that a confirm covers.
+    func publisher(on channel: SimulatedChannel, onConfirm: @escaping (Int) -> Void) -> (Int) -> Void {
+        let checker: Checker = script.simulation.checker
+        let client = SimulatedAMQPClient(channel)
+        client.onEvent = { event in
+            guard case .answered(let messages, true) = event else { return }
+            for message in messages { checker.confirmed(message) }
+            onConfirm(messages.count)
+        }
+        let publisher = checker.newPublisher(of: group)
+        return { size in
+            let stamp = checker.newMessage(publisher, PublishOptions())
+            var message = OutgoingMessage(stamp, exchange: "", routingKey: record.name)
+            message.size = size
+            client.publish(message)
         }
     }
 
@@ -68,7 +79,7 @@ struct ScriptedQueue {
 
     func purge(through node: NodeID) throws {
         try use(node, "the queue is purged", invariant: "liveness", within: .seconds(10)) { channel, done in
-            channel.ask(.queuePurge(QueuePurge(queue: ScriptedQueue.name))) { _ in done() }
+            channel.ask(.queuePurge(QueuePurge(queue: record.name))) { _ in done() }
         }
     }
 

@@ -83,7 +83,7 @@ final class BindingRounds {
             let node = simulation.pick(simulation.nodes.filter { $0 != binder })
         else { return nil }
         let directions = simulation.nodes.filter { $0 != node }.flatMap { [(node, $0), ($0, node)] }
-        simulation.cut(directions, for: .milliseconds(simulation.random.oneIn(2) ? 1_000 : 3_500))
+        simulation.cut(directions, for: .milliseconds(simulation.random.oneIn(2) ? 270 : 3_500))
         return node
     }
 

@@ -24,7 +24,7 @@ final class ReconnectingClient {
     static func clients(of simulation: Simulation) -> [ReconnectingClient] {
         let seed = simulation.options.seed
         let plan = simulation.plan
-        guard simulation.plant?.needsSTOMP ?? seed.isMultiple(of: 4) else { return [] }
+        guard simulation.plant?.needsSTOMP ?? seed.isMultiple(of: 4), !simulation.plan.load.isSteady else { return [] }
         var random = SeededRandom(seed: seed ^ 0xC11E_5EED)
         // The other queues admit only particular consumers.
         let queues = (1...plan.queues).map { "q\($0)" }.filter { !plan.isMoved($0) && !plan.habits(of: $0).isExclusive }

@@ -1,0 +1,208 @@
+import AMQP
+import Gateway
+import GatewayHost
+import Primitives
+import Replication
+import Topology
+
+/// Scenarios that bound how long the clients of healthy nodes wait.
+struct WaitScenarios {
+    static let invariant = "bounded waits"
+    static let slowSync = Interval.milliseconds(20)
+    /// Bytes per second.
+    static let slowRate: UInt64 = 2_000_000
+    /// The time for an election and the request itself.
+    private static let usualLimit = Interval.milliseconds(50)
+    /// The time from a crash or a freeze until the node's lease has expired, and the others have told each other.
+    private static let fenceLimit = Interval.milliseconds(480)
+    /// The failure timeout and a heartbeat interval.
+    private static let detectionLimit = Interval.milliseconds(250)
+
+    private typealias Request = (SimulatedChannel, _ done: @escaping () -> Void) -> Void
+
+    private enum Fault: CaseIterable {
+        case stop, kill, pause
+    }
+
+    /// Where a request that runs on a node's loop leaves its result.
+    private final class Timing {
+        var wait: Interval?
+    }
+
+    let script: Script
+    private var simulation: Simulation { script.simulation }
+
+    private func begin(on node: NodeID, _ request: @escaping Request) throws -> Timing {
+        let (process, timing, began) = (try script.process(node), Timing(), simulation.now)
+        process.loop(after: .zero) { [unowned process] in
+            guard let channel = process.clients.openChannel() else { return }
+            request(channel) {
+                timing.wait = process.now - began
+                channel.close {}
+            }
+        }
+        return timing
+    }
+
+    @discardableResult
+    private func finish(_ timing: Timing, _ name: String, within limit: Interval) throws -> Interval {
+        try script.wait("\(name) is answered", invariant: Self.invariant, step: .milliseconds(2)) { timing.wait != nil }
+        let wait = timing.wait ?? .zero
+        try script.require(
+            wait <= limit, invariant: Self.invariant,
+            "\(name) took \(wait.nanoseconds / 1_000_000) ms, and may take \(limit.nanoseconds / 1_000_000)")
+        simulation.coverage.add(.timedRequest)
+        return wait
+    }
+
+    // MARK: Requests
+
+    private func ask(_ method: Method) -> Request { { channel, done in channel.ask(method) { _ in done() } } }
+
+    private func declare(_ name: String) -> Request { ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) }
+
+    private func bind(_ queue: ScriptedQueue, key: String) -> Request {
+        ask(.queueBind(QueueBind(queue: queue.record.name, exchange: "amq.direct", routingKey: key)))
+    }
+
+    private func publish(to queue: ScriptedQueue) -> Request {
+        { channel, done in queue.publisher(on: channel) { _ in done() }(ScriptedQueue.messageSize) }
+    }
+
+    private func replace(_ name: String) throws -> Request {
+        let old = try script.unwrap(simulation.checker.topology.queue(name, vhost: "/"), "queue \(name)")
+        simulation.checker.deleted(old.group)
+        return { channel, done in
+            channel.process.broker.propose(.deleteQueue(vhost: "/", name: name, expected: old.id)) { _ in
+                declare(name)(channel, done)
+            }
+        }
+    }
+
+    // MARK: Single faults
+
+    /// Sends every kind of request through a surviving node at the moment of a fault, and again while the node starts.
+    func timeRequestsAfterFaults() throws {
+        let queue = try ScriptedQueue(script)
+        let replaced = FreshQueues.prefix + "replaced"
+        try finish(begin(on: NodeID(1), bind(queue, key: "old")), "a binding", within: Self.usualLimit)
+        try finish(begin(on: NodeID(1), declare(replaced)), "a declaration", within: Self.usualLimit)
+
+        func timeRequests(through node: NodeID, _ occasion: String, limit: Interval, fenced: Interval) throws {
+            let unique = "\(FreshQueues.prefix)\(simulation.now.nanoseconds)"
+            let requests: [(name: String, request: Request, limit: Interval)] = [
+                ("a new binding", bind(queue, key: unique), fenced),
+                ("an existing binding", bind(queue, key: "old"), limit),
+                ("a deletion and declaration", try replace(replaced), fenced),
+                ("a declaration", declare(unique), limit),
+                ("a count", ask(.queueDeclare(QueueDeclare(queue: queue.record.name, passive: true))), limit),
+                ("a publish", publish(to: queue), limit),
+            ]
+            let timings = try requests.map { try begin(on: node, $0.request) }
+            for (one, timing) in zip(requests, timings) {
+                try finish(timing, "\(one.name) \(occasion)", within: one.limit)
+            }
+        }
+
+        for fault in Fault.allCases {
+            for group in [GroupID.topology, queue.group] {
+                try script.settle()
+                let (victim, others) = try script.roles(in: group)
+                let survivor = others[Int(simulation.random.next(below: 2))]
+                try script.sleep(simulation.some(.milliseconds(1), .milliseconds(100)))
+                try inject(fault, on: victim)
+                try timeRequests(
+                    through: survivor, "after a \(fault) of \(victim)",
+                    limit: Self.usualLimit + (fault == .pause ? Self.detectionLimit : .zero),
+                    fenced: fault == .stop ? Self.usualLimit : Self.fenceLimit)
+                guard fault != .pause else { continue }
+                try script.sleep(.seconds(1))
+                simulation.start(victim)
+                var linked: NodeID?
+                try script.wait("\(victim) is linked", step: .microseconds(100)) {
+                    linked = try others.first { try script.process($0).shard.isLinked(victim) }
+                    return linked != nil
+                }
+                // As if it replayed a long log.
+                try script.process(victim).stall(for: .milliseconds(800))
+                try timeRequests(
+                    through: linked ?? survivor, "while \(victim) starts", limit: Self.usualLimit,
+                    fenced: Self.usualLimit)
+            }
+        }
+    }
+
+    private func inject(_ fault: Fault, on node: NodeID) throws {
+        let process = try script.process(node)
+        switch fault {
+        case .kill: script.kill(node)
+        case .pause: process.pause(for: .seconds(2))
+        case .stop:
+            process.shard.balancer.handOver(now: simulation.now)
+            process.setNeedsFlush()
+            try script.wait("\(node) leads nothing") { process.shard.balancer.ledGroups == 0 }
+            simulation.exit(process)
+            try script.wait("\(node) has exited", step: .milliseconds(1)) { !process.isAlive }
+        }
+    }
+
+    // MARK: Slow disks
+
+    /// A failover on idle disks takes one sync for the votes, and one for the first entry and the clients' commands.
+    func countSyncsOfFailover() throws {
+        let queue = try ScriptedQueue(script)
+        var waits: [Interval] = []
+        for _ in 0..<5 {
+            try script.settle()
+            let (leader, others) = try script.roles(in: queue.group)
+            script.kill(leader)
+            let timings = try others.map { try begin(on: $0, publish(to: queue)) }
+            let both = try timings.map { try finish($0, "a publish after a kill", within: Self.slowSync * 5) }
+            waits.append(max(both[0], both[1]))
+            simulation.start(leader)
+        }
+        // In the other trials, other clients may have occupied a disk.
+        let shortest = waits.min() ?? .zero
+        try script.require(
+            shortest <= Self.slowSync * 11 / 4, invariant: Self.invariant,
+            "every failover took at least \(shortest.nanoseconds / 1_000_000) ms, which is three syncs or more")
+    }
+
+    /// The leader's disk is fast, and its busy queues offer more than the followers' disks can write.
+    func timeQuietQueueBesideBusyOnes() throws {
+        let leader = NodeID(1)
+        let quiet = try ScriptedQueue(script)
+        let end = simulation.now + .seconds(9)
+        for number in 1...3 {
+            let busy = try ScriptedQueue(script, name: "\(ScriptedQueue.name)-\(number)")
+            _ = try begin(on: leader) { channel, done in keepBusy(busy, on: channel, until: end, done) }
+        }
+        try script.sleep(.seconds(6))
+        var waits: [Interval] = []
+        while simulation.now < end {
+            let timing = try begin(on: leader, publish(to: quiet))
+            waits.append(try finish(timing, "a publish to a quiet queue", within: .milliseconds(1_500)))
+        }
+        let median = waits.sorted()[waits.count / 2]
+        try script.require(
+            median <= .milliseconds(500), invariant: Self.invariant,
+            "half of the publishes to a quiet queue took \(median.nanoseconds / 1_000_000) ms or more")
+    }
+
+    /// Offers half of the followers' rate, with at most 2 MB unconfirmed.
+    private func keepBusy(
+        _ queue: ScriptedQueue, on channel: SimulatedChannel, until end: Instant, _ done: @escaping () -> Void
+    ) {
+        var unconfirmed = 0
+        let send = queue.publisher(on: channel) { unconfirmed -= $0 }
+        func turn() {
+            guard simulation.now < end || unconfirmed > 0 else { return done() }
+            if simulation.now < end && unconfirmed < 100 {
+                unconfirmed += 1
+                send(Int(Self.slowRate / 100))
+            }
+            channel.process.loop(after: .milliseconds(20), turn)
+        }
+        turn()
+    }
+}
