@@ -6,7 +6,7 @@ import re
 import signal
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pika
 import pytest
@@ -187,6 +187,24 @@ def test_a_subscriber_on_a_silent_node_does_not_stop_the_other_queues_of_its_exc
         wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 123 - int(missed[1]))
         bodies = {owner.basic_get(own, auto_ack=True)[2] for _ in range(123 - int(missed[1]))}
         assert bodies == {b"confirmed", b"committed", bytes(100_000)}
+
+
+def test_a_node_that_is_cut_off_confirms_nothing_for_a_queue_that_the_others_have_replaced(queue):
+    name = f"{queue}-replaced"
+    with connect(2) as owner, connect(1) as publisher, ThreadPoolExecutor() as pool:
+        channel, isolated = owner.channel(), confirming(publisher)
+        channel.queue_declare(name, auto_delete=True)
+        isolated.basic_publish("", name, b"before")
+        run("Chaos/partition", 1)
+        try:
+            channel.queue_delete(name)
+            channel.queue_declare(name, durable=True)
+            answer = pool.submit(isolated.basic_publish, "", name, b"after")
+            assert not wait([answer], timeout=4).done
+        finally:
+            run("Chaos/heal")
+        assert isinstance(answer.exception(), pika.exceptions.NackError)
+        channel.queue_delete(name)
 
 
 def test_a_queue_on_a_paused_node_still_refuses_what_exceeds_its_limit(cluster):

@@ -64,6 +64,9 @@ final class LeaseKeeper {
             timeWithoutMajority = isServing ? .zero : timeWithoutMajority + min(now - lastTick, LeaseKeeper.longestTick)
             lastTick = now
             if status.expiry <= now { nextRenewal = now }
+            let expired = routeWaiters.filter { $0.deadline <= now }
+            routeWaiters.removeAll { $0.deadline <= now }
+            for waiter in expired { waiter.answer(routesHold(through: waiter.barrier)) }
         case .nodeUp: nextRenewal = .zero
         case .nodeDown: urgentUntil = node.instant + MetadataLease.longestDuration
         case .topologyApplied(let applied):
@@ -117,9 +120,9 @@ final class LeaseKeeper {
     }
 
     private func answerRouteWaiters() {
-        let due = Array(routeWaiters.prefix { routesHold(through: $0.barrier) || $0.deadline <= node.instant })
+        let due = Array(routeWaiters.prefix { routesHold(through: $0.barrier) })
         routeWaiters.removeFirst(due.count)
-        for waiter in due { waiter.answer(routesHold(through: waiter.barrier)) }
+        for waiter in due { waiter.answer(true) }
     }
 
     /// Ends a tick. Only at this point have the gateways been notified of everything that the shard has applied.
@@ -140,6 +143,7 @@ final class LeaseKeeper {
         var next = LeaseStatus(
             fencedThrough: lease.applied, isInMinority: timeWithoutMajority >= LeaseKeeper.minorityDelay)
         next.voters = shard.chosenVoters
+        next.unreachedNodes = shard.peerNodes.filter { !shard.isUp($0) && !shard.balancer.isReachedByPeer($0) }
         if shard.topology.isEnabled(.fencedDeletions) {
             renewIfDue(now: now)
             next.expiry = lease.expiry

@@ -78,7 +78,7 @@ extension Publisher {
         guard pace.overdraft >= LargeBodies.minSize else { return true }
         if broker.largeBodies.isFull {
             while let last = pace.overdrawn.last,
-                last.handle.isOwnerSilent || !last.handle.client.hasUnansweredPublishes(last.id)
+                last.mayMissMessages || !last.handle.client.hasUnansweredPublishes(last.id)
             {
                 pace.overdrawn.removeLast()
             }

@@ -88,13 +88,13 @@ final class PublishTarget: QueueSessionDelegate {
         precondition(sequence > unconfirmed.last?.sequence ?? 0, "outcomes are found by binary search")
         if let trace { handle.follow(trace) }
         if let answer { unconfirmed.append(Publish(sequence: sequence, answer: answer)) }
-        if handle.isOwnerSilent { ownerIsSilent() }
+        if let watch = handle.ownerWatch, watch.isSilent, watch.hasRoom { ownerIsSilent() }
         return true
     }
 
     func ownerIsSilent() {
         guard all.skipsSilentNodes else { return }
-        while let publish = unconfirmed.popFirst() { publish.answer(.stored) }
+        handle.ownerWatch?.whenKept(in: session) { [self] in applied(through: $0) }
     }
 
     private func forget() {

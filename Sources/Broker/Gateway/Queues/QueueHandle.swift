@@ -1,4 +1,3 @@
-import Logging
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -8,9 +7,6 @@ import Topology
 /// An event loop's access to one queue: the queue client and the delegates of its sessions.
 final class QueueHandle {
     private static let stallTime = Interval.milliseconds(200)
-    /// How long publishers wait for a node-local queue after its node is suspected. With the failure timeout and the
-    /// ticks, that is less than three seconds.
-    private static let silenceLimit = Interval.milliseconds(2_500)
 
     let group: GroupID
     let broker: GatewayLoop
@@ -57,13 +53,9 @@ final class QueueHandle {
         let withdrawn: () -> Void
     }
 
-    /// The node of a node-local queue, which ends with that node.
-    private let owner: NodeID?
-    var isTransient: Bool { owner != nil }
-    /// Whether publishers have stopped waiting for that node. The queue is kept for longer, in case it is only paused.
-    private(set) var isOwnerSilent = false
-    /// The messages that were not kept for the queue since then.
-    var missedCount: UInt64 = 0
+    /// Set for a node-local queue, which ends with its node.
+    private(set) var ownerWatch: OwnerWatch?
+    var isTransient: Bool { ownerWatch != nil }
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
@@ -71,10 +63,10 @@ final class QueueHandle {
         self.group = group
         self.broker = broker
         let record = broker.node.topology.queue(group: group)
-        if case .transient(let node, _, _)? = record?.placement { owner = node } else { owner = nil }
         initialOffset = record?.type == .stream ? record?.initialOffset : nil
         client = QueueClient(
             group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
+        if case .transient(let node, _, _)? = record?.placement { ownerWatch = OwnerWatch(self, owner: node) }
         client.publishWait.isAdaptive = broker.configuration.queueDefaults.batchesAdaptively
     }
 
@@ -164,41 +156,10 @@ final class QueueHandle {
         for publisher in unblocked { publisher.unblock(from: self) }
     }
 
-    // MARK: Silent nodes
-
-    /// Follows the silence and the return of a node-local queue's node.
     func reviewOwner() {
-        guard let owner else { return }
-        let isLate = broker.messaging.silentSince[owner].map { broker.now - $0 >= QueueHandle.silenceLimit } ?? false
-        let isSilent = isLate && (isOwnerSilent || !mayRefuseMessages)
-        guard isSilent != isOwnerSilent else { return }
-        isOwnerSilent = isSilent
-        guard isSilent else { return logMissedMessages(owner) }
+        guard ownerWatch?.review() == true else { return }
         for (_, user) in delegates.sorted(by: { $0.key < $1.key }) { user.ownerIsSilent() }
         releasePublishers()
-    }
-
-    /// Only such a queue itself can tell whether a message is to be confirmed.
-    private var mayRefuseMessages: Bool {
-        guard let record = broker.node.topology.queue(group: group) else { return true }
-        let arguments = broker.node.topology.effectiveArguments(of: record)
-        return arguments["overflow"] ?? .string("drop-head") != .string("drop-head")
-            || arguments[WorkQueueKey.groupMaxLength.rawValue] != nil
-    }
-
-    /// Whether another message can be kept for a silent node without delaying the publishers of other queues.
-    var hasRoomWhileSilent: Bool {
-        !client.isBlocked && broker.largeBodies.hasCapacity(forCopies: broker.largeBodies.limit / 2)
-    }
-
-    private func logMissedMessages(_ owner: NodeID) {
-        guard missedCount > 0, let record = broker.node.topology.queue(group: group) else { return }
-        broker.logger.warning(
-            "a node-local queue has missed messages while its node was silent",
-            metadata: [
-                "queue": "\(record.name)", "vhost": "\(record.vhost)", "node": "\(owner)", "missed": "\(missedCount)",
-            ])
-        missedCount = 0
     }
 
     // MARK: Withdrawing commands

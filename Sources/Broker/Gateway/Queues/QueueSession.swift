@@ -82,7 +82,7 @@ final class QueueSession: QueueSessionDelegate {
     /// Sends the publisher's current message to the queue. `tag` is its publish number, or 0 if it needs no confirm.
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
-        if handle.isOwnerSilent { return publishToSilentNode(body, tag: tag) }
+        if let watch = handle.ownerWatch, watch.isSilent { return publishToSilentNode(body, tag: tag, watch) }
         send(publisher, body, tag: tag)
         if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }
@@ -106,32 +106,27 @@ final class QueueSession: QueueSessionDelegate {
         if body.count >= LargeBodies.minSize { handle.noteUnanswered() }
     }
 
-    /// Keeps the message for the node's return, and confirms it at once. When there is no more room, the queue misses
-    /// the message. A publisher that could not be told so waits instead.
+    /// Keeps the message for the node's return, and confirms it without that node, while there is room.
     @inline(never)
-    private func publishToSilentNode(_ body: UnsafeRawBufferPointer, tag: UInt64) {
-        let mayMiss =
-            publisher.linkRound == nil && publisher.mode != .transactional
-            && (tag == 0 || !publisher.pace.expectsConfirms || publisher.refusesForDeletedTransientQueues)
-        if mayMiss && !handle.hasRoomWhileSilent {
-            handle.missedCount += 1
-            if tag != 0 { publisher.refuse(tag...tag, .unavailable) }
-            return
+    private func publishToSilentNode(_ body: UnsafeRawBufferPointer, tag: UInt64, _ watch: OwnerWatch) {
+        let hasRoom = watch.hasRoom
+        guard hasRoom || !mayMissMessages else {
+            watch.missedCount += 1
+            guard tag != 0 else { return }
+            return publisher.pace.expectsConfirms
+                ? publisher.refuse(tag...tag, .unavailable) : publisher.confirm(tag...tag, isStored: false)
         }
         send(publisher, body, tag: tag)
-        if !mayMiss && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
-        confirmKeptMessages()
+        if hasRoom && tag != 0 { ownerIsSilent() }
+        if !hasRoom && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }
 
-    /// A link's messages stay at its source, so it keeps waiting.
-    private func confirmKeptMessages() {
-        guard publisher.linkRound == nil else { return }
-        for tags in takePublishes(through: .max) { publisher.confirm(tags) }
-    }
-
-    /// Whether all that this session has asked of a silent node's queue counts as done.
-    private var skipsCommits: Bool {
-        handle.isOwnerSilent && publisher.linkRound == nil && nextConsumer == 1 && !hasGets
+    /// Whether the queue's node is silent, and the publisher goes on without it if there is no room. One that could not
+    /// be told so waits instead.
+    var mayMissMessages: Bool {
+        handle.ownerWatch?.isSilent == true && publisher.linkRound == nil && publisher.mode != .transactional
+            && (publisher.mode != .confirming || !publisher.pace.expectsConfirms
+                || publisher.refusesForDeletedTransientQueues)
     }
 
     private func beginRound(_ next: LinkRound?) {
@@ -209,8 +204,9 @@ final class QueueSession: QueueSessionDelegate {
     /// Calls `done` when all of the session's commands so far are committed, or the queue is deleted. If the session is
     /// lost instead, its channel is closed and `done` is not called.
     func whenCommitted(_ done: @escaping () -> Void) {
-        guard let sequence = handle.client.lastUnanswered(id), !skipsCommits else { return done() }
+        guard let sequence = handle.client.lastUnanswered(id) else { return done() }
         wait(for: sequence, isForCommit: true) { _ in done() }
+        if let watch = handle.ownerWatch, watch.isSilent, watch.hasRoom { ownerIsSilent() }
     }
 
     /// Calls `done` when `whenCommitted` has completed for all of the sessions.
@@ -350,11 +346,16 @@ final class QueueSession: QueueSessionDelegate {
 
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
 
+    /// A link's messages are safe at its source, so it keeps waiting. So does the commit of a settlement.
     func ownerIsSilent() {
-        confirmKeptMessages()
-        while skipsCommits, let first = waiting.first, first.isForCommit {
-            waiting.popFirst()
-            first.answer(.done)
+        guard publisher.linkRound == nil else { return }
+        handle.ownerWatch?.whenKept(in: id) { [self] last in
+            guard !channel.hasEnded else { return }
+            for tags in takePublishes(through: last) { publisher.confirm(tags) }
+            while nextConsumer == 1, !hasGets, let first = waiting.first, first.isForCommit, first.sequence <= last {
+                waiting.popFirst()
+                first.answer(.done)
+            }
         }
     }
 

@@ -264,8 +264,10 @@ package final class LeadershipBalancer {
         returns.expect(peer, at: shard.now + shard.configuration.leaderReturnDelay)
     }
 
-    /// A process that was suspected is back. Its machine or network is likely to fail again soon.
-    func delayReturn(of peer: NodeID) {
+    /// A node is up. If it is a process that was suspected, its machine or network is likely to fail again soon.
+    func nodeUp(_ peer: NodeID, isSameProcess: Bool) {
+        scheduleReturn(of: peer)
+        guard isSameProcess else { return settlesAt[peer] = nil }
         let time = shard.now + shard.configuration.leaderReturnDelay * 3
         settlesAt[peer] = time
         returns.expect(peer, at: time)
@@ -358,7 +360,9 @@ package final class LeadershipBalancer {
         shard.peerNodes.allSatisfy { shard.reaches($0) && connectivity.advantage(of: $0) >= 0 }
     }
 
-    func isReachedByPeer(_ node: NodeID) -> Bool { connectivity.witnesses(of: node).contains(where: shard.reaches) }
+    package func isReachedByPeer(_ node: NodeID) -> Bool {
+        connectivity.witnesses(of: node).contains(where: shard.reaches)
+    }
 
     func peerLinkDown(_ peer: NodeID) {
         connectivity.forget(peer)

@@ -69,14 +69,14 @@ extension Shard {
         guard peers[node] != nil else { return }
         workers.enqueue(.nodeUp(node, incarnation))
         let isNewProcess = peers[node]?.incarnation.map { $0 < incarnation } ?? false
-        if peers[node]?.incarnation == incarnation { balancer.delayReturn(of: node) }
+        let isSameProcess = peers[node]?.incarnation == incarnation
         peers[node]?.isUp = true
         peers[node]?.upSince = now
         peers[node]?.isSuspected = false
         peers[node]?.end = .open
         peers[node]?.incarnation = incarnation
         peers[node]?.mismatch = DigestMismatch()
-        balancer.scheduleReturn(of: node)
+        balancer.nodeUp(node, isSameProcess: isSameProcess)
         balancer.updateConnectivity()
         idle.broadcast(.nodeUp(node, isNewProcess: isNewProcess))
         stores.checkStore(of: node)
