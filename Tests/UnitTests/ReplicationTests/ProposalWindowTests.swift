@@ -132,6 +132,12 @@ import Topology
         #expect(window.size < ProposalWindow.bounds.upperBound)
     }
 
+    @Test func theWindowRecoversWhenSyncsHaveBecomeSlowAndAllEntriesAreLarge() {
+        var window = ProposalWindow()
+        for round: UInt64 in 0..<60 { commit(300_000, from: round * 300, to: round * 300 + 300, in: &window) }
+        #expect(window.size == ProposalWindow.bounds.upperBound)
+    }
+
     @Test func anEntryAboveTheWindowPausesItsGroupWhileOthersAreUncommitted() throws {
         var window = reduced()
         let now = Self.time(200)

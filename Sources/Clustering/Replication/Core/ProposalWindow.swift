@@ -80,6 +80,10 @@ package struct ProposalWindow {
         let time = now - sample.time
         let isBehindBacklog = committed &- sample.committedBefore > ProposalWindow.shortBacklog
         baseTime = isBehindBacklog ? min(baseTime, time) : min((baseTime + time) / 2, ProposalWindow.longestBaseTime)
+        // If the smallest window does not help, the disks or the network have become slower.
+        if size == ProposalWindow.bounds.lowerBound {
+            baseTime = min(max(baseTime, time / 2), ProposalWindow.longestBaseTime)
+        }
         let isCongested = isBehindBacklog && time > baseTime * 2 + ProposalWindow.toleratedDelay
         guard sample.time >= (isCongested ? reducedAt : roundBegan) else { return }
         granted &+= size

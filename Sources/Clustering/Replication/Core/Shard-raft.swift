@@ -1,6 +1,7 @@
 package import LogStore
 package import Primitives
 package import Raft
+import Topology
 
 // Turns the results of Raft steps into records, messages and work.
 extension Shard {
@@ -75,7 +76,13 @@ extension Shard {
                     through: range.upperBound))
             activate(replica)
         }
-        for envelope in ready.sendNow { send(envelope.message, to: envelope.to, group: replica.group) }
+        for envelope in ready.sendNow {
+            if case .vote = envelope.message, !topology.isEnabled(.earlyVoteRequests) {
+                barriers.add(envelope.message, to: envelope.to, group: replica.group)
+            } else {
+                send(envelope.message, to: envelope.to, group: replica.group)
+            }
+        }
         for envelope in ready.sendAfterDurable {
             barriers.add(envelope.message, to: envelope.to, group: replica.group)
         }
@@ -175,6 +182,8 @@ extension Shard {
             reports.note(.elected(replica.raft.term), of: replica, at: now)
             if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
             replica.leadership = Leadership(now: now)
+            // The request for votes may have left before the frame with this node's own vote was synced.
+            for peer in replica.peers { histories.send(beforeVoteTo: peer) }
             replica.machine?.didBecomeLeader()
             if !replica.isVolatile {
                 output.events.append(.becameLeader(replica.group, replica.raft.term, after: before))

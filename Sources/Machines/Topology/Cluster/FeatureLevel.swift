@@ -113,6 +113,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case joiningReplicas = "joining_replicas"
     /// A `drop-head` queue refuses an operator's messages for which it would have to drop others.
     case fittingInsertions = "fitting_insertions"
+    /// A candidate asks for votes before its own is synced. No node can return to a release that would reuse the term.
+    case earlyVoteRequests = "early_vote_requests"
 
     package var level: FeatureLevel {
         switch self {
@@ -131,7 +133,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .orderedRetries, .untypedQueueDefaults, .fencedDeletions, .lostStreamRanges, .streamCopies, .staticShovels,
             .mqttStore2, .topicSelectors, .workQueues, .singleMessages, .zones, .largeClusters, .sharedLogSegments:
             FeatureLevel(known: 12)
-        case .epochs, .joiningReplicas, .fittingInsertions: FeatureLevel(known: 13)
+        case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests: FeatureLevel(known: 13)
         }
     }
 
@@ -181,6 +183,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .epochs: "A forced recovery begins a new epoch, which reuses no term and no queue ID"
         case .joiningReplicas: "A new replica counts as online only once it has the queue's data"
         case .fittingInsertions: "Moving, requeueing and restoring stop at a length limit instead of dropping messages"
+        case .earlyVoteRequests: "Candidates ask for votes while they sync their own"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"

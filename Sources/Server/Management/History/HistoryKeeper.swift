@@ -137,6 +137,8 @@ actor HistoryKeeper {
             let isComplete = await share(view, isStarting: true)
             await backfill(view)
             if isComplete { return }
+            // A node that is starting too is not asked yet.
+            try await Task.sleep(for: .seconds(1))
         }
     }
 
