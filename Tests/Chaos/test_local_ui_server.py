@@ -2,6 +2,7 @@
 import contextlib
 import http.client
 import json
+import os
 import pathlib
 import socket
 from concurrent.futures import ThreadPoolExecutor
