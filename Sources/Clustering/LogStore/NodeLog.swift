@@ -31,6 +31,7 @@ package struct NodeLog<D: Disk>: Sendable {
     private var inFlight: InFlight?
     private var attestation: Attestation
     private var sizer: FrameSizer
+    private var elections = ElectionPacer()
 
     /// The contents of the identity file `store`.
     var identity: StoreIdentity
@@ -112,8 +113,14 @@ package struct NodeLog<D: Disk>: Sendable {
     mutating func stage(_ submission: Submission) {
         stagedBytes += submission.byteCount
         stagedCount += 1
+        if submission.hasVote { elections.stagedVote(submission: stagedCount) }
         staged.append(submission)
     }
+
+    /// How long after its first submission the next write should begin, so that an election's records share it.
+    ///
+    /// - Parameter addsVote: whether a submission that is not staged yet has a vote.
+    package func gatheringTime(addsVote: Bool = false) -> Interval { elections.wait(addsVote: addsVote) }
 
     /// Queues an empty batch, because recovery knows that a write was synced only if another follows it. With
     /// `cleanStop`, the batch also marks a clean shutdown, and no records may be queued afterwards.
@@ -176,7 +183,10 @@ package struct NodeLog<D: Disk>: Sendable {
         durableCount += UInt64(draft.completions.count)
         precondition(durableCount <= stagedCount, "more submissions completed than staged")
         account(for: draft, in: header.segment, recordsOffset: header.offset + header.headLength)
-        if let time { sizer.synced(bytes: draft.recordsLength, in: time) }
+        if let time {
+            sizer.synced(bytes: draft.recordsLength, in: time)
+            elections.synced(through: durableCount, in: time)
+        }
         return draft.completions
     }
 

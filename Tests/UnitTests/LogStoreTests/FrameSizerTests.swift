@@ -30,6 +30,20 @@ import Testing
         #expect(frames == [[1], [2], [3]])
     }
 
+    @Test(arguments: [1, 24] as [UInt64]) func aSlowDiskGathersAVoteAndTheFrameAfterIt(milliseconds: UInt64) throws {
+        var log = try LogFixture(configuration: LogFixture.small)
+        var waits: [Bool] = []
+        for ticket: UInt64 in 1...8 {
+            let vote = LogRecord.hardState(group: GroupID(1), term: Term(2), vote: NodeID(1))
+            log.log.stage([ticket == 6 ? vote : .entry(entry(ticket, size: 10))], ticket: ticket)
+            waits.append(log.log.gatheringTime() > .zero)
+            while let write = try log.log.prepareFrame() {
+                _ = log.log.frameDurable(write, after: .milliseconds(milliseconds))
+            }
+        }
+        #expect(waits == (1...8).map { milliseconds > 1 && ($0 == 6 || $0 == 7) })
+    }
+
     @Test func theLimitFollowsTheDiskWithinItsBounds() {
         var sizer = FrameSizer(LogConfiguration())
         let frames: [(mebibytes: Int, milliseconds: UInt64)] = [(1, 50), (0, 50), (5, 50), (16, 500), (1, 900)]

@@ -385,7 +385,8 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     private func waitForMore() {
         var now = Instant.now
-        let deadline = now + pacer.wait(at: now, bytes: queuedBytes)
+        let gathered = oldestQueued + log.gatheringTime(addsVote: queue.contains(where: \.hasVote))
+        let deadline = max(now + pacer.wait(at: now, bytes: queuedBytes), gathered)
         while now < deadline && queuedBytes < SyncPacer.enoughBytes && !isStopping {
             sleep(untilBytes: SyncPacer.enoughBytes, deadline: deadline)
             now = .now

@@ -15,6 +15,11 @@ struct Submission: Sendable {
         precondition(byteCount <= LogConfiguration.submissionLimit, "submission over the limit")
     }
 
+    /// Whether it has a vote in a group that may have clients, which a new one has not.
+    var hasVote: Bool {
+        records.contains { if case .hardState(_, let term, _?) = $0 { term > Term(1) } else { false } }
+    }
+
     mutating func computeChecksums() {
         for case .entry(let entry) in records { entryChecksums.append(CRC32C.checksum(entry.bytes)) }
     }

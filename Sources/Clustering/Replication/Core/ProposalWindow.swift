@@ -9,10 +9,9 @@ package struct ProposalWindow {
     package static let bounds = (16 << 10)...(8 << 20)
     /// Shorter than the time after which a gateway retransmits its commands.
     private static let longestPause = Interval.milliseconds(800)
-    /// No more than this delays nobody: the disks are about to become idle.
-    private static let shortBacklog = 256 << 10
     /// A commit may take this much longer than twice the base time, because disks and processors hesitate.
     private static let toleratedDelay = Interval.milliseconds(100)
+    private static let longestCommit = Interval.milliseconds(400)
     /// A longer base time comes from a fault, or from the backlog of other leaders.
     private static let longestBaseTime = Interval.milliseconds(250)
 
@@ -44,7 +43,10 @@ package struct ProposalWindow {
     /// The delays of entries from before this time have been responded to.
     private var reducedAt = Instant.zero
 
-    package init() {}
+    /// No more than this delays nobody, even if every shard has as much: the disks are about to become idle.
+    private let shortBacklog: Int
+
+    package init(shards: Int = 1) { shortBacklog = max((256 << 10) / shards, 32 << 10) }
 
     package func sample(at now: Instant) -> Sample { Sample(time: now, committedBefore: committed) }
 
@@ -72,19 +74,23 @@ package struct ProposalWindow {
     /// Whether a pause continues. If so, other entries are uncommitted, so that a round will end.
     package func lasts(_ pause: Pause, now: Instant) -> Bool {
         pause.untilGranted &- granted > 0 && now < pause.deadline
-            && backlog > max(pause.entryBytes, ProposalWindow.shortBacklog)
+            && backlog > max(pause.entryBytes, shortBacklog)
     }
 
     /// Adapts the window to the commit of a timed entry. Call it after `release`.
-    package mutating func committed(_ sample: Sample, now: Instant) {
+    ///
+    /// - Parameter writeTime: what this node's own disk takes.
+    package mutating func committed(_ sample: Sample, writeTime: Interval = .zero, now: Instant) {
         let time = now - sample.time
-        let isBehindBacklog = committed &- sample.committedBefore > ProposalWindow.shortBacklog
+        let isBehindBacklog = committed &- sample.committedBefore > shortBacklog
         baseTime = isBehindBacklog ? min(baseTime, time) : min((baseTime + time) / 2, ProposalWindow.longestBaseTime)
         // If the smallest window does not help, the disks or the network have become slower.
         if size == ProposalWindow.bounds.lowerBound {
             baseTime = min(max(baseTime, time / 2), ProposalWindow.longestBaseTime)
         }
-        let isCongested = isBehindBacklog && time > baseTime * 2 + ProposalWindow.toleratedDelay
+        // The backlogs of other leaders raise the base time too, so only slow syncs can excuse a very long commit.
+        let excused = max(ProposalWindow.longestCommit, writeTime * 3)
+        let isCongested = isBehindBacklog && time > min(baseTime * 2 + ProposalWindow.toleratedDelay, excused)
         guard sample.time >= (isCongested ? reducedAt : roundBegan) else { return }
         granted &+= size
         if isCongested {

@@ -26,7 +26,9 @@ extension Shard {
     private func sendAvailable(_ order: OutgoingAppend, of replica: Replica) -> OutgoingAppend? {
         var rest = order.append
         while true {
-            if rest.count > 0 && isFull(order.to) { return OutgoingAppend(to: order.to, append: rest) }
+            if rest.count > 0 && isFull(order.to, for: rest, of: replica) {
+                return OutgoingAppend(to: order.to, append: rest)
+            }
             var entries: [Entry] = []
             var size = 0
             var index = rest.prevIndex.next
@@ -66,13 +68,20 @@ extension Shard {
     }
 
     /// Whether the peer link is congested, or this tick's byte limit for the peer is reached.
-    private func isFull(_ node: NodeID) -> Bool {
-        peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= configuration.tickBytesLimit
+    ///
+    /// No client waits for the committed entries that a returning node lacks. They go in small steps, so that the ticks
+    /// stay short. Later on they do not, or a heavy load could keep the node from ever catching up.
+    private func isFull(_ node: NodeID, for append: Append, of replica: Replica) -> Bool {
+        let isPaced = append.prevIndex < replica.raft.commit && now - (peers[node]?.upSince ?? .zero) < .seconds(30)
+        let limit = min(configuration.tickBytesLimit, isPaced ? Shard.appendLimit / 4 : .max)
+        return peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= limit
     }
 
     /// Queues an unsent append for a disk read of its entries, or for a later tick if the peer link is congested.
     private func postpone(with rest: OutgoingAppend, of replica: Replica) {
-        guard isFull(rest.to) else { return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next) }
+        guard isFull(rest.to, for: rest.append, of: replica) else {
+            return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next)
+        }
         // Every tick goes through the list, so it must not collect all groups of a lost node. A new link resends.
         if idle.isEnabled && !isLinked(rest.to) { return }
         pendingWork.postponedAppends.append((replica.group, rest.to))

@@ -17,7 +17,9 @@ extension Shard {
             let (commit, last) = (replica.raft.commit, replica.raft.lastIndex)
             // The limit on the number of entries serves to make them larger, so it does not hold back a large one.
             let isLarge = leadership.pending.byteCount >= EntryHeader.sizeLimit / 2
-            guard last <= commit || last - commit < configuration.entriesInFlightLimit || isLarge else { return }
+            // Nor do the entries of earlier terms count, or resent commands would miss the sync of the no-op.
+            let base = max(commit, leadership.noop)
+            guard last <= base || last - base < configuration.entriesInFlightLimit || isLarge else { return }
             let bytes = replica.entryBytes(after: commit, through: last)
             let isLimited = replica.group != .topology && !replica.isVolatile
             let limit = isLimited ? proposalWindow.size : ProposalWindow.bounds.upperBound

@@ -42,13 +42,6 @@ extension Shard {
             write(.hardState(group: replica.group, term: state.term, vote: state.vote), of: replica)
             barriers.add(.hardState(replica.group, state))
         }
-        let isFirstEntry = replica.raft.role == .leader ? ready.noopAt != nil : incoming.last?.header.kind == .noop
-        // A new group has no clients yet, and the workers' records must not overtake those of the main shard.
-        if hardState?.vote != nil || isFirstEntry && persisted != nil && !planted(.syncsNoopAlone),
-            replica.raft.term > Term(1), !replica.isAlone, !isMain || workers.isEmpty
-        {
-            heldRecords.gatherElection(writeTime: barriers.writeTime, now: now)
-        }
         if let from = ready.truncateFrom { truncate(replica, from: from) }
         if let range = ready.persist { recordConfigurations(in: incoming, range, replica) }
         if replica.needsMetadataWrite || replica.configurationIndex != inPlace(&replica.raft, { $0.configurationIndex })

@@ -40,7 +40,7 @@ package final class Shard {
     var cache: EntryCacheBudget
     var barriers: DurabilityBarriers
     var heldRecords = HeldRecords()
-    var proposalWindow = ProposalWindow()
+    var proposalWindow: ProposalWindow
 
     /// The initializer sets the components last, because they refer to the shard.
     private(set) var components: ShardComponents!
@@ -100,6 +100,7 @@ package final class Shard {
     ) {
         self.identity = PeerIdentity(node: node, store: recovered.storeID, incarnation: recovered.incarnation)
         self.configuration = configuration
+        proposalWindow = ProposalWindow(shards: configuration.shards)
         self.layout = ShardLayout(shards: configuration.shards)
         self.number = number
         self.lastRequestID = UInt64(number)
@@ -252,9 +253,7 @@ package final class Shard {
         evict()
         entryLoader.startReads(now: now)
         let held = holdRecordsBack()
-        // The messages that wait for gathered records stay in the open barrier.
-        let isGathering = heldRecords.isGathering
-        for free in barriers.takeUnblocked(hasRecords: isGathering || !output.records.isEmpty) {
+        for free in barriers.takeUnblocked(hasRecords: !output.records.isEmpty) {
             send(free.message, to: free.to, group: free.group)
         }
         if !workers.isEmpty { workers.writeMarks() }
@@ -263,7 +262,7 @@ package final class Shard {
             for payload in box.outbox.take() { output.payloads.append((peer, payload)) }
         }
         alternateWithCommands()
-        if !isGathering { output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now) }
+        output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now)
         defer {
             output = ShardOutput()
             output.records = held
@@ -278,11 +277,6 @@ package final class Shard {
 
     /// Removes and returns the records that can wait for a later tick.
     private func holdRecordsBack() -> [LogRecord] {
-        // Behind a write in progress, records could miss the next one. And the node log must have a record that makes
-        // entries obsolete before it hears that they are.
-        if heldRecords.isGathering && (!barriers.isClear || output.records.contains(where: \.makesEntriesObsolete)) {
-            heldRecords = HeldRecords()
-        }
         guard !output.records.isEmpty,
             heldRecords.holds(
                 output.records.count, bytes: barriers.collectedBytes, now: now, delay: ShardConfiguration.volatileDelay)
@@ -327,14 +321,5 @@ package final class Shard {
         metadataQueries.runTimers()
         clock.runTimers()
         sweep()
-    }
-}
-
-extension LogRecord {
-    fileprivate var makesEntriesObsolete: Bool {
-        switch self {
-        case .truncate, .groupRemoved, .snapshotCurrent: true
-        default: false
-        }
     }
 }

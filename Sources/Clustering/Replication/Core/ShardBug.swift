@@ -35,8 +35,6 @@ package enum ShardBug: Sendable {
     case campaignsWhileDamaged
     /// An idle replica never gets the node events that it has missed.
     case skipsMissedEvents
-    /// A new leader's first entry is synced before the commands that clients resend have arrived.
-    case syncsNoopAlone
     /// The proposal window does not shrink when commits are slow.
     case ignoresSlowCommits
 }

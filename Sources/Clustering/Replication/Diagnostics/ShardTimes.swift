@@ -25,7 +25,9 @@ extension Shard {
         guard let timed = leadership.timed, replica.raft.commit >= timed.index else { return }
         leadership.commitTime = now - timed.sample.time
         reports.times.commits.note(leadership.commitTime)
-        if !replica.isVolatile && !planted(.ignoresSlowCommits) { proposalWindow.committed(timed.sample, now: now) }
+        if !replica.isVolatile && !planted(.ignoresSlowCommits) {
+            proposalWindow.committed(timed.sample, writeTime: barriers.writeTime, now: now)
+        }
         leadership.timed = nil
     }
 }

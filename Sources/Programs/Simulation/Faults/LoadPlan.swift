@@ -9,7 +9,7 @@ struct LoadPlan {
     var idleQueues = 0
     /// The bytes per second that each node's disk writes. A missing one has no limit.
     var diskRates: [NodeID: UInt64] = [:]
-    /// Whether every write and sync takes exactly the planned time, and no client or event loop is slow.
+    /// Whether every write and sync takes exactly the planned time, and no client or thread is slow.
     var isSteady = false
 }
 

@@ -279,7 +279,6 @@ extension PlantedBug {
         switch self {
         case .emptyStoreVotes: .acceptsAnyStore
         case .damagedLeaderCampaigns: .campaignsWhileDamaged
-        case .firstEntrySyncedAlone: .syncsNoopAlone
         case .slowCommitsIgnored: .ignoresSlowCommits
         case .absentVoterKept: .keepsAbsentVoters
         case .votersIgnoreZones: .choosesVotersWithoutZones

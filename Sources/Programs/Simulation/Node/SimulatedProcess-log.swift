@@ -63,7 +63,8 @@ extension SimulatedProcess {
     func wakeWriter() {
         guard !isWriting, !isWriterAwake else { return }
         isWriterAwake = true
-        thread(after: .microseconds(5 + random.next(below: 20))) { [unowned self] in
+        let gathering = simulation.plant == .firstEntrySyncedAlone ? .zero : log.gatheringTime()
+        thread(after: gathering + .microseconds(5 + random.next(below: 20))) { [unowned self] in
             isWriterAwake = false
             write()
         }
@@ -161,7 +162,7 @@ extension SimulatedProcess {
         writeBegan = nil
         lastWrite = now
         log.isShortOfSpace = lacksSegments
-        let durable = log.frameDurable(frame)
+        let durable = log.frameDurable(frame, after: simulation.plan.load.isSteady ? simulation.plan.sync : nil)
         for completion in durable { simulation.checker.synced(completion.ticket, on: shard.store) }
         let parts = ShardLayout.divide(durable, workers: workers.count)
         for (worker, own) in zip(workers, parts.dropFirst()) where !own.isEmpty {

@@ -30,7 +30,8 @@ final class SimulatedWorker {
     var isHoldingOutput: Bool { worker.isHoldingOutput }
 
     private func delay() -> Interval {
-        let longest: Interval = random.oneIn(32) ? .milliseconds(4) : .microseconds(60)
+        let isLate = random.oneIn(32) && !process.simulation.plan.load.isSteady
+        let longest: Interval = isLate ? .milliseconds(4) : .microseconds(60)
         return Interval(nanoseconds: random.next(below: longest.nanoseconds))
     }
 
