@@ -207,6 +207,23 @@ def test_a_node_that_is_cut_off_confirms_nothing_for_a_queue_that_the_others_hav
         channel.queue_delete(name)
 
 
+def test_messages_that_were_confirmed_for_a_silent_node_outlast_the_timeout_of_its_sessions(new_cluster):
+    new_cluster(3)
+    # Only the queue's node has the short timeout, so the others keep the queue.
+    run("Cluster/node", 3, "stop")
+    run("Cluster/node", 3, "start", env={"WARREN_CONSUMER_DISCONNECTED_TIMEOUT": "1000"})
+    with connect(3) as subscriber, connect(1) as publisher:
+        owner, channel = subscriber.channel(), confirming(publisher)
+        own = owner.queue_declare("", exclusive=True).method.queue
+        channel.basic_publish("", own, b"before")
+        run("Chaos/partition", 3)
+        try:
+            channel.basic_publish("", own, b"kept")
+        finally:
+            run("Chaos/heal")
+        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 2)
+
+
 def test_a_queue_on_a_paused_node_still_refuses_what_exceeds_its_limit(cluster):
     with connect(2) as subscriber, connect(1) as publisher:
         arguments = {"x-max-length": 1, "x-overflow": "reject-publish"}

@@ -326,6 +326,7 @@ package final class GatewayLoop {
     func forget(_ handle: QueueHandle) {
         guard queues[handle.group] === handle else { return }
         handle.noteUnanswered()
+        handle.ownerWatch?.countKeptBytes()
         queues[handle.group] = nil
     }
 }

@@ -88,7 +88,10 @@ final class PublishTarget: QueueSessionDelegate {
         precondition(sequence > unconfirmed.last?.sequence ?? 0, "outcomes are found by binary search")
         if let trace { handle.follow(trace) }
         if let answer { unconfirmed.append(Publish(sequence: sequence, answer: answer)) }
-        if let watch = handle.ownerWatch, watch.isSilent, watch.hasRoom { ownerIsSilent() }
+        if let watch = handle.ownerWatch, watch.isSilent {
+            if watch.hasRoom { ownerIsSilent() }
+            watch.countKeptBytes()
+        }
         return true
     }
 

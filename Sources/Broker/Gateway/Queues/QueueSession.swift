@@ -112,11 +112,14 @@ final class QueueSession: QueueSessionDelegate {
         let hasRoom = watch.hasRoom
         guard hasRoom || !mayMissMessages else {
             watch.missedCount += 1
+            // A channel for each message still adds the commands that open and close its session.
+            if handle.isOverfull { publisher.block(on: handle, size: 0) }
             guard tag != 0 else { return }
             return publisher.pace.expectsConfirms
                 ? publisher.refuse(tag...tag, .unavailable) : publisher.confirm(tag...tag, isStored: false)
         }
         send(publisher, body, tag: tag)
+        watch.countKeptBytes()
         if hasRoom && tag != 0 { ownerIsSilent() }
         if !hasRoom && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }

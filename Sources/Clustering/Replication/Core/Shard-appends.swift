@@ -69,10 +69,12 @@ extension Shard {
 
     /// Whether the peer link is congested, or this tick's byte limit for the peer is reached.
     ///
-    /// No client waits for the committed entries that a returning node lacks. They go in small steps, so that the ticks
-    /// stay short. Later on they do not, or a heavy load could keep the node from ever catching up.
+    /// While the other members are up, no client waits for the committed entries that a returning node lacks. They go
+    /// in small steps, which keeps the ticks short. That ends, or a heavy load could keep the node from catching up.
     private func isFull(_ node: NodeID, for append: Append, of replica: Replica) -> Bool {
-        let isPaced = append.prevIndex < replica.raft.commit && now - (peers[node]?.upSince ?? .zero) < .seconds(30)
+        let isPaced =
+            append.prevIndex < replica.raft.commit && now - (peers[node]?.upSince ?? .zero) < .seconds(30)
+            && replica.group != .topology && replica.peers.allSatisfy(isUp)
         let limit = min(configuration.tickBytesLimit, isPaced ? Shard.appendLimit / 4 : .max)
         return peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= limit
     }
