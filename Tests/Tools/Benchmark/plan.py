@@ -74,6 +74,12 @@ def fault(name: str, clients: str = "survivor") -> Row:
     return Row(f"Failover after `{name}`, ms", case, "outage_ms")
 
 
+def requests(name: str) -> list[Row]:
+    titles = {"bind_ms": "a new binding", "rebind_ms": "an existing binding",
+              "declare_ms": "a deletion and declaration", "confirm_ms": "a confirm"}
+    return [Row(f"`{name}`: {title}, ms", fault(name).case, figure) for figure, title in titles.items()]
+
+
 PACED = Case("paced", "--rate 2000 --window 2000")
 LARGE = Case("stream-1024", "--size 1024 --window 10000", route="stream")
 SMALL = Case("stream-100", "--size 100 --window 10000", route="stream")
@@ -103,6 +109,7 @@ SECTIONS = {
     "network": Section([
         distant(window(100)), distant(Row("Window 100: median confirm, ms", window(100).case, "median_ms"))]),
     "failover": Section([fault(name) for name in ("kill", "stop", "pause", "partition", "stall")]),
+    "requests": Section([row for name in ("kill", "stop", "pause") for row in requests(name)]),
     "reconnect": Section([fault(name, "leader") for name in ("kill", "pause")]),
     "shovels": Section([
         Row("One shovel, messages/s", Case("shovel", "", AMQP, Setup.SHOVEL, backlog=10_000), "drained_per_s")]),
