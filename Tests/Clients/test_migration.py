@@ -232,7 +232,8 @@ def test_nothing_is_lost_under_load_when_the_command_and_a_node_are_killed(sourc
             return None
 
         # A busy machine may pause the publisher for longer than the quiet period, which would end the command.
-        migration.start("--follow")
+        # It also delays RabbitMQ's statistics, whose late change `--finish` would take for a publisher.
+        migration.start("--follow", "--quiet-period", "8")
         victim = migration.wait(busiest_node)
         victim.kill()
         remaining = sum(source.depth(queue, name) for queue in queues)
