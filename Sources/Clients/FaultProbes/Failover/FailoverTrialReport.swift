@@ -123,8 +123,13 @@ package struct FailoverTrialReport: Sendable {
         nacks = ledger.nacks
     }
 
+    /// Only the backlog's violations are added, because scripts rely on the counts of the measured queue's traffic.
     package mutating func add(backlog: TrialLedger) {
-        integrity = integrity + backlog.integrity
+        var counts = backlog.integrity
+        (counts.sent, counts.confirmed) = (counts.lost + counts.unconfirmed, counts.lost)
+        (counts.deliveries, counts.duplicatesUnflagged) = (counts.duplicatesUnexplained, counts.duplicatesUnexplained)
+        (counts.resent, counts.duplicatesFlagged, counts.reorderedFlagged) = (0, 0, 0)
+        integrity = integrity + counts
         atRisk += backlog.atRisk
         nacks += backlog.nacks
     }
