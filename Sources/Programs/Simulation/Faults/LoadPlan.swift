@@ -36,6 +36,10 @@ extension FaultPlan {
             disks = DiskFaults()
         }
         if options.plant != .fixedStallLimit { shard.fit(failureTimeout: options.liveness.minimumSilence) }
+        // With long leases, a node that is cut off still has its own when the others have noticed the cut.
+        if options.plant == .boundBeforeFence || options.plant == .declaredBeforeFence {
+            shard.fit(failureTimeout: .seconds(1))
+        }
         if options.plant == .unpacedElections { (shard.campaignLimit, shard.sweepLimit) = (1 << 20, 1 << 20) }
         load.idleQueues = options.idleQueues ?? load.idleQueues
         load.workCost = options.workCost ?? load.workCost

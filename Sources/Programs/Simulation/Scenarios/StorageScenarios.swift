@@ -25,7 +25,12 @@ struct StorageScenarios {
         DiskDamage(simulation, on: leader).makeUnreadable(entry)
         let term = try script.state(of: queue.group, on: leader).term
         simulation.start(lagging)
-        for node in others where node != lagging { script.cut(leader, node) }
+        // The intact follower's requests for votes are slow, so it wins only if the leader waits.
+        let factor = 110_000_000 / (simulation.plan.latency + simulation.plan.jitter).nanoseconds
+        for node in others where node != lagging {
+            script.cut(leader, node)
+            simulation.network.setSlowness(factor, node, lagging)
+        }
         try queue.publish(through: lagging, invariant: invariant, within: .seconds(5))
         let wins = simulation.checker.leaders.count {
             $0.key.group == queue.group && $0.key.term > term && $0.value == leader

@@ -1,6 +1,7 @@
 import AMQP
 import Primitives
 import QuorumQueue
+import Replication
 import Topology
 
 /// Checks that a binding change is in effect on every node and event loop once it is answered.
@@ -83,7 +84,9 @@ final class BindingRounds {
             let node = simulation.pick(simulation.nodes.filter { $0 != binder })
         else { return nil }
         let directions = simulation.nodes.filter { $0 != node }.flatMap { [(node, $0), ($0, node)] }
-        simulation.cut(directions, for: .milliseconds(simulation.random.oneIn(2) ? 270 : 3_500))
+        let hasLongLease = simulation.process(node).map { $0.shard.failureTimeout >= .seconds(1) } ?? false
+        let short: UInt64 = hasLongLease ? 1_000 : 270
+        simulation.cut(directions, for: .milliseconds(simulation.random.oneIn(2) ? short : 3_500))
         return node
     }
 
