@@ -20,7 +20,8 @@ import Topology
     /// Shrinks the window of node 1 to its minimum, by commits that are slow on the given nodes' disks.
     private func congest(_ nodes: ToyNodes, slow: [NodeID] = ToyNodes.nodes) throws {
         let client = nodes.fill(try nodes.queue("congesting"), messages: 1)
-        for _ in 0..<8 {
+        // After one more round at the minimum, the delay would count as the disks' base time.
+        for _ in 0..<7 {
             nodes.stalled = Set(slow)
             client.publish(String(repeating: "x", count: 270_000))
             nodes.advance(milliseconds: 150)
