@@ -22,6 +22,8 @@ struct ToyCluster {
 
     /// The log as committed by anyone so far.
     private(set) var committed: [ToyEntry] = []
+    /// The term in which each of those entries was committed.
+    private var commitTerms: [Term] = []
     private var leaders: [Term: NodeID] = [:]
     private var votes: [NodeID: [Term: NodeID]] = [:]
     private var requests: [NodeID: [Term: Vote]] = [:]
@@ -318,7 +320,9 @@ struct ToyCluster {
             let earlier = leaders.updateValue(node, forKey: core.term)
             check(earlier == nil || earlier == node, "two leaders in \(core.term)")
             if earlier == nil {
-                check(replica.log.starts(with: committed), "\(node) leads in \(core.term) without a committed entry")
+                // Late votes can elect a leader after a later term has committed more (Raft paper, figure 3).
+                let owed = committed.prefix(commitTerms.lastIndex { $0 <= core.term }.map { $0 + 1 } ?? 0)
+                check(replica.log.starts(with: owed), "\(node) leads in \(core.term) without a committed entry")
             }
         }
         if core.commit > commitBefore { checkCommit(of: node, replica) }
@@ -343,6 +347,7 @@ struct ToyCluster {
                 check(committed[position] == replica.log[position], "\(node) commits another entry at \(position + 1)")
             } else {
                 committed.append(replica.log[position])
+                commitTerms.append(replica.core.term)
             }
         }
         guard replica.core.role == .leader else { return }
