@@ -38,7 +38,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
     var nodes = 3
 
     @Option(
-        help: ArgumentHelp("Time without a fault before each one.", valueName: "seconds"),
+        help: ArgumentHelp("Time without a fault before each one. (default: 2.0)", valueName: "seconds"),
         transform: DurationArgument.seconds)
     var calm = 2.0
 

@@ -23,12 +23,13 @@ struct SlowDiskCommand: LocalSubcommand {
     var stall = false
 
     @Option(
-        help: ArgumentHelp("The length of each freeze.", valueName: "milliseconds"),
+        help: ArgumentHelp("The length of each freeze. (default: 40)", valueName: "milliseconds"),
         transform: DurationArgument.wholeMilliseconds)
     var freeze: UInt32 = 40
 
     @Option(
-        help: ArgumentHelp("The time from the start of one freeze to that of the next.", valueName: "milliseconds"),
+        help: ArgumentHelp(
+            "The time from the start of one freeze to that of the next. (default: 60)", valueName: "milliseconds"),
         transform: DurationArgument.wholeMilliseconds)
     var every: UInt32 = 60
 

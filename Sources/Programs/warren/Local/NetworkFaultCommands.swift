@@ -90,12 +90,12 @@ struct DelayCommand: LocalSubcommand {
     var node: String
 
     @Option(
-        help: ArgumentHelp("The delay in each direction.", valueName: "milliseconds"),
+        help: ArgumentHelp("The delay in each direction. (default: 0)", valueName: "milliseconds"),
         transform: DurationArgument.wholeMilliseconds)
     var by: UInt32 = 0
 
     @Option(
-        help: ArgumentHelp("Vary each delay by up to this much, up or down.", valueName: "milliseconds"),
+        help: ArgumentHelp("Vary each delay by up to this much, up or down. (default: 0)", valueName: "milliseconds"),
         transform: DurationArgument.wholeMilliseconds)
     var jitter: UInt32 = 0
 

@@ -142,15 +142,17 @@ struct FailoverCommand: MeasuringCommand {
     var hold: Double?
 
     @Option(
-        help: "Seconds of traffic before the fault, and again after the node's return.",
+        help: "Seconds of traffic before the fault, and again after the node's return. (default: 2.0)",
         transform: DurationArgument.seconds)
     var warmup = 2.0
 
-    @Option(help: "Seconds without recovery after which a trial fails.", transform: DurationArgument.seconds)
+    @Option(
+        help: "Seconds without recovery after which a trial fails. (default: 60.0)", transform: DurationArgument.seconds
+    )
     var maxOutage = 60.0
 
     @Option(
-        help: "Seconds without a response after which clients on the leader connect to the next node.",
+        help: "Seconds without a response after which clients on the leader connect to the next node. (default: 1.0)",
         transform: DurationArgument.seconds)
     var patience = 1.0
 

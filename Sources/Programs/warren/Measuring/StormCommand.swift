@@ -58,7 +58,7 @@ struct StormCommand: MeasuringCommand {
     var scripts: String?
 
     @Option(
-        name: .customLong("for"), help: "Number of seconds for which faults are injected.",
+        name: .customLong("for"), help: "Number of seconds for which faults are injected. (default: 60.0)",
         transform: DurationArgument.seconds)
     var seconds = 60.0
 

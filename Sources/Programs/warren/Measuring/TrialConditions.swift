@@ -6,7 +6,9 @@ struct TrialConditions: ParsableArguments {
     @Option(help: "Messages per second. (default: 1000)")
     var rate: Double?
 
-    @Option(help: "Milliseconds between messages; an alternative to --rate.", transform: DurationArgument.milliseconds)
+    @Option(
+        help: "Milliseconds between messages; an alternative to --rate. (default: 1.0)",
+        transform: DurationArgument.milliseconds)
     var interval: Double?
 
     @Option(help: "Size of a message body in bytes.")
