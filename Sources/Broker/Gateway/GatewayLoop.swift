@@ -141,7 +141,6 @@ package final class GatewayLoop {
         messaging.silentSince[node] = nil
         for handle in handles {
             handle.client.nodeUp(node)
-            handle.reviewOwner()
             redirectIfLeaderIsDown(handle)
             handle.markDirty()
         }
@@ -192,7 +191,6 @@ package final class GatewayLoop {
         for handle in due.sorted(by: { $0.group < $1.group }) {
             if handle.hasCountRequests { handle.expireCounts(now: now) }
             handle.checkWaiters(now: now)
-            handle.reviewOwner()
             if handle.client.needsTick {
                 handle.client.tick(now: now)
                 if handle.client.leader == nil { node.expediteElection(of: handle.group) }
@@ -326,7 +324,6 @@ package final class GatewayLoop {
     func forget(_ handle: QueueHandle) {
         guard queues[handle.group] === handle else { return }
         handle.noteUnanswered()
-        handle.ownerWatch?.countKeptBytes()
         queues[handle.group] = nil
     }
 }

@@ -89,14 +89,7 @@ extension HostedQueue {
                 proposeSuspension(of: gateway)
             }
         }
-        if isExpired && !mayKeepMessages(gateway) { propose { $0.gatewayExpired(gateway) } }
-    }
-
-    /// Whether a node that only publishes to this node-local queue may have confirmed messages on its behalf. They
-    /// would end with its sessions, so those last as long as its process.
-    private func mayKeepMessages(_ gateway: NodeID) -> Bool {
-        record?.isTransient == true && !host.hasEnded(gateway) && !host.topology.isForgotten(gateway)
-            && machine.sessions(of: gateway).allSatisfy { machine.consumers(of: $0).isEmpty }
+        if isExpired { propose { $0.gatewayExpired(gateway) } }
     }
 
     /// Proposes a client's batch while some nodes have not reached their takeover time. If it has an exclusive

@@ -28,7 +28,7 @@ package final class PooledPublisher {
     }
 
     private unowned let broker: GatewayLoop
-    private let targets = PublishTargets(skipsSilentNodes: true)
+    private let targets = PublishTargets()
     private var head = EnvelopeHead()
 
     package init(_ broker: GatewayLoop) { self.broker = broker }

@@ -10,11 +10,6 @@ final class PublishTargets {
 
     fileprivate var targets: [GroupID: PublishTarget] = [:]
 
-    /// Whether a message counts as stored while it is kept for a node-local queue on a silent node.
-    fileprivate let skipsSilentNodes: Bool
-
-    init(skipsSilentNodes: Bool = false) { self.skipsSilentNodes = skipsSilentNodes }
-
     var isEmpty: Bool { targets.isEmpty }
 
     /// The target for a queue, opened when it is first needed.
@@ -71,7 +66,7 @@ final class PublishTarget: QueueSessionDelegate {
     /// Whether the queue has refused a message whose sender has yet to be told.
     var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }
 
-    /// - Parameter answer: called with the outcome, unless this returns false.
+    /// - Parameter answer: called later with the outcome, unless this returns false.
     /// - Returns: false if the queue or the session is gone. The next message then opens a new session.
     @discardableResult
     func publish(
@@ -88,16 +83,7 @@ final class PublishTarget: QueueSessionDelegate {
         precondition(sequence > unconfirmed.last?.sequence ?? 0, "outcomes are found by binary search")
         if let trace { handle.follow(trace) }
         if let answer { unconfirmed.append(Publish(sequence: sequence, answer: answer)) }
-        if let watch = handle.ownerWatch, watch.isSilent {
-            if watch.hasRoom { ownerIsSilent() }
-            watch.countKeptBytes()
-        }
         return true
-    }
-
-    func ownerIsSilent() {
-        guard all.skipsSilentNodes else { return }
-        handle.ownerWatch?.whenKept(in: session) { [self] in applied(through: $0) }
     }
 
     private func forget() {

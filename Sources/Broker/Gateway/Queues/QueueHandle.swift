@@ -53,9 +53,8 @@ final class QueueHandle {
         let withdrawn: () -> Void
     }
 
-    /// Set for a node-local queue, which ends with its node.
-    private(set) var ownerWatch: OwnerWatch?
-    var isTransient: Bool { ownerWatch != nil }
+    /// Whether the queue is node-local and ends with its node.
+    let isTransient: Bool
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
@@ -63,10 +62,10 @@ final class QueueHandle {
         self.group = group
         self.broker = broker
         let record = broker.node.topology.queue(group: group)
+        isTransient = record?.isTransient ?? false
         initialOffset = record?.type == .stream ? record?.initialOffset : nil
         client = QueueClient(
             group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
-        if case .transient(let node, _, _)? = record?.placement { ownerWatch = OwnerWatch(self, owner: node) }
         client.publishWait.isAdaptive = broker.configuration.queueDefaults.batchesAdaptively
     }
 
@@ -141,10 +140,6 @@ final class QueueHandle {
     /// Unblocks publishers if the queue has caught up or is gone. Call it when commands may have been answered.
     func unblockPublishers() {
         guard !waiters.isEmpty || !heldConnections.isEmpty, client.canUnblock || client.isGone else { return }
-        releasePublishers()
-    }
-
-    private func releasePublishers() {
         while let connection = heldConnections.popLast() {
             connection.heldInput.overdraft = 0
             connection.releaseReading()
@@ -154,12 +149,6 @@ final class QueueHandle {
         congestedSince = nil
         isStalled = false
         for publisher in unblocked { publisher.unblock(from: self) }
-    }
-
-    func reviewOwner() {
-        guard ownerWatch?.review() == true else { return }
-        for (_, user) in delegates.sorted(by: { $0.key < $1.key }) { user.ownerIsSilent() }
-        releasePublishers()
     }
 
     // MARK: Withdrawing commands

@@ -360,9 +360,7 @@ package final class LeadershipBalancer {
         shard.peerNodes.allSatisfy { shard.reaches($0) && connectivity.advantage(of: $0) >= 0 }
     }
 
-    package func isReachedByPeer(_ node: NodeID) -> Bool {
-        connectivity.witnesses(of: node).contains(where: shard.reaches)
-    }
+    func isReachedByPeer(_ node: NodeID) -> Bool { connectivity.witnesses(of: node).contains(where: shard.reaches) }
 
     func peerLinkDown(_ peer: NodeID) {
         connectivity.forget(peer)
