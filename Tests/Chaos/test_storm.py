@@ -99,6 +99,7 @@ def test_a_storm_notices_a_lie(tmp_path, lie, word):
         assert done.returncode == 1, done.stdout + done.stderr
         verdict = done.stdout.splitlines()[-1]
         assert f"{word} 0" not in verdict and word in verdict, done.stdout
+        assert verdict.startswith("lost 0,") == (lie != "drop"), done.stdout
     finally:
         run("Cluster/down", env=environment)
         shutil.rmtree(tmp_path / "cluster", ignore_errors=True)

@@ -37,7 +37,7 @@ extension LoadReport {
         lines += ["", TerminalText.wrap(result), "", TerminalText.table(figures, labels: 2)]
         guard !options.declaresOnly else { return lines.joined(separator: "\n") }
         if latencyRows.count > 1 { lines += ["", TerminalText.table(latencyRows)] }
-        lines += ["", MessageAccount(integrity).text, TerminalText.wrap(integrity.verdict)]
+        lines += ["", MessageAccount(integrity).text, integrity.verdict]
         return lines.joined(separator: "\n")
     }
 

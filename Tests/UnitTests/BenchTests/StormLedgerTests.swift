@@ -217,4 +217,11 @@ private struct Story {
         for number in 0..<3 as Range<UInt64> { #expect(subscription.deliver(send(number)) == nil) }
         #expect(subscription.excess == 1)
     }
+
+    @Test func aDeliveryBeyondThePrefetchHidesNoAck() {
+        var subscription = StormSubscription(prefetch: 2)
+        for number in 0..<3 as Range<UInt64> { _ = subscription.deliver(send(number)) }
+        #expect((1...3).map { subscription.acknowledge($0) } == [send(0), send(1), send(2)])
+        #expect(subscription.acknowledge(1) == nil)
+    }
 }

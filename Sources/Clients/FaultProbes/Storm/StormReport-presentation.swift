@@ -98,7 +98,8 @@ extension StormReport {
         var lines = [TerminalText.wrap(result), ""]
         lines += details.map { TerminalText.wrap($0, indent: 2) } + ["", account.text]
         lines += findings.map { TerminalText.wrap($0, indent: 2) }
-        return (lines + [TerminalText.wrap(verdict)]).joined(separator: "\n")
+        // Scripts read the verdict from the last line, however many checks have failed.
+        return (lines + [verdict]).joined(separator: "\n")
     }
 
     package func html(_ environment: RunEnvironment) -> String {

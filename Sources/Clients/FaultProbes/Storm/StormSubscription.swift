@@ -11,6 +11,8 @@ package struct StormSubscription: Sendable {
     private var given = Ring<(send: StormLedger.Send?, answer: Answer)>()
     /// The delivery tag of the first in `given`.
     private var firstTag: UInt64 = 1
+    /// The unanswered sends that deliveries beyond the prefetch have pushed out of `given`, by delivery tag.
+    private var overtaken: [UInt64: StormLedger.Send] = [:]
     /// Deliveries beyond the prefetch.
     package private(set) var excess: UInt64 = 0
 
@@ -27,6 +29,7 @@ package struct StormSubscription: Sendable {
         case .returned: return nil
         case .none:
             excess += 1
+            overtaken[firstTag - 1] = oldest.send
             return nil
         }
     }
@@ -37,7 +40,8 @@ package struct StormSubscription: Sendable {
     package mutating func requeue(_ tag: UInt64) { _ = answer(tag, .returned) }
 
     private mutating func answer(_ tag: UInt64, _ answer: Answer) -> StormLedger.Send? {
-        guard tag >= firstTag && tag - firstTag < UInt64(given.count) else { return nil }
+        guard tag >= firstTag else { return overtaken.removeValue(forKey: tag) }
+        guard tag - firstTag < UInt64(given.count) else { return nil }
         let index = Int(tag - firstTag)
         guard case .none = given[index].answer else { return nil }
         given[index].answer = answer
