@@ -25,6 +25,7 @@ final class QueueLeadership {
     /// For each silent node with consumers, the time from which other consumers may replace them.
     var takeovers: [NodeID: Instant] = [:]
     var waste = ReadAheadWaste()
+    var spoolReplay = SpoolReplay()
     /// The newest entry with long command headers that was delivered from.
     var newestDelivered = LogIndex.zero
 
@@ -228,6 +229,7 @@ final class HostedQueue: HostedMachine {
         proposePortCommands(leadership)
         renewLease()
         replica.announceLeadership()
+        if replica.isVolatile { replaySpools() }
         let gateways = machine.gatewayNodes.map(\.node)
         for gateway in gateways + host.peerNodes.filter({ !gateways.contains($0) }) { reconcileSessions(of: gateway) }
     }
@@ -300,6 +302,11 @@ final class HostedQueue: HostedMachine {
         replica.propose(Proposal(encoder.take()))
     }
 
+    func replaySpools() {
+        guard replica.isServing, let leadership else { return }
+        for batch in leadership.spoolReplay.run(for: replica.group, on: host) { replica.propose(Proposal(batch)) }
+    }
+
     private func proposePortCommands(_ leadership: QueueLeadership) {
         var encoder = CommandEncoder()
         readMachine { leadership.port.ownCommands(machine: $0, into: &encoder) }
@@ -351,6 +358,11 @@ final class HostedQueue: HostedMachine {
     private static let deadLetterCallInterval = Interval.seconds(1)
 
     func checkIn(now: Instant) -> Instant {
+        min(requestDeadLetterPublisher(now: now), leadership?.spoolReplay.retryTime ?? .distantFuture)
+    }
+
+    /// Returns when to ask again.
+    private func requestDeadLetterPublisher(now: Instant) -> Instant {
         guard readMachine({ $0.lacksDeadLetterConsumer }) else {
             lastDeadLetterCall = nil
             return .distantFuture
@@ -363,7 +375,10 @@ final class HostedQueue: HostedMachine {
         return now + HostedQueue.deadLetterCallInterval
     }
 
-    func timerFired() { service.refreshRules(of: self) }
+    func timerFired() {
+        service.refreshRules(of: self)
+        if let due = leadership?.spoolReplay.retryTime, due <= host.now { replaySpools() }
+    }
 
     // MARK: Reads
 

@@ -175,7 +175,11 @@ package final class QueueService: MachineService {
             guard let queue = queues[record.group], queue.replica.isServing else { break }
             queue.proposeVersionAndRules()
             queue.renewLease()
-        case .featureLevelRaised, .replaced: policiesChanged()
+        case .featureLevelRaised: policiesChanged()
+        case .spoolOrphaned(let group): queues[group]?.replaySpools()
+        case .replaced:
+            policiesChanged()
+            for group in host.topology.spools.queues { queues[group]?.replaySpools() }
         case .nodeIncarnation(host.node, let incarnation) where incarnation == host.incarnation(of: host.node):
             policiesChanged()
             streams.removeOrphans()

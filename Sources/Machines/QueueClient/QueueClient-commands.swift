@@ -316,6 +316,13 @@ extension QueueClient {
         }
     }
 
+    /// Finishes the open batch, and returns the unanswered batches from the ID `first` on.
+    public mutating func unansweredBatches(from first: UInt64) -> [CommandBatch] {
+        seal()
+        guard let oldest = retained.first?.id else { return [] }
+        return (Int(max(first, oldest) - oldest)..<retained.count).map { retained[$0].batch }
+    }
+
     /// Requests the queue's message and consumer counts. A `status` event answers once there is a leader.
     /// - Parameters:
     ///   - requestID: not in use by another request of this client.

@@ -211,7 +211,9 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.bindings(destination: destination) ?? []
     }
 
-    package func hasTransientQueues(of node: NodeID) -> Bool { box.state.transients[node] != nil }
+    package func hasTransientState(of node: NodeID) -> Bool {
+        box.state.transients[node] != nil || !box.state.spools.pending(of: node).isEmpty
+    }
 
     /// The exclusive queues of a connection, sorted by id.
     package func exclusiveQueues(of owner: ConnectionOwner) -> [QueueRecord] {

@@ -149,7 +149,12 @@ enum MachineSeeds {
         .setZone(NodeID(2), "b"),
         .setZone(NodeID(1), nil),
         .releaseLeavingMembers(2, revision: 1),
+        .appendToSpool(spool, offset: 0, Bytes("piece")),
+        .endSpool(spool, isDelivered: false),
     ]
+
+    private static let spool = SpoolID(
+        queue: GroupID(2), writer: NodeID(1), incarnation: Incarnation(2), loop: 0, number: 1)
 
     /// The command at a place, in a request of its own.
     static func request(_ position: Int) -> Bytes {

@@ -125,7 +125,7 @@ import Topology
         #expect(harness.apply(.nodeLost(NodeID(1), Incarnation(3))) == .stale)
         #expect(harness.apply(.nodeLost(NodeID(1), Incarnation(4))) == .done)
         #expect(harness.topology.queues.isEmpty)
-        #expect(!harness.topology.hasTransientQueues(of: NodeID(1)))
+        #expect(!harness.topology.hasTransientState(of: NodeID(1)))
         guard case .queue(_, true) = harness.apply(.declareQueue(.exclusive("a", incarnation: 4, connection: nil)))
         else {
             Issue.record("not created")

@@ -82,6 +82,8 @@ package final class MachineHost {
     /// Whether a peer link has more data than it can take.
     package func isBackedUp(_ peer: NodeID) -> Bool { shard.peers[peer]?.isBackedUp ?? false }
 
+    package var ownIncarnation: Incarnation { shard.incarnation }
+
     /// The last known incarnation of a node.
     package func incarnation(of other: NodeID) -> Incarnation? {
         other == node ? shard.incarnation : shard.peers[other]?.incarnation

@@ -131,9 +131,9 @@ package final class AbsenceDetector {
         return !members.contains { $0.role == .voter && probe.open.contains($0.node) }
     }
 
-    /// On the metadata's leader, returns the incarnation of a peer that has node-local queues.
+    /// On the metadata's leader, returns the incarnation of a peer that has node-local queues or spools.
     private func incarnationWithQueues(_ peer: NodeID) -> Incarnation? {
-        guard shard.replicas[.topology]?.isServing ?? false, shard.topology.hasTransientQueues(of: peer) else {
+        guard shard.replicas[.topology]?.isServing ?? false, shard.topology.hasTransientState(of: peer) else {
             return nil
         }
         return shard.topology.incarnation(of: peer)

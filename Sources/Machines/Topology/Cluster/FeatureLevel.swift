@@ -115,6 +115,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case fittingInsertions = "fitting_insertions"
     /// A candidate asks for votes before its own is synced. No node can return to a release that would reuse the term.
     case earlyVoteRequests = "early_vote_requests"
+    /// The metadata keeps the messages that are confirmed for a node-local queue on a silent node.
+    case spools = "spools_for_silent_nodes"
 
     package var level: FeatureLevel {
         switch self {
@@ -133,7 +135,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .orderedRetries, .untypedQueueDefaults, .fencedDeletions, .lostStreamRanges, .streamCopies, .staticShovels,
             .mqttStore2, .topicSelectors, .workQueues, .singleMessages, .zones, .largeClusters, .sharedLogSegments:
             FeatureLevel(known: 12)
-        case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests: FeatureLevel(known: 13)
+        case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests, .spools: FeatureLevel(known: 13)
         }
     }
 
@@ -184,6 +186,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .joiningReplicas: "A new replica counts as online only once it has the queue's data"
         case .fittingInsertions: "Moving, requeueing and restoring stop at a length limit instead of dropping messages"
         case .earlyVoteRequests: "Candidates ask for votes while they sync their own"
+        case .spools: "Publishers stop waiting for the exclusive and auto-delete queues of a silent node"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
@@ -199,6 +202,7 @@ extension TopologyCommand {
         case .admitNode, .forgetNode, .setQueueMembers, .queueMembersSettled: .membership
         case .storeLeft, .storesReached: .returningStores
         case .setZone: .zones
+        case .appendToSpool, .endSpool: .spools
         case .releaseLeavingMembers: .joiningReplicas
         case .ifUnchanged: .conditionalChanges
         case .putUser(let user): user.feature

@@ -75,6 +75,6 @@ extension TopologyState {
             let zone = try reader.readText()
             guard !zone.isEmpty, zones.updateValue(zone, forKey: node) == nil else { throw .invalid("zone") }
         }
-        guard !zones.isEmpty, featureLevel >= ClusterFeature.zones.level else { throw .invalid("zones") }
+        guard featureLevel >= ClusterFeature.zones.level else { throw .invalid("zones") }
     }
 }

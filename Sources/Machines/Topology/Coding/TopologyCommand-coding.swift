@@ -88,6 +88,13 @@ extension TopologyCommand {
             writer.write(node.rawValue)
             writer.write(flag: zone != nil)
             if let zone { writer.writeLengthPrefixed(zone) }
+        case .appendToSpool(let id, let offset, let piece):
+            id.encode(into: &writer)
+            writer.write(offset)
+            writer.writeLengthPrefixed(piece)
+        case .endSpool(let id, let isDelivered):
+            id.encode(into: &writer)
+            writer.write(flag: isDelivered)
         case .ifUnchanged(let basis, let command):
             basis.encode(into: &writer)
             command.encode(into: &writer)
@@ -131,6 +138,8 @@ extension TopologyCommand {
         case .ifUnchanged: 32
         case .setZone: 33
         case .releaseLeavingMembers: 34
+        case .appendToSpool: 35
+        case .endSpool: 36
         }
     }
 
@@ -228,6 +237,11 @@ extension TopologyCommand {
             let node = NodeID(try reader.read())
             let zone: String? = try reader.readFlag() ? try reader.readText() : nil
             self = .setZone(node, zone)
+        case 35:
+            self = .appendToSpool(
+                try SpoolID(decoding: &reader), offset: try reader.read(),
+                Bytes(copying: try reader.readLengthPrefixed(limit: Spools.pieceLimit)))
+        case 36: self = .endSpool(try SpoolID(decoding: &reader), isDelivered: try reader.readFlag())
         default: throw .invalid("command")
         }
     }

@@ -33,7 +33,7 @@ extension Topology {
     package var approximateSnapshotSize: Int {
         var size = 64 + state.nodes.count * 96 + state.incarnations.count * 8
         for storeRecords in state.stores.values { size += 4 + storeRecords.count * 24 }
-        size += state.requests.count * 526
+        size += state.requests.count * 526 + state.spools.size
         for queues in state.replaced.values { size += 18 + queues.count * 8 }
         for host in state.hosts.values {
             size += 64 + host.queues.count * 96

@@ -3,7 +3,7 @@ package import Primitives
 
 // The canonical encoding of the state: equal states have equal bytes on every machine. Routing is rebuilt, not stored.
 //
-// Layout, little-endian, version 4 or 6 to 9: u8 version, from 6 on u8 feature level, u64 lastApplied, u64 lastID, u64
+// Layout, little-endian, version 4 or 6 to 10: u8 version, from 6 on u8 feature level, u64 lastApplied, u64 lastID, u64
 // generation, u64 accessGeneration, flag bootstrapped; then virtual hosts, users with permissions, nodes, incarnations,
 // stores of nodes, global parameters, each with a varint count and in sorted order. A virtual host is its record, its
 // declared exchanges, its queues (u64 id, u64 created, declaration, from version 5 on a flag and membership, in version
@@ -11,7 +11,8 @@ package import Primitives
 // on, a snapshot ends with the applied requests of nodes (u16 node, `AppliedRequests`), their log high-water marks
 // (`StoreHighWaterMark`), and the replaced stores that may rejoin (store, varint count, u64 queue ids). Version 9,
 // which is written only if a node has a zone, is version 8 followed by the zones (varint count; u16 node, name).
-// From feature level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`.
+// From feature level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`. Version 10,
+// which is written only while there is a spool, is version 9 with any number of zones, followed by the `Spools`.
 
 extension Topology {
     package func encodeSnapshot(into writer: inout ByteWriter) { state.encode(into: &writer) }
@@ -32,8 +33,10 @@ extension TopologyState {
     func encode(into writer: inout ByteWriter) {
         // Write the version that matches the feature level, so that nodes of an older release can read the snapshot.
         let version: UInt8 =
-            if featureLevel >= ClusterFeature.queueTypes.level {
-                zones.isEmpty ? 8 : TopologyState.version
+            if !spools.isEmpty {
+                TopologyState.version
+            } else if featureLevel >= ClusterFeature.queueTypes.level {
+                zones.isEmpty ? 8 : 9
             } else if featureLevel >= ClusterFeature.singleRequests.level {
                 7
             } else {
@@ -88,6 +91,7 @@ extension TopologyState {
         }
         if version > 6 { encodeReturningStores(into: &writer) }
         if version > 8 { encodeZones(into: &writer) }
+        if version > 9 { spools.encode(into: &writer) }
     }
 
     private func encodeReturningStores(into writer: inout ByteWriter) {
@@ -164,6 +168,10 @@ extension TopologyState {
         }
         if version > 6 { try decodeReturningStores(&reader) }
         if version > 8 { try decodeZones(&reader) }
+        if version > 9 { spools = try Spools(decoding: &reader) }
+        guard version != 9 || !zones.isEmpty, version != 10 || !spools.isEmpty else {
+            throw .invalid("snapshot version")
+        }
     }
 
     private mutating func decodeStores(_ reader: inout ByteReader) throws(DecodingFailure) {

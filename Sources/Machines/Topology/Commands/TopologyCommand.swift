@@ -79,6 +79,10 @@ package enum TopologyCommand: Hashable, Sendable {
     case storesReached([StoreHighWaterMark])
     /// Records the zone of a node; nil if it has none. No replica moves because of it.
     case setZone(NodeID, String?)
+    /// Adds bytes to a spool, which the first piece creates.
+    case appendToSpool(SpoolID, offset: UInt32, Bytes)
+    /// Removes a spool whose messages have been delivered, or else leaves them to the queue's node.
+    case endSpool(SpoolID, isDelivered: Bool)
     /// Applies the command if the precondition holds; otherwise the outcome is `stale`. It cannot be nested.
     indirect case ifUnchanged(TopologyBasis, TopologyCommand)
 }

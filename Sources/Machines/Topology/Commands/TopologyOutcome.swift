@@ -117,6 +117,8 @@ package enum TopologyChange: Hashable, Sendable {
     /// A new incarnation was first seen. The deletions of the node's transient queues follow.
     case nodeIncarnation(NodeID, Incarnation)
     case featureLevelRaised(FeatureLevel)
+    /// The node of this queue has to replay a spool.
+    case spoolOrphaned(GroupID)
     /// A snapshot replaced the state, so anything cached from the old state may be invalid.
     case replaced
 }

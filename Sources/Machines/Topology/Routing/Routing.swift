@@ -104,7 +104,7 @@ struct Routing: Sendable {
         case .bindingDeleted(let binding): update(binding.vhost) { $0.unbind(binding) }
         case .userCreated, .userChanged, .userDeleted, .permissionsSet, .permissionsCleared, .topicPermissionsSet,
             .topicPermissionsCleared, .limitsChanged, .linksChanged, .nodeRegistered, .nodeForgotten, .storeReplaced,
-            .zoneChanged, .storeRetired, .nodeIncarnation, .queueDefaultsChanged,
+            .zoneChanged, .storeRetired, .nodeIncarnation, .queueDefaultsChanged, .spoolOrphaned,
             .queueMembersChanged, .queueLeft, .featureLevelRaised, .replaced, .policySet, .policyCleared:
             break
         }

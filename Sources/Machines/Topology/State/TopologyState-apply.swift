@@ -91,6 +91,8 @@ extension TopologyState {
         case .storeLeft(let store, let queues): storeLeft(store, queues, &changes)
         case .storesReached(let marks): recordHighWaterMarks(marks)
         case .setZone(let node, let zone): setZone(of: node, zone, &changes)
+        case .appendToSpool(let id, let offset, let piece): append(piece, at: Int(offset), toSpool: id)
+        case .endSpool(let id, let isDelivered): spools.end(id, isDelivered: isDelivered, &changes)
         case .ifUnchanged(let basis, let command): holds(basis) ? perform(command, at: time, &changes) : .stale
         }
     }

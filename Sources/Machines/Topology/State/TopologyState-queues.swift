@@ -152,6 +152,7 @@ extension TopologyState {
         placements.remove(record)
         forgetReplacements(of: record.id)
         if case .transient(let owner, _, _) = record.placement {
+            spools.removeAll(of: record.group)
             transients[owner]?.remove(record.id)
             if transients[owner]?.isEmpty == true { transients[owner] = nil }
         } else {
@@ -168,7 +169,9 @@ extension TopologyState {
         forget(record)
     }
 
+    /// Ends what cannot outlast a node's process: its queues, and its spools for the queues of other nodes.
     mutating func removeTransients(of node: NodeID, _ changes: inout [TopologyChange]) {
+        for id in spools.pending(of: node) { _ = spools.end(id, isDelivered: false, &changes) }
         removeQueues(transients[node, default: []], &changes)
     }
 

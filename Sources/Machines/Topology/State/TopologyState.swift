@@ -18,7 +18,7 @@ struct TopologyState: Sendable {
         var name: Bytes
     }
 
-    static let version: UInt8 = 9
+    static let version: UInt8 = 10
 
     var lastApplied = LogIndex.zero
     /// The last ID assigned to a queue, membership revision or data directory. It never decreases.
@@ -47,6 +47,7 @@ struct TopologyState: Sendable {
     var queueKeys: TreeDictionary<UInt64, QueueKey> = [:]
     /// The IDs of each node's transient queues, which are deleted when the node restarts, is lost or is removed.
     var transients: [NodeID: TreeSet<UInt64>] = [:]
+    var spools = Spools()
     /// The ids of each connection's exclusive queues; no set is empty. Derived from the queues, and not stored.
     var exclusives: TreeDictionary<ConnectionOwner, TreeSet<UInt64>> = [:]
     /// How many replicated queues prefer each node as their leader. Derived from the queues, and not stored.

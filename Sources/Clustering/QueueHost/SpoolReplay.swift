@@ -1,0 +1,35 @@
+import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+/// Stores the messages of orphaned spools in a node-local queue, once each.
+struct SpoolReplay {
+    /// The number of no event loop, so that the replay's sessions are apart from those of clients.
+    private static let loop = StreamRepair.loop - 1
+    private static let retryInterval = Interval.seconds(1)
+
+    /// The spools that were replayed, and that the metadata still has.
+    private var replayed: [SpoolID] = []
+    /// When their removal is proposed again.
+    private(set) var retryTime = Instant.distantFuture
+
+    /// Returns the batches to propose, and asks the metadata to remove the spools.
+    mutating func run(for group: GroupID, on host: MachineHost) -> [CommandBatch] {
+        let spools = host.topology.spools
+        let orphans = spools.orphans(of: group)
+        var batches: [CommandBatch] = []
+        for id in orphans {
+            if !replayed.contains(id) {
+                let session = SessionID(
+                    gateway: GatewayID(node: host.node, loop: SpoolReplay.loop), incarnation: host.ownIncarnation,
+                    number: host.nextRequestID())
+                batches += SpooledBatches.replay(spools.contents(of: id), in: session)
+            }
+            host.propose(.endSpool(id, isDelivered: true))
+        }
+        replayed = orphans
+        retryTime = orphans.isEmpty ? .distantFuture : host.now + SpoolReplay.retryInterval
+        return batches
+    }
+}
