@@ -6,7 +6,7 @@ import re
 import signal
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pika
 import pytest
@@ -160,6 +160,101 @@ def test_messages_for_an_exclusive_queue_on_a_paused_node_are_neither_refused_no
             wait_for(lambda: plain.queue_declare(queue, passive=True).method.message_count == 5)
         confirm.result()
         wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 5)
+
+
+def test_a_subscriber_on_a_silent_node_does_not_stop_the_other_queues_of_its_exchange(queue):
+    with connect(2) as subscriber, connect(1) as publisher:
+        owner, channel, plain = subscriber.channel(), confirming(publisher), publisher.channel()
+        own = owner.queue_declare("", exclusive=True).method.queue
+        for name in (own, queue):
+            owner.queue_bind(name, "amq.direct", queue)
+        # Half as long as the queue is kept.
+        with paused(2, at_most=30):
+            channel.basic_publish("amq.direct", queue, b"confirmed")
+            with connect(3) as leaving:
+                transactional = leaving.channel()
+                transactional.tx_select()
+                transactional.basic_publish("amq.direct", queue, b"committed")
+                transactional.tx_commit()
+            for _ in range(120):
+                plain.basic_publish("amq.direct", queue, bytes(100_000))
+            wait_for(lambda: plain.queue_declare(queue, passive=True).method.message_count == 122)
+            with pytest.raises(pika.exceptions.NackError):
+                channel.basic_publish("amq.direct", queue, b"refused")
+            assert "stopped" in ask("vhosts/%2F", 1)["cluster_state"].values()
+        log = CLUSTER / "node-1/log"
+        missed = wait_for(lambda: re.search(rf"missed=(\d+).*{re.escape(own)}", log.read_text(errors="replace")))
+        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 123 - int(missed[1]))
+        bodies = {owner.basic_get(own, auto_ack=True)[2] for _ in range(123 - int(missed[1]))}
+        assert bodies == {b"confirmed", b"committed", bytes(100_000)}
+
+
+def test_a_node_that_is_cut_off_confirms_nothing_for_a_queue_that_the_others_have_replaced(queue):
+    name = f"{queue}-replaced"
+    with connect(2) as owner, connect(1) as publisher, ThreadPoolExecutor() as pool:
+        channel, isolated = owner.channel(), confirming(publisher)
+        channel.queue_declare(name, auto_delete=True)
+        isolated.basic_publish("", name, b"before")
+        run("Chaos/partition", 1)
+        try:
+            channel.queue_delete(name)
+            channel.queue_declare(name, durable=True)
+            answer = pool.submit(isolated.basic_publish, "", name, b"after")
+            assert not wait([answer], timeout=4).done
+        finally:
+            run("Chaos/heal")
+        assert isinstance(answer.exception(), pika.exceptions.NackError)
+        channel.queue_delete(name)
+
+
+def test_messages_that_were_confirmed_for_a_silent_node_outlast_the_timeout_of_its_sessions(new_cluster):
+    new_cluster(3)
+    # Only the queue's node has the short timeout, so the others keep the queue.
+    run("Cluster/node", 3, "stop")
+    run("Cluster/node", 3, "start", env={"WARREN_CONSUMER_DISCONNECTED_TIMEOUT": "1000"})
+    with connect(3) as subscriber, connect(1) as publisher:
+        owner, channel = subscriber.channel(), confirming(publisher)
+        own = owner.queue_declare("", exclusive=True).method.queue
+        channel.basic_publish("", own, b"before")
+        run("Chaos/partition", 3)
+        try:
+            channel.basic_publish("", own, b"kept")
+        finally:
+            run("Chaos/heal")
+        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 2)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_messages_that_were_confirmed_for_a_silent_node_outlast_the_publishers_node(cluster, restarts):
+    bodies = [b"first", os.urandom(1_500_000), b"last"]
+    with connect(2) as subscriber:
+        owner = subscriber.channel()
+        own = owner.queue_declare("", exclusive=True).method.queue
+        with paused(2, at_most=30):
+            publisher = connect(3)
+            for body in bodies:
+                confirming(publisher).basic_publish("", own, body)
+            run("Chaos/kill-node", 3)
+            if restarts:
+                run("Cluster/node", 3, "start")
+            else:
+                os.kill(int(run("Cluster/node", 2, "pid").stdout), signal.SIGCONT)
+                wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count >= 3)
+                run("Cluster/node", 3, "start")
+        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count >= 3)
+        # Messages that were in the paused node's socket can precede the replay.
+        received = list(iter(lambda: owner.basic_get(own, auto_ack=True)[2], None))
+        assert received[-3:] == bodies
+
+
+def test_a_queue_on_a_paused_node_still_refuses_what_exceeds_its_limit(cluster):
+    with connect(2) as subscriber, connect(1) as publisher:
+        arguments = {"x-max-length": 1, "x-overflow": "reject-publish"}
+        own = subscriber.channel().queue_declare("", exclusive=True, arguments=arguments).method.queue
+        channel = confirming(publisher)
+        channel.basic_publish("", own, b"fits")
+        with paused(2, at_most=4), pytest.raises(pika.exceptions.NackError):
+            channel.basic_publish("", own, b"exceeds")
 
 
 @contextlib.contextmanager

@@ -141,6 +141,7 @@ package final class GatewayLoop {
         messaging.silentSince[node] = nil
         for handle in handles {
             handle.client.nodeUp(node)
+            handle.reviewOwner()
             redirectIfLeaderIsDown(handle)
             handle.markDirty()
         }
@@ -187,10 +188,12 @@ package final class GatewayLoop {
         var idle: [QueueHandle] = []
         let due = queues.values.filter {
             $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
+                || $0.ownerWatch?.spool != nil
         }
         for handle in due.sorted(by: { $0.group < $1.group }) {
             if handle.hasCountRequests { handle.expireCounts(now: now) }
             handle.checkWaiters(now: now)
+            handle.reviewOwner()
             if handle.client.needsTick {
                 handle.client.tick(now: now)
                 if handle.client.leader == nil { node.expediteElection(of: handle.group) }
@@ -324,6 +327,7 @@ package final class GatewayLoop {
     func forget(_ handle: QueueHandle) {
         guard queues[handle.group] === handle else { return }
         handle.noteUnanswered()
+        handle.ownerWatch?.countKeptBytes()
         queues[handle.group] = nil
     }
 }

@@ -143,6 +143,7 @@ final class LeaseKeeper {
         var next = LeaseStatus(
             fencedThrough: lease.applied, isInMinority: timeWithoutMajority >= LeaseKeeper.minorityDelay)
         next.voters = shard.chosenVoters
+        next.unreachedNodes = shard.peerNodes.filter { !shard.isUp($0) && !shard.balancer.isReachedByPeer($0) }
         if shard.topology.isEnabled(.fencedDeletions) {
             renewIfDue(now: now)
             next.expiry = lease.expiry

@@ -12,6 +12,8 @@ package struct LeaseStatus: Equatable, Sendable {
     var isInMinority: Bool
     /// The nodes that vote on the metadata; nil if all are meant to.
     package var voters: [NodeID]?
+    /// The nodes that neither this node reaches, nor any peer that it reaches.
+    package var unreachedNodes: [NodeID] = []
 
     package init(
         expiry: Instant = .distantFuture, fencedThrough: LogIndex = LogIndex(.max), isInMinority: Bool = false
@@ -53,6 +55,7 @@ package final class LoopLease {
     private var declarations: [Declaration] = []
     private var missedRoutes = MissedRoutes()
     private var heldConfirms = HeldConfirms()
+    let silentQueues = SilentQueues()
 
     init(_ broker: GatewayLoop) {
         self.broker = broker

@@ -28,7 +28,7 @@ package final class PooledPublisher {
     }
 
     private unowned let broker: GatewayLoop
-    private let targets = PublishTargets()
+    private let targets = PublishTargets(skipsSilentNodes: true)
     private var head = EnvelopeHead()
 
     package init(_ broker: GatewayLoop) { self.broker = broker }

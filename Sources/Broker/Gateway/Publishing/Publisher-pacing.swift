@@ -77,7 +77,9 @@ extension Publisher {
         if pace.distribution != nil && connection.output.isBehindOnReplies { return false }
         guard pace.overdraft >= LargeBodies.minSize else { return true }
         if broker.largeBodies.isFull {
-            while let last = pace.overdrawn.last, !last.handle.client.hasUnansweredPublishes(last.id) {
+            while let last = pace.overdrawn.last,
+                last.mayMissMessages || !last.handle.client.hasUnansweredPublishes(last.id)
+            {
                 pace.overdrawn.removeLast()
             }
             guard pace.overdrawn.isEmpty else { return false }

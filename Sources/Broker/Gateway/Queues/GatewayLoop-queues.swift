@@ -64,7 +64,7 @@ extension GatewayLoop {
     }
 
     /// Proposes a change, and queues it for a retry if it fails. `completion` runs after the first attempt.
-    private func cleanUp(_ command: TopologyCommand, completion: @escaping () -> Void = {}) {
+    func cleanUp(_ command: TopologyCommand, completion: @escaping () -> Void = {}) {
         node.propose(command) { [self] result in
             if case .failure = result { metadataWork.cleanups.append(command) }
             completion()

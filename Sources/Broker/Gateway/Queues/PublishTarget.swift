@@ -10,6 +10,11 @@ final class PublishTargets {
 
     fileprivate var targets: [GroupID: PublishTarget] = [:]
 
+    /// Whether a message counts as stored once it is spooled for a node-local queue on a silent node.
+    fileprivate let skipsSilentNodes: Bool
+
+    init(skipsSilentNodes: Bool = false) { self.skipsSilentNodes = skipsSilentNodes }
+
     var isEmpty: Bool { targets.isEmpty }
 
     /// The target for a queue, opened when it is first needed.
@@ -83,7 +88,16 @@ final class PublishTarget: QueueSessionDelegate {
         precondition(sequence > unconfirmed.last?.sequence ?? 0, "outcomes are found by binary search")
         if let trace { handle.follow(trace) }
         if let answer { unconfirmed.append(Publish(sequence: sequence, answer: answer)) }
+        if let watch = handle.ownerWatch, watch.isSilent {
+            if watch.hasRoom { ownerIsSilent() }
+            watch.countKeptBytes()
+        }
         return true
+    }
+
+    func ownerIsSilent() {
+        guard all.skipsSilentNodes, !unconfirmed.isEmpty else { return }
+        handle.ownerWatch?.whenSpooled(session) { [self] in applied(through: $0) }
     }
 
     private func forget() {

@@ -53,8 +53,9 @@ final class QueueHandle {
         let withdrawn: () -> Void
     }
 
-    /// Whether the queue is node-local and ends with its node.
-    let isTransient: Bool
+    /// Set for a node-local queue, which ends with its node.
+    private(set) var ownerWatch: OwnerWatch?
+    var isTransient: Bool { ownerWatch != nil }
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
@@ -62,10 +63,10 @@ final class QueueHandle {
         self.group = group
         self.broker = broker
         let record = broker.node.topology.queue(group: group)
-        isTransient = record?.isTransient ?? false
         initialOffset = record?.type == .stream ? record?.initialOffset : nil
         client = QueueClient(
             group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
+        if case .transient(let node, _, _)? = record?.placement { ownerWatch = OwnerWatch(self, owner: node) }
         client.publishWait.isAdaptive = broker.configuration.queueDefaults.batchesAdaptively
     }
 
@@ -84,17 +85,24 @@ final class QueueHandle {
 
     /// Closes a session after its pending commands. Its delegate receives no further events.
     func close(_ session: SessionID) {
-        guard delegates.removeValue(forKey: session.number) != nil else { return }
+        guard removeDelegate(of: session) else { return }
         client.closeSession(session)
         markDirty()
     }
 
     /// As `close`, for a client that has gone: see `QueueClient.leaveSession`.
     func leave(_ session: SessionID) {
-        guard delegates.removeValue(forKey: session.number) != nil else { return }
+        guard removeDelegate(of: session) else { return }
         client.leaveSession(session)
         markDirty()
     }
+
+    /// Returns whether the session is to be closed now.
+    private func removeDelegate(of session: SessionID) -> Bool {
+        delegates.removeValue(forKey: session.number) != nil && ownerWatch?.spool?.defersClose(of: session) != true
+    }
+
+    func isOpen(_ session: SessionID) -> Bool { delegates[session.number] != nil }
 
     @inline(__always)
     func markDirty() {
@@ -140,6 +148,10 @@ final class QueueHandle {
     /// Unblocks publishers if the queue has caught up or is gone. Call it when commands may have been answered.
     func unblockPublishers() {
         guard !waiters.isEmpty || !heldConnections.isEmpty, client.canUnblock || client.isGone else { return }
+        releasePublishers()
+    }
+
+    private func releasePublishers() {
         while let connection = heldConnections.popLast() {
             connection.heldInput.overdraft = 0
             connection.releaseReading()
@@ -149,6 +161,12 @@ final class QueueHandle {
         congestedSince = nil
         isStalled = false
         for publisher in unblocked { publisher.unblock(from: self) }
+    }
+
+    func reviewOwner() {
+        guard ownerWatch?.review() == true else { return }
+        for (_, user) in delegates.sorted(by: { $0.key < $1.key }) { user.ownerIsSilent() }
+        releasePublishers()
     }
 
     // MARK: Withdrawing commands
@@ -204,7 +222,9 @@ final class QueueHandle {
         case .positions(let id, let consumer, let offset): delegates[id.number]?.locate(consumer, offset: offset)
         case .creditStatus(let id, let consumer, let through, let isActive):
             delegates[id.number]?.creditStatus(of: consumer, skippedThrough: through, isActive: isActive)
-        case .sessionLost(let id, let loss): delegates.removeValue(forKey: id.number)?.ended(.lost(loss))
+        case .sessionLost(let id, let loss):
+            ownerWatch?.spool?.sessionLost(id)
+            delegates.removeValue(forKey: id.number)?.ended(.lost(loss))
         case .consumerGone(let id, let consumer): delegates[id.number]?.consumerGone(consumer)
         case .status(let request, let ready, let unacknowledged, let consumers):
             countRequests.removeValue(forKey: request)?.answer(

@@ -33,6 +33,7 @@ final class QueueSession: QueueSessionDelegate {
 
     private struct Waiting {
         var sequence: UInt64
+        var isForCommit: Bool
         var answer: (Result) -> Void
     }
 
@@ -81,6 +82,13 @@ final class QueueSession: QueueSessionDelegate {
     /// Sends the publisher's current message to the queue. `tag` is its publish number, or 0 if it needs no confirm.
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
+        if let watch = handle.ownerWatch, watch.isSilent { return publishToSilentNode(body, tag: tag, watch) }
+        send(publisher, body, tag: tag)
+        if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
+    }
+
+    @inline(__always)
+    private func send(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
         if publisher.publish.options.isLinked && round != publisher.linkRound { beginRound(publisher.linkRound) }
         let sequence = handle.publish(id, publisher.publish.options, publisher.head, body, checksKey: true)
         handle.markDirty()
@@ -96,7 +104,32 @@ final class QueueSession: QueueSessionDelegate {
             }
         }
         if body.count >= LargeBodies.minSize { handle.noteUnanswered() }
-        if handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
+    }
+
+    /// Keeps the message for the node's return, and confirms it from a spool, while there is room.
+    @inline(never)
+    private func publishToSilentNode(_ body: UnsafeRawBufferPointer, tag: UInt64, _ watch: OwnerWatch) {
+        let hasRoom = watch.hasRoom
+        guard hasRoom || !mayMissMessages else {
+            watch.missedCount += 1
+            // A channel for each message still adds the commands that open and close its session.
+            if handle.isOverfull { publisher.block(on: handle, size: 0) }
+            guard tag != 0 else { return }
+            return publisher.pace.expectsConfirms
+                ? publisher.refuse(tag...tag, .unavailable) : publisher.confirm(tag...tag, isStored: false)
+        }
+        send(publisher, body, tag: tag)
+        watch.countKeptBytes()
+        if hasRoom && tag != 0 { ownerIsSilent() }
+        if !hasRoom && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
+    }
+
+    /// Whether the queue's node is silent, and the publisher goes on without it if there is no room. One that could not
+    /// be told so waits instead.
+    var mayMissMessages: Bool {
+        handle.ownerWatch?.isSilent == true && publisher.linkRound == nil && publisher.mode != .transactional
+            && (publisher.mode != .confirming || !publisher.pace.expectsConfirms
+                || publisher.refusesForDeletedTransientQueues)
     }
 
     private func beginRound(_ next: LinkRound?) {
@@ -175,7 +208,8 @@ final class QueueSession: QueueSessionDelegate {
     /// lost instead, its channel is closed and `done` is not called.
     func whenCommitted(_ done: @escaping () -> Void) {
         guard let sequence = handle.client.lastUnanswered(id) else { return done() }
-        wait(for: sequence) { _ in done() }
+        wait(for: sequence, isForCommit: true) { _ in done() }
+        if let watch = handle.ownerWatch, watch.isSilent, watch.hasRoom { ownerIsSilent() }
     }
 
     /// Calls `done` when `whenCommitted` has completed for all of the sessions.
@@ -237,10 +271,10 @@ final class QueueSession: QueueSessionDelegate {
         handle.markDirty()
     }
 
-    private func wait(for sequence: UInt64, _ answer: @escaping (Result) -> Void) {
+    private func wait(for sequence: UInt64, isForCommit: Bool = false, _ answer: @escaping (Result) -> Void) {
         guard sequence != 0 else { return answer(.queueGone) }
         precondition(sequence >= waiting.last?.sequence ?? 0, "waiters are answered in order")
-        waiting.append(Waiting(sequence: sequence, answer: answer))
+        waiting.append(Waiting(sequence: sequence, isForCommit: isForCommit, answer: answer))
         handle.markDirty()
     }
 
@@ -314,6 +348,19 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
+
+    /// A link's messages are safe at its source, so it keeps waiting. So does the commit of a settlement.
+    func ownerIsSilent() {
+        guard publisher.linkRound == nil, !publishes.isEmpty || waiting.first?.isForCommit == true else { return }
+        handle.ownerWatch?.whenSpooled(id) { [self] last in
+            guard !channel.hasEnded else { return }
+            for tags in takePublishes(through: last) { publisher.confirm(tags) }
+            while nextConsumer == 1, !hasGets, let first = waiting.first, first.isForCommit, first.sequence <= last {
+                waiting.popFirst()
+                first.answer(.done)
+            }
+        }
+    }
 
     func ended(_ end: SessionEnd) {
         switch end {

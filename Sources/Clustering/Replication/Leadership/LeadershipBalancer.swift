@@ -360,7 +360,9 @@ package final class LeadershipBalancer {
         shard.peerNodes.allSatisfy { shard.reaches($0) && connectivity.advantage(of: $0) >= 0 }
     }
 
-    func isReachedByPeer(_ node: NodeID) -> Bool { connectivity.witnesses(of: node).contains(where: shard.reaches) }
+    package func isReachedByPeer(_ node: NodeID) -> Bool {
+        connectivity.witnesses(of: node).contains(where: shard.reaches)
+    }
 
     func peerLinkDown(_ peer: NodeID) {
         connectivity.forget(peer)

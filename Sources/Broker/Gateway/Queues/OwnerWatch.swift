@@ -1,0 +1,86 @@
+import Logging
+import Primitives
+import QueueClient
+import QuorumQueue
+import Topology
+
+/// Decides when publishers stop waiting for a node-local queue whose node is silent. The queue is kept for much longer,
+/// in case the node is only paused.
+final class OwnerWatch {
+    /// Counted from the suspicion. With the failure timeout and the ticks, that is less than three seconds.
+    private static let silenceLimit = Interval.milliseconds(2_500)
+
+    private unowned let handle: QueueHandle
+    private let owner: NodeID
+    private(set) var isSilent = false
+    /// The messages that were not kept for the queue during the silence.
+    var missedCount: UInt64 = 0
+    /// Set from the first confirm that was needed during a silence until the queue has answered.
+    private(set) var spool: SpoolWriter?
+    private let all: SilentQueues
+    /// This queue's part of `SilentQueues.keptBytes`.
+    private var keptBytes = 0 { didSet { all.keptBytes += keptBytes - oldValue } }
+
+    init(_ handle: QueueHandle, owner: NodeID) {
+        self.handle = handle
+        self.owner = owner
+        all = handle.broker.lease.silentQueues
+    }
+
+    deinit { all.keptBytes -= keptBytes }
+
+    private var broker: GatewayLoop { handle.broker }
+
+    /// Follows the silence and the return of the node, and returns whether publishers have just stopped waiting.
+    func review() -> Bool {
+        if spool?.finish() == true { spool = nil }
+        guard let since = broker.messaging.silentSince[owner] else {
+            (isSilent, keptBytes) = (false, 0)
+            logMissedMessages()
+            return false
+        }
+        // If only this node is cut off, the queue is healthy and must not miss messages.
+        let isDue =
+            broker.now - since >= OwnerWatch.silenceLimit && broker.lease.isHeld
+            && broker.lease.status.unreachedNodes.contains(owner)
+        let wasSilent = isSilent
+        isSilent = isDue && !mustAnswerItself
+        if isSilent { countKeptBytes() }
+        return isSilent && !wasSilent
+    }
+
+    /// Whether the queue could refuse the kept messages, or the cluster cannot spool them yet.
+    private var mustAnswerItself: Bool {
+        let topology = broker.node.topology
+        guard topology.isEnabled(.spools), let record = topology.queue(group: handle.group) else { return true }
+        let arguments = topology.effectiveArguments(of: record)
+        return arguments["overflow"] ?? .string("drop-head") != .string("drop-head")
+            || arguments[WorkQueueKey.groupMaxLength.rawValue] != nil
+    }
+
+    /// Whether another message can be kept. Half of the loop's budget stays free for the publishers of other queues.
+    var hasRoom: Bool { !handle.client.isBlocked && all.keptBytes <= broker.largeBodies.limit / 2 }
+
+    func countKeptBytes() { keptBytes = handle.client.unansweredBytes }
+
+    /// Calls `confirm` with the number of a session's last command that is safe without the queue's node.
+    func whenSpooled(_ session: SessionID, _ confirm: @escaping (_ through: UInt64) -> Void) {
+        if spool == nil { spool = SpoolWriter(handle) }
+        spool?.whenSpooled(session, confirm)
+    }
+
+    private func logMissedMessages() {
+        guard missedCount > 0, let record = broker.node.topology.queue(group: handle.group) else { return }
+        broker.logger.warning(
+            "a node-local queue has missed messages while its node was silent",
+            metadata: [
+                "queue": "\(record.name)", "vhost": "\(record.vhost)", "node": "\(owner)", "missed": "\(missedCount)",
+            ])
+        missedCount = 0
+    }
+}
+
+/// The memory that an event loop uses for all node-local queues on silent nodes.
+final class SilentQueues {
+    fileprivate var keptBytes = 0
+}
