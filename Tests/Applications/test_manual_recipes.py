@@ -1,56 +1,176 @@
 """Runs each recipe of the work queue guide with each of its programs."""
+import re
 import subprocess
 import time
 
 import pytest
-from broker import Management, path
+from broker import Broker, get, path
 from manual import blocks, sections
 from single import BINARY
+from waiting import waiter
 
 RECIPES = sections("work-queues")["Recipes"]
 POLICIES = dict(zip(["order", "fairness", "rate"], blocks(RECIPES, "sh"), strict=True))
 PROGRAMS = dict(zip(["pika", "celery"], blocks(RECIPES, "python"), strict=True))
-# Replaces the programs' work. A job in FAILING fails once.
+# Celery as most applications use it: a countdown passes in the worker, which prefetches several tasks.
+PLAIN_CELERY = PROGRAMS["celery"].replace("(base=DelayedTask)", "").replace("multiplier=1", "multiplier=8")
+JOBS = [f"{customer} {step}" for customer in ("ada", "bob") for step in range(3)]
+TIMEOUT = 90
+wait_for = waiter(TIMEOUT, costly_pause=0.5)
+# Replaces the programs' work. The first attempt of a job in FAULTS evaluates its expression.
 WORK = """
 import sys
-FAILING = {failing}
+FAULTS = {faults}
 def print(job, **_):
-    if job in FAILING:
-        FAILING.remove(job)
-        raise OSError(job)
-    sys.__stdout__.write(job + "\\n")
+    eval(FAULTS.pop(job, "None"))
+    report(job)
+def report(line):
+    sys.__stdout__.write(line + "\\n")
     sys.__stdout__.flush()
+def fail():
+    raise OSError
+def stall(job):
+    report(job)
+    sys.stdin.read()
+def retry_in_full_group(customer):
+    from kombu.exceptions import OperationalError
+    try:
+        for step in range(3, 100):
+            work.apply_async([customer, step], headers={{"customer": customer}}, retry=False)
+    except OperationalError:
+        report(str(step))
+        work.retry()
 """
 
 
+class Guide:
+    """Runs the guide's commands and programs, with the test's cluster and queue names of the test's own."""
+
+    def __init__(self, cluster, name, folder, start):
+        self.cluster, self.name, self.folder, self.start_program = cluster, name, folder, start
+        self.broker = Broker(cluster.options.amqp, cluster.options.http)
+        self.names, self.programs = set(), []
+        self.worker_started = None
+
+    def adapt(self, text):
+        def rename(found):
+            self.names.add(f"{self.name}-{found[0]}")
+            return f"{self.name}-{found[0]}"
+
+        text = text.replace("5672", self.cluster.addresses[0].split(":")[1])
+        return re.sub(r"\b(jobs\.failed|jobs|orders|invoices|reports|shipments)\b", rename, text)
+
+    def run(self, commands):
+        function = f'warren() {{ "{BINARY}" "$@" --node http://{self.cluster.options.http}; }}\n'
+        subprocess.run(["bash", "-ec", function + self.adapt(commands)], check=True)
+
+    def save(self, source, prelude=""):
+        (self.folder / "shop.py").write_text(prelude + self.adapt(source))
+        return self.folder / "shop.py"
+
+    def start(self, *arguments):
+        self.programs.append(self.start_program(*arguments))
+        return self.programs[-1]
+
+    def work(self, source, faults):
+        """Publishes JOBS with this program, and returns its worker."""
+        self.worker_started = time.monotonic()
+        program = self.start(self.save(source, WORK.format(faults=faults)))
+        if source == PROGRAMS["pika"]:
+            return program
+        program.finish(TIMEOUT)
+        self.worker_started = time.monotonic()
+        return self.start("-m", "celery", "--quiet", "--workdir", self.folder, "--app", "shop", "worker",
+                          "--concurrency", 1, "--without-mingle")
+
+    def take(self, queue, count):
+        channel = self.broker.stage
+        return [get(channel, self.adapt(queue), TIMEOUT, auto_ack=True) for _ in range(count)]
+
+    def wait_until(self, queue, **counts):
+        """Waits until the API shows these fields of the queue."""
+        def shown():
+            fields = self.broker.http.get(path("queues", "/", self.adapt(queue)))
+            return {field: fields.get(field) for field in counts}
+
+        wait_for(lambda: shown() == counts, what=f"{counts} in {queue}", describe=shown)
+
+    def close(self):
+        # A running Celery worker would declare its deleted queue again.
+        for program in self.programs:
+            program.stop()
+        self.broker.connection.close()
+        for name in self.names:
+            for kind in ("queues", "exchanges", "policies"):
+                self.broker.http.request("DELETE", path(kind, "/", name))
+
+
 @pytest.fixture
-def queue(cluster, name, recipe):
-    """The name of a queue to which the recipe's policy applies."""
-    command = f'warren() {{ "{BINARY}" "$@" --node http://{cluster.options.http}; }}\n'
-    subprocess.run(["bash", "-c", command + POLICIES[recipe].replace("jobs", name)], check=True)
-    yield name
-    for kind in ("queues", "exchanges", "policies"):
-        Management(cluster.options.http).request("DELETE", path(kind, "/", name))
+def guide(cluster, name, tmp_path, start, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    guide = Guide(cluster, name, tmp_path, start)
+    yield guide
+    guide.close()
+
+
+def with_value(policy, key, value):
+    """Lowers a limit that a test could not reach. A policy without the key stays without it."""
+    return re.sub(rf'"{key}": \d+', f'"{key}": {value}', policy)
+
+
+def lines(program, count):
+    return [program.line() for _ in range(count)]
+
+
+def of(customer, jobs):
+    return [job for job in jobs if job.startswith(customer)]
 
 
 @pytest.mark.parametrize("client, recipe", [
     pytest.param(client, recipe, marks=[pytest.mark.long] if client == "celery" and recipe != "order" else [])
     for client in PROGRAMS for recipe in POLICIES])
-def test_a_recipe_has_its_effect(queue, start, cluster, tmp_path, client, recipe):
-    source = PROGRAMS[client].replace("5672", cluster.addresses[0].split(":")[1]).replace("jobs", queue)
-    (tmp_path / "shop.py").write_text(WORK.format(failing=["ada 0"] if recipe == "order" else []) + source)
-    began = time.monotonic()
-    worker = start(tmp_path / "shop.py")
-    if client == "celery":
-        worker.finish()
-        began = time.monotonic()
-        worker = start("-m", "celery", "--quiet", "--workdir", tmp_path, "--app", "shop", "worker",
-                       "--concurrency", 1, "--without-mingle")
-    done = [worker.line() for _ in range(6)]
+def test_a_recipe_has_its_effect(guide, client, recipe):
+    guide.run(POLICIES[recipe])
+    worker = guide.work(PROGRAMS[client], {"ada 0": "fail()"} if recipe == "order" else {})
+    done = lines(worker, 6)
     for customer in ("ada", "bob"):
-        assert [job for job in done if job.startswith(customer)] == [f"{customer} {step}" for step in range(3)]
+        assert of(customer, done) == of(customer, JOBS)
     if recipe == "rate":
         # Five spacings of 200 ms, of which a late delivery may shorten one.
-        assert time.monotonic() - began >= 0.8
+        assert time.monotonic() - guide.worker_started >= 0.8
     else:
         assert done.index("bob 0") < done.index("ada 1")
+
+
+def test_a_celery_retry_goes_to_the_end_of_its_ordered_group(guide):
+    guide.run(POLICIES["order"])
+    done = lines(guide.work(PROGRAMS["celery"], {"ada 0": "work.retry(countdown=0.1)"}), 6)
+    assert of("ada", done) == ["ada 1", "ada 2", "ada 0"]
+    assert of("bob", done) == of("bob", JOBS)
+
+
+def test_a_celery_retry_that_a_full_group_refuses_can_be_redriven(guide):
+    guide.run(with_value(POLICIES["fairness"], "group-max-length", 5))
+    worker = guide.work(PLAIN_CELERY, {"ada 0": "retry_in_full_group('ada')"})
+    refused_step = int(worker.line())
+    others = [f"ada {step}" for step in range(1, refused_step)] + of("bob", JOBS)
+    assert sorted(lines(worker, len(others))) == sorted(others)
+    guide.wait_until("jobs", messages=0)
+    guide.wait_until("jobs.failed", messages=1)
+    [redrive] = re.findall(r"`(warren queue redrive .*?)`", RECIPES)
+    guide.run(redrive)
+    assert worker.line() == "ada 0"
+
+
+@pytest.mark.parametrize("recipe, source, waiting", [
+    *(pytest.param(recipe, PROGRAMS["celery"], "messages_delayed", id=recipe) for recipe in POLICIES),
+    pytest.param("rate", PLAIN_CELERY, "messages_unacknowledged", id="rate-plain")])
+def test_other_jobs_run_while_celery_retries_wait(guide, recipe, source, waiting):
+    guide.run(POLICIES[recipe])
+    # These four wait for Celery's default countdown of three minutes.
+    worker = guide.work(source, dict.fromkeys(JOBS[:4], "work.retry()"))
+    assert lines(worker, 2) == JOBS[4:]
+    guide.wait_until("jobs", messages_ready=0, **{waiting: 4})
+    guide.start(guide.folder / "shop.py").finish(TIMEOUT)
+    guide.wait_until("jobs", messages_ready=0, **{waiting: 4})
+    assert sorted(lines(worker, 6)) == JOBS
