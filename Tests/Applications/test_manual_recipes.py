@@ -4,7 +4,7 @@ import subprocess
 import time
 
 import pytest
-from broker import Broker, get, path
+from broker import Broker, bodies, get, path
 from manual import blocks, sections
 from single import BINARY
 from waiting import waiter
@@ -140,6 +140,15 @@ def test_a_recipe_has_its_effect(guide, client, recipe):
         assert time.monotonic() - guide.worker_started >= 0.8
     else:
         assert done.index("bob 0") < done.index("ada 1")
+
+
+@pytest.mark.parametrize("recipe", POLICIES)
+def test_a_stalled_worker_loses_its_job(guide, recipe):
+    guide.run(with_value(POLICIES[recipe], "consumer-timeout", 500))
+    worker = guide.work(PROGRAMS["pika"], {"ada 0": "stall(job)"})
+    assert worker.line() == "ada 0"
+    assert sorted(body.decode() for body in bodies(guide.take("jobs", 6))) == JOBS
+    assert worker.process.poll() is None
 
 
 def test_a_celery_retry_goes_to_the_end_of_its_ordered_group(guide):
