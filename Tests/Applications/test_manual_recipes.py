@@ -41,6 +41,22 @@ def retry_in_full_group(customer):
         report(str(step))
         work.retry()
 """
+# The commands and the program of each recipe against duplicates.
+DUPLICATES = sections("work-queues")["Recipes against duplicates"]
+PIPELINE, RECURRING, OUTBOX = zip(blocks(DUPLICATES, "sh"), blocks(DUPLICATES, "python"), strict=True)
+# Reports each confirmed publish, and kills the program right after the one with the body CRASH.
+PUBLISHES = """
+import os, signal
+from pika.adapters.blocking_connection import BlockingChannel
+CRASH = {crash!r}
+def publish(channel, exchange, key, body, *arguments, publish=BlockingChannel.basic_publish, **options):
+    publish(channel, exchange, key, body, *arguments, **options)
+    text = body if isinstance(body, str) else body.decode()
+    print(text, flush=True)
+    if text == CRASH:
+        os.kill(os.getpid(), signal.SIGKILL)
+BlockingChannel.basic_publish = publish
+"""
 
 
 class Guide:
@@ -183,3 +199,52 @@ def test_other_jobs_run_while_celery_retries_wait(guide, recipe, source, waiting
     guide.start(guide.folder / "shop.py").finish(TIMEOUT)
     guide.wait_until("jobs", messages_ready=0, **{waiting: 4})
     assert sorted(lines(worker, 6)) == JOBS
+
+
+def test_a_pipeline_stores_one_result_of_a_job_that_ran_twice(guide):
+    commands, source = PIPELINE
+    guide.run(commands)
+    guide.broker.publish(guide.adapt("orders"), b"tea", message_id="1")
+    crashing = guide.start(guide.save(source, PUBLISHES.format(crash="invoice for tea")))
+    assert lines(crashing, 2) == ["invoice for tea", ""]
+    # From here on, only cache-ttl holds the key.
+    assert bodies(guide.take("invoices", 1)) == [b"invoice for tea"]
+
+    worker = guide.start(guide.save(source, PUBLISHES.format(crash=None)))
+    assert worker.line() == "invoice for tea"
+    guide.broker.publish(guide.adapt("orders"), b"jam", message_id="2")
+    assert bodies(guide.take("invoices", 1)) == [b"invoice for jam"]
+    guide.wait_until("orders", messages=0)
+
+
+def test_several_schedulers_create_one_job_for_each_period(guide):
+    commands, source = RECURRING
+    guide.run(commands)
+
+    def schedule(hour, minute, schedulers):
+        clock = f"import time\ntime.time = lambda: {hour * 3600 + minute * 60}\n"
+        program = guide.save(source, PUBLISHES.format(crash=None) + clock)
+        for scheduler in [guide.start(program) for _ in range(schedulers)]:
+            assert scheduler.finish(TIMEOUT) == [f"report {hour}"]
+
+    schedule(500_000, 0, schedulers=3)
+    # From here on, only cache-ttl holds the key.
+    assert bodies(guide.take("reports", 1)) == [b"report 500000"]
+    schedule(500_000, 59, schedulers=1)
+    schedule(500_001, 0, schedulers=2)
+    assert bodies(guide.take("reports", 1)) == [b"report 500001"]
+    assert guide.broker.count(guide.adapt("reports")) == 0
+
+
+def test_an_outbox_row_that_was_sent_twice_is_stored_once(guide):
+    commands, source = OUTBOX
+    guide.run(commands)
+    crashing = guide.start(guide.save(source, PUBLISHES.format(crash="ship jam")), "tea", "jam", "oil")
+    assert lines(crashing, 3) == ["ship tea", "ship jam", ""]
+    assert bodies(guide.take("shipments", 2)) == [b"ship tea", b"ship jam"]
+
+    program = guide.save(source, PUBLISHES.format(crash=None))
+    assert guide.start(program).finish(TIMEOUT) == ["ship jam", "ship oil"]
+    # The table is empty now, and its next row must still get a new number.
+    assert guide.start(program, "rye").finish(TIMEOUT) == ["ship rye"]
+    assert bodies(guide.take("shipments", 2)) == [b"ship oil", b"ship rye"]
