@@ -106,7 +106,7 @@ import Topology
         }
         // The one that was cut off finds its leader when it is back.
         nodes.cut = []
-        nodes[1].nodeStalled(now: nodes.now)
+        nodes[1].nodeStalled(for: .seconds(5), now: nodes.now)
         #expect(nodes[1].campaigns.leaderlessGroups == 1)
         nodes.heal(NodeID(1))
         nodes.advance(milliseconds: 500)

@@ -134,10 +134,14 @@ extension Shard {
         }
     }
 
-    /// Steps down in all groups with other voters, because this node was paused long enough to have been replaced.
-    package func nodeStalled(now: Instant) {
+    /// Steps down in all groups with other voters if this node was paused long enough to have been replaced.
+    ///
+    /// After a shorter pause, as under a CPU quota, the peers have often not suspected it. If they have, their new
+    /// terms depose it.
+    package func nodeStalled(for time: Interval, now: Instant) {
         self.now = now
-        workers.enqueue(.nodeStalled)
+        guard time >= configuration.failureTimeout * 2 else { return }
+        workers.enqueue(.nodeStalled(time))
         idle.broadcast(.stalled)
     }
 

@@ -205,7 +205,7 @@ extension ReplicationNode: PeerLinksDelegate {
                 delegate?.observe(.nodeDown(node))
             case .stalled(let time):
                 shard.journal.note(.stoodStill(time), at: .now)
-                shard.nodeStalled(now: .now)
+                shard.nodeStalled(for: time, now: .now)
             }
         }
         setNeedsFlush()

@@ -42,7 +42,7 @@ enum WorkerInput: Sendable {
     case nodeUp(NodeID, Incarnation)
     case nodeSuspected(NodeID, hasEnded: Bool)
     case nodeEnded(NodeID)
-    case nodeStalled
+    case nodeStalled(Interval)
     /// The acknowledgements of a peer's earlier process no longer count.
     case peerDistrusted(NodeID)
     case suspendVoting

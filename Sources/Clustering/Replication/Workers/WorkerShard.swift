@@ -73,7 +73,7 @@ package final class WorkerShard {
         case .nodeUp(let peer, let incarnation): shard.nodeUp(peer, incarnation, now: now)
         case .nodeSuspected(let peer, let hasEnded): shard.nodeSuspected(peer, hasEnded: hasEnded, now: now)
         case .nodeEnded(let peer): shard.nodeEnded(peer)
-        case .nodeStalled: shard.nodeStalled(now: now)
+        case .nodeStalled(let time): shard.nodeStalled(for: time, now: now)
         case .peerDistrusted(let peer): shard.distrust(peer)
         case .suspendVoting: shard.rollbacks.suspendVoting(now: now)
         case .handOver: shard.balancer.handOver(now: now)

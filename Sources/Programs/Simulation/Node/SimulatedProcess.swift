@@ -403,7 +403,7 @@ final class SimulatedProcess {
             broker.handle(.nodeDown(peer))
         case .stalled(let time):
             simulation.trace.note(node, "stalled", time.nanoseconds, 0)
-            shard.nodeStalled(now: now)
+            shard.nodeStalled(for: time, now: now)
         }
     }
 

@@ -62,7 +62,7 @@ import Topology
     }
 
     @Test func aStalledLeaderStepsDownBeforeItTakesACommand() {
-        nodes[2].nodeStalled(now: nodes.now)
+        nodes[2].nodeStalled(for: .seconds(5), now: nodes.now)
         #expect(nodes.server(of: last) == 2)
         let client = ToyClient(last, nodes)
         client.publish("x")

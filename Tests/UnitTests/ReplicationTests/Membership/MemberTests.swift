@@ -199,7 +199,7 @@ import Topology
         nodes.stalled.insert(MemberTests.lost)
         nodes.heal(MemberTests.lost)
         nodes.advance(milliseconds: 1_000)
-        nodes[1].nodeStalled(now: nodes.now)
+        nodes[1].nodeStalled(for: .seconds(5), now: nodes.now)
         nodes.advance(milliseconds: 3_000)
         let leaderless = groups.filter { group in
             ![1, 3].contains { nodes[$0].replicaState(of: group)?.isServing ?? false }
