@@ -247,14 +247,16 @@ def test_messages_that_were_confirmed_for_a_silent_node_outlast_the_publishers_n
         assert received[-3:] == bodies
 
 
-def test_a_queue_on_a_paused_node_still_refuses_what_exceeds_its_limit(cluster):
+@pytest.mark.parametrize("arguments", [
+    {"x-max-length": 1, "x-overflow": "reject-publish"},
+    {"x-message-deduplication": True, "x-deduplication-action": "replace", "x-cache-size": 1}])
+def test_a_queue_on_a_paused_node_still_refuses_what_exceeds_its_limit(cluster, arguments):
     with connect(2) as subscriber, connect(1) as publisher:
-        arguments = {"x-max-length": 1, "x-overflow": "reject-publish"}
         own = subscriber.channel().queue_declare("", exclusive=True, arguments=arguments).method.queue
         channel = confirming(publisher)
-        channel.basic_publish("", own, b"fits")
+        channel.basic_publish("", own, b"fits", pika.BasicProperties(headers={"x-deduplication-header": "a"}))
         with paused(2, at_most=4), pytest.raises(pika.exceptions.NackError):
-            channel.basic_publish("", own, b"exceeds")
+            channel.basic_publish("", own, b"exceeds", pika.BasicProperties(headers={"x-deduplication-header": "b"}))
 
 
 @contextlib.contextmanager

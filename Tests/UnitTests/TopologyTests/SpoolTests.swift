@@ -38,6 +38,13 @@ import Topology
         #expect(try harness.restored().spools.orphans(of: id.queue) == [id])
     }
 
+    @Test func aSnapshotAnswersOnlyForThePiecesThatItHas() {
+        let commands: [TopologyCommand] = [
+            .appendToSpool(id, offset: 0, Bytes("ab")), .appendToSpool(id, offset: 2, Bytes("c")),
+        ]
+        #expect(harness.topology.answers(to: commands) == [.done, .stale])
+    }
+
     @Test mutating func aSpoolEndsWithItsQueue() {
         harness.apply(.deleteQueue(vhost: "/", name: "q", expected: nil))
         #expect(harness.apply(.appendToSpool(id, offset: 0, Bytes("ab"))) == .stale)

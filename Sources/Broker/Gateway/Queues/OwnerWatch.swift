@@ -14,7 +14,7 @@ final class OwnerWatch {
     private let owner: NodeID
     private(set) var isSilent = false
     /// The messages that were not kept for the queue during the silence.
-    var missedCount: UInt64 = 0
+    private var missedCount: UInt64 = 0
     /// Set from the first confirm that was needed during a silence until the queue has answered.
     private(set) var spool: SpoolWriter?
     private let all: SilentQueues
@@ -36,7 +36,8 @@ final class OwnerWatch {
         if spool?.finish() == true { spool = nil }
         guard let since = broker.messaging.silentSince[owner] else {
             (isSilent, keptBytes) = (false, 0)
-            logMissedMessages()
+            if missedCount > 0 { log("a node-local queue has missed messages while its node was silent") }
+            missedCount = 0
             return false
         }
         // If only this node is cut off, the queue is healthy and must not miss messages.
@@ -49,13 +50,14 @@ final class OwnerWatch {
         return isSilent && !wasSilent
     }
 
-    /// Whether the queue could refuse the kept messages, or the cluster cannot spool them yet.
+    /// Whether the queue could refuse the kept messages, replace newer ones by them, or close their sessions early.
     private var mustAnswerItself: Bool {
         let topology = broker.node.topology
         guard topology.isEnabled(.spools), let record = topology.queue(group: handle.group) else { return true }
         let arguments = topology.effectiveArguments(of: record)
         return arguments["overflow"] ?? .string("drop-head") != .string("drop-head")
             || arguments[WorkQueueKey.groupMaxLength.rawValue] != nil
+            || arguments["consumer-disconnected-timeout"] != nil || topology.deduplication(of: record).replaces
     }
 
     /// Whether another message can be kept. Half of the loop's budget stays free for the publishers of other queues.
@@ -69,14 +71,18 @@ final class OwnerWatch {
         spool?.whenSpooled(session, confirm)
     }
 
-    private func logMissedMessages() {
-        guard missedCount > 0, let record = broker.node.topology.queue(group: handle.group) else { return }
+    func noteMissedMessage() {
+        missedCount += 1
+        if missedCount == 1 { log("a node-local queue begins to miss messages, because its node is silent") }
+    }
+
+    private func log(_ message: Logger.Message) {
+        guard let record = broker.node.topology.queue(group: handle.group) else { return }
         broker.logger.warning(
-            "a node-local queue has missed messages while its node was silent",
+            message,
             metadata: [
                 "queue": "\(record.name)", "vhost": "\(record.vhost)", "node": "\(owner)", "missed": "\(missedCount)",
             ])
-        missedCount = 0
     }
 }
 

@@ -7,18 +7,31 @@ import Topology
 /// confirmed: the queue then gets them even if this node crashes. The queue client still delivers them as usual, after
 /// which the spool is removed.
 final class SpoolWriter {
+    /// One queue leaves room for others.
+    private static let lengthLimit = Spools.byteLimit / 8 * 5
+    /// No request to the metadata is under way for this long.
+    private static let requestLifetime = Interval.seconds(60)
+
+    private struct Confirmed {
+        var through: UInt64
+        var isClosed = false
+    }
+
     private unowned let handle: QueueHandle
     private let id: SpoolID
     private var length = 0
     /// The queue client's first batch that is not in the spool, or on its way there.
     private var nextBatch: UInt64 = 0
     private var isWriting = false
-    /// Set if the metadata has refused a piece. Later messages wait for the queue's own answer.
+    /// Set if the metadata has no room. Later messages wait for the queue's own answer.
     private var isRefused = false
     private var waiting: [SessionID: (_ through: UInt64) -> Void] = [:]
-    /// The sessions whose messages were confirmed from the spool, and whether their users have closed them.
-    private var confirmed: [SessionID: Bool] = [:]
-    private var hasLostSession = false
+    /// The sessions whose messages were confirmed from the spool.
+    private var confirmed: [SessionID: Confirmed] = [:]
+    /// Whether the queue has stored every confirmed message that it has answered.
+    private var isDelivered = true
+    /// Whether a request for the first piece has timed out, and could create the spool again after its end.
+    private var mayReappear = false
 
     init(_ handle: QueueHandle) {
         self.handle = handle
@@ -46,11 +59,14 @@ final class SpoolWriter {
         waiting = [:]
         guard !round.isEmpty else { return isWriting = false }
         let bytes = SpooledBatches.encode(handle.client.unansweredBatches(from: nextBatch))
-        nextBatch = handle.client.openBatch
         handle.markDirty()
+        guard length + bytes.count <= SpoolWriter.lengthLimit,
+            handle.broker.node.topology.spools.hasRoom(for: bytes.count)
+        else { return giveUp() }
+        nextBatch = handle.client.openBatch
         write(bytes) { [self] in
             for (session, last, confirm) in round where handle.isOpen(session) {
-                confirmed[session] = false
+                confirmed[session] = Confirmed(through: last)
                 confirm(last)
             }
             beginRound()
@@ -61,6 +77,7 @@ final class SpoolWriter {
         guard !bytes.isEmpty else { return done() }
         let piece = bytes[0..<min(bytes.count, Spools.pieceLimit)]
         handle.broker.node.propose(.appendToSpool(id, offset: UInt32(length), piece)) { [self, handle] result in
+            if case .failure = result, length == 0 { mayReappear = true }
             switch result {
             case .success(.done):
                 length += piece.count
@@ -69,11 +86,13 @@ final class SpoolWriter {
                 handle.broker.node.schedule(after: .milliseconds(100)) { [self] in
                     withExtendedLifetime(handle) { write(bytes, then: done) }
                 }
-            case .success, .failure: (isRefused, isWriting, waiting) = (true, false, [:])
+            case .success, .failure: giveUp()
             }
             handle.reviewOwner()
         }
     }
+
+    private func giveUp() { (isRefused, isWriting, waiting) = (true, false, [:]) }
 
     private var isAnswered: Bool {
         handle.client.isGone || nextBatch == 0 || handle.client.isAnswered(batch: nextBatch - 1)
@@ -82,21 +101,28 @@ final class SpoolWriter {
     /// Returns whether a session must stay open for now. The queue client could not tell a session that its own
     /// command has closed from one that the queue has closed without its messages.
     func defersClose(of session: SessionID) -> Bool {
-        guard confirmed[session] != nil else { return false }
-        confirmed[session] = true
-        return true
+        confirmed[session]?.isClosed = true
+        return confirmed[session] != nil
     }
 
     func sessionLost(_ session: SessionID) {
-        if confirmed.removeValue(forKey: session) != nil { hasLostSession = true }
+        if confirmed.removeValue(forKey: session) != nil { isDelivered = false }
+    }
+
+    /// A policy that was set during the silence can make the queue refuse a confirmed message.
+    func rejected(_ sequence: UInt64, of session: SessionID) {
+        if sequence <= confirmed[session]?.through ?? 0 { isDelivered = false }
     }
 
     /// Ends the spool once the queue has answered for all of it, and returns whether it did.
     func finish() -> Bool {
         guard !isWriting, isAnswered else { return false }
-        for session in confirmed.filter(\.value).keys.sorted() { handle.client.leaveSession(session) }
+        for session in confirmed.filter(\.value.isClosed).keys.sorted() { handle.client.leaveSession(session) }
         handle.markDirty()
-        if nextBatch != 0 { handle.broker.cleanUp(.endSpool(id, isDelivered: !hasLostSession)) }
+        guard nextBatch != 0 else { return true }
+        let (broker, end) = (handle.broker, TopologyCommand.endSpool(id, isDelivered: isDelivered))
+        broker.cleanUp(end)
+        if mayReappear { broker.node.schedule(after: SpoolWriter.requestLifetime) { broker.cleanUp(end) } }
         return true
     }
 }

@@ -65,6 +65,12 @@ package struct Spools: Sendable {
     package var isEmpty: Bool { byQueue.isEmpty }
     package var queues: [GroupID] { byQueue.keys.sorted() }
 
+    package func hasRoom(for count: Int) -> Bool {
+        size + count + (1 + (count - 1) / Spools.pieceLimit) * Spools.pieceOverhead <= Spools.byteLimit
+    }
+
+    func contains(_ piece: Bytes, at offset: Int, in id: SpoolID) -> Bool { self[id]?.pieces[offset] == piece }
+
     package func orphans(of queue: GroupID) -> [SpoolID] {
         byQueue[queue]?.filter(\.value.isOrphan).keys.sorted() ?? []
     }
@@ -94,9 +100,9 @@ package struct Spools: Sendable {
 
     mutating func append(_ piece: Bytes, at offset: Int, to id: SpoolID) -> TopologyOutcome {
         var spool = self[id] ?? Spool()
-        if spool.pieces[offset] == piece { return .done }
+        if contains(piece, at: offset, in: id) { return .done }
         guard offset == spool.length, !piece.isEmpty, !spool.isOrphan else { return .stale }
-        guard size + piece.count + Spools.pieceOverhead <= Spools.byteLimit else { return .invalid("spools are full") }
+        guard hasRoom(for: piece.count) else { return .invalid("spools are full") }
         spool.pieces[offset] = piece
         spool.length += piece.count
         self[id] = spool
