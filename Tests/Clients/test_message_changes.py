@@ -230,13 +230,27 @@ def test_a_redrive_restores_the_address_and_makes_no_copy(channel, declare, name
     assert (count(channel, audit), listed(letters)) == (1, [])
 
 
-def test_a_second_death_after_a_redrive_is_no_cycle(channel, declare):
+def test_a_second_death_after_a_redrive_or_a_move_is_no_cycle(channel, declare):
     letters = declare()
-    declare(1, message_ttl=1, **into(declare(message_ttl=1, **into(letters))))
+    first = declare(1, message_ttl=1, **into(declare(message_ttl=1, **into(letters))))
     wait_for(lambda: listed(letters))
-    assert do("move", letters, to_origin=True)["messages"] == 1
-    [letter] = wait_for(lambda: listed(letters))
-    assert [death["count"] for death in letter["properties"]["headers"]["x-death"]] == [2, 2]
+    for goal, counts in [({"to_origin": True}, [2, 1]), ({"destination": first}, [3, 2])]:
+        assert do("move", letters, **goal)["messages"] == 1
+        [letter] = wait_for(lambda: listed(letters))
+        assert [death["count"] for death in letter["properties"]["headers"]["x-death"]] == counts
+
+
+def test_a_redrive_does_not_pass_through_the_delay_queue_before_a_fanout(channel, declare):
+    letters, billing = declare(), declare()
+    mail = declare(**into(letters))
+    channel.exchange_declare(mail, "fanout", auto_delete=True)
+    for subscriber in (billing, mail):
+        channel.queue_bind(subscriber, mail)
+    declare(1, message_ttl=1, dead_letter_exchange=mail)
+    wait_for(lambda: count(channel, mail) and count(channel, billing))
+    reject(channel, mail, letters)
+    assert do("move", letters, to_origin=True, origin=mail)["messages"] == 1
+    assert (count(channel, mail), count(channel, billing)) == (1, 1)
 
 
 def test_a_redrive_skips_forged_missing_and_forbidden_origins(channel, declare, user):

@@ -18,7 +18,9 @@ import Testing
         var properties = BasicProperties()
         properties.messageID = "m1"
         properties.type = "order"
-        properties.headers = FieldTable([.init("body", .int32(7)), .init("x-tenant", .string("acme"))])
+        properties.headers = FieldTable([
+            .init("body", .int32(7)), .init("x-tenant", .string("acme")), .init("customer", .string("42")),
+        ])
         let plain = envelope(Bytes("two crates"), properties, .amqp091)
         let sections = try plain.withUnsafeBytes { bytes in
             var writer = ByteWriter()
@@ -39,7 +41,7 @@ import Testing
         "m.body = 'two crates'", "message.body LIKE '%crate_'", "body = 7", "[x-tenant] = 'acme'", "exchange IS NULL",
         "m.exchange = 'shop'", "m.routing_key LIKE 'order.%'", "p.message_id = 'm1'", "m.type = 'order'",
         "h.priority = 4", "m.delivery_count = 2", "UTC() - m.published_at = 5", "p.subject IS NULL",
-        "('acme') = [x-tenant]", "1 = 1",
+        "('acme') = [x-tenant]", "1 = 1", "body = '7'", "customer = 42", "customer IN (7, 42)", "customer > 41.5",
     ])
     func aFilterReadsBothFormats(_ filter: String) throws {
         for order in try orders() {
@@ -47,6 +49,28 @@ import Testing
             #expect(try !matches(order, filter: "NOT (\(filter))"))
             #expect(try !matches(order, filter: filter, text: "acme"))
         }
+    }
+
+    @Test(arguments: ["[x-tenant] = 42", "[x-tenant] IN (1, 2)", "body = TRUE", "body < 'many'"])
+    func otherKindsAreNeitherEqualNorUnequal(_ filter: String) throws {
+        for order in try orders() {
+            #expect(try !matches(order, filter: filter))
+            #expect(try !matches(order, filter: "NOT (\(filter))"))
+        }
+    }
+
+    @Test(arguments: [
+        (["mail rejected", "wait expired"], "mail"), (["wait expired", "mail delivery_limit"], "mail"),
+        (["second maxlen", "first expired"], "second"),
+    ])
+    func aLettersOriginIsWhereItFailedLast(deaths: [String], origin: String) throws {
+        var properties = BasicProperties()
+        let entries = deaths.map { $0.split(separator: " ").map(String.init) }.map {
+            FieldValue.table(FieldTable([.init("queue", .string($0[0])), .init("reason", .string($0[1]))]))
+        }
+        properties.headers = FieldTable([.init("x-death", .array(entries))])
+        let found = try envelope(Bytes(), properties, .amqp091).withUnsafeBytes { try MessageView($0).origin.queue }
+        #expect(found == origin)
     }
 
     @Test(arguments: ["<> 'acme'", "NOT LIKE 'a%'", "NOT IN ('a')", "IS NOT NULL", "+ 1 > 5"])

@@ -120,8 +120,9 @@ package struct MessageScan: Sendable {
         guard search.matches(view, publishedAt: message.publishedAt, deliveryCount: failures, now: now) else {
             return false
         }
-        message.origin = view.firstDeathQueue
-        message.reason = message.history.death?.name ?? view.firstDeathReason
+        let origin = view.origin
+        message.origin = origin.queue
+        message.reason = message.history.death?.name ?? origin.reason
         func holds(_ wanted: String?, _ actual: String?) -> Bool {
             wanted?.utf8.elementsEqual((actual ?? "").utf8) ?? true
         }

@@ -53,6 +53,17 @@ enum FilterValue: Sendable {
         }
     }
 
+    /// A number, or the one that a decimal text spells; otherwise unknown.
+    var asNumber: FilterValue {
+        guard approximation == nil else { return self }
+        let spelt: FilterValue? = withBytes { bytes in
+            guard bytes.count <= 64, bytes.allSatisfy({ "0123456789+-.eE".utf8.contains($0) }) else { return nil }
+            let text = String(decoding: bytes, as: UTF8.self)
+            return Int128(text).map { .integer($0) } ?? Double(text).map { FilterValue(finite: $0) }
+        }
+        return spelt ?? .unknown
+    }
+
     /// Calls `body` with the bytes of a text or a binary. Returns nil for any other value.
     func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result?) -> Result? {
         switch self {

@@ -44,8 +44,11 @@ indirect enum SQLExpression: Sendable {
 
         func compare(_ comparison: Comparison, _ left: FilterValue, _ right: SQLExpression) -> FilterValue {
             let right = evaluate(right)
-            guard context.dialect == .jms else { return comparison.apply(left, right) }
-            return context.charge(comparing: left, right) ? comparison.applyStrictly(left, right) : .unknown
+            switch context.dialect {
+            case .amqp: return comparison.apply(left, right)
+            case .browsing: return comparison.applyToStored(left, right)
+            case .jms: return context.charge(comparing: left, right) ? comparison.applyStrictly(left, right) : .unknown
+            }
         }
 
         switch self {
@@ -71,8 +74,13 @@ indirect enum SQLExpression: Sendable {
         case .isIn(let operand, let list):
             let value = evaluate(operand)
             guard !value.isUnknown else { return .unknown }
-            if list.contains(where: { compare(.equal, value, $0).truth == true }) { return .boolean(true) }
-            return context.isExhausted ? .unknown : .boolean(false)
+            var isUnknown = false
+            for item in list {
+                let isEqual = compare(.equal, value, item).truth
+                if isEqual == true { return .boolean(true) }
+                if isEqual == nil && context.dialect == .browsing { isUnknown = true }
+            }
+            return context.isExhausted || isUnknown ? .unknown : .boolean(false)
         case .isLike(let operand, let pattern): return FilterValue(truth: context.match(evaluate(operand), pattern))
         case .isNull(let operand):
             let isNull = evaluate(operand).isUnknown
@@ -93,6 +101,13 @@ extension SQLExpression.Comparison {
         case .greater: return .boolean(left.order(right) == 1)
         case .greaterOrEqual: return .boolean((left.order(right) ?? -1) >= 0)
         }
+    }
+
+    /// Headers hold numbers as text or as numbers, depending on the client, so those are compared by value. Any other
+    /// comparison of different kinds is unknown, so that a negation selects no message by mistake.
+    fileprivate func applyToStored(_ left: FilterValue, _ right: FilterValue) -> FilterValue {
+        if left.approximation != nil || right.approximation != nil { return apply(left.asNumber, right.asNumber) }
+        return (left.truth == nil) == (right.truth == nil) ? apply(left, right) : .unknown
     }
 
     /// In JMS, every comparison of different kinds is false, and only numbers have an order.

@@ -4,9 +4,18 @@ import Primitives
 
 // Single fields of a message in either format. They are read in place, because a search visits millions of messages.
 extension MessageView {
-    /// The queue in which the message first became a dead letter.
-    package var firstDeathQueue: String? { name(inHeader: "x-first-death-queue") }
-    package var firstDeathReason: String? { name(inHeader: "x-first-death-reason") }
+    /// Where a dead letter has failed, and why: its newest death that a consumer caused, or else its newest. Earlier
+    /// ones may be those of a delay queue, whose exchange has also reached queues that handled the message.
+    package var origin: (queue: String?, reason: String?) {
+        guard case .array(let entries)? = header("x-death")?.decoded else {
+            return (name(inHeader: "x-first-death-queue"), name(inHeader: "x-first-death-reason"))
+        }
+        // A publisher may have written the entries behind the broker's own.
+        let known = entries.prefix(deaths > 0 ? deaths : entries.count).compactMap(\.table)
+        let death = known.first { ["rejected", "delivery_limit"].contains($0["reason"]?.text) } ?? known.first
+        func text(_ field: String) -> String? { death?[field]?.text.flatMap { 1...255 ~= $0.utf8.count ? $0 : nil } }
+        return (text("queue"), text("reason"))
+    }
 
     var priorityValue: AMQP10Value? { (try? PropertyFields(properties))?.priority.map { .ubyte($0) } }
 
