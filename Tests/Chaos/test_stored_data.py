@@ -12,7 +12,7 @@ import pytest
 
 from cluster_state import log_of
 from data_directories import directory
-from local_cluster import CLUSTER, NODES, OFFSET, ask, run, wait_for
+from local_cluster import CLUSTER, NODES, OFFSET, ask, exchange, run, wait_for
 from machine import FAKETIME, wrong_clock
 
 STORED = pathlib.Path(__file__).with_name("stored")
@@ -76,3 +76,6 @@ def test_stored_data_open_whole(alone, release, then):
         assert sorted(message["body"] for message in there[queue]) == sorted(bodies), queue
     for node in ask("nodes"):
         assert not node.get("set_aside") and "rejoins" not in log_of(node["id"])
+    # A declaration still means what it did in that release.
+    assert exchange(1, "queues/%2F/twin", b'{"durable": true}', "PUT")[0] == 201
+    wait_for(lambda: ask("queues/%2F/twin").get("delivery_limit") == 20, what="the defaults of a quorum queue")

@@ -70,3 +70,26 @@ def test_whoever_asks_for_a_quorum_queue_gets_its_defaults_and_definitions_keep_
     channel.queue_declare("by-node", durable=True)
     expected["by-node"] = "quorum"
     assert {name: defaults(channel, name) for name in expected} == expected
+
+
+def test_writing_a_virtual_host_back_changes_no_default(start):
+    node = start()
+    before = node.get("definitions")[1]
+    assert node.put("vhosts/%2F", node.get("vhosts/%2F")[1])[0] == 204
+    assert node.get("definitions")[1] == before
+    channel = node.connect().channel()
+    channel.queue_declare("untyped", durable=True)
+    assert defaults(channel, "untyped") == "classic" and node.get("queues/%2F/untyped")[1]["classic_defaults"]
+
+
+def test_a_queue_names_the_settings_that_it_ignores(start):
+    node = start("consumer_timeout=2000")
+    for name, scope, definition in [
+            ("durable", "quorum_queues", {"delivery-limit": 5}), ("temporary", "classic_queues", {"max-length": 10})]:
+        assert node.put(f"policies/%2F/{name}", {"pattern": "", "apply-to": scope, "definition": definition})[0] == 201
+    channel = node.connect().channel()
+    channel.queue_declare("untyped", durable=True)
+    channel.queue_declare("quorum", durable=True, arguments=QUORUM)
+    policy, timeout = node.get("queues/%2F/untyped")[1]["warnings"]
+    assert "'durable'" in policy and "'temporary'" in policy and "consumer_timeout" in timeout
+    assert "warnings" not in node.get("queues/%2F/quorum")[1]

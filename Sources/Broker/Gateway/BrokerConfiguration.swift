@@ -30,7 +30,11 @@ package struct BrokerConfiguration: Sendable {
     /// Largest message body, in bytes; a larger one closes its channel with 406.
     package var maxMessageSize = 16 << 20
     /// The acknowledgement timeout, unless the consumer or its queue sets one; zero for no limit.
-    package var consumerTimeout = Interval.seconds(30 * 60)
+    package var consumerTimeout: Interval {
+        get { acknowledgementTimeout.value }
+        set { acknowledgementTimeout = Defaulted(value: newValue, isConfigured: true) }
+    }
+    private(set) var acknowledgementTimeout = Defaulted(value: Interval.seconds(30 * 60), isConfigured: false)
     /// The maximum number of consumers on a channel; nil for no limit.
     package var consumersPerChannel: Int?
     package var logins = LoginOptions()
@@ -88,4 +92,10 @@ package struct QueueDefaults: Sendable {
     package var groupSize = 3
     /// `adaptive_batching`: whether a steady stream of publishes may wait longer, to form fewer batches.
     package var batchesAdaptively = true
+}
+
+/// A value that is either its default or was written in the configuration.
+struct Defaulted<Value: Sendable>: Sendable {
+    var value: Value
+    var isConfigured: Bool
 }

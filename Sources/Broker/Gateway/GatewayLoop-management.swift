@@ -3,19 +3,17 @@ import Logging
 package import Topology
 
 extension GatewayLoop {
-    /// The type of queues that are declared in a virtual host without one.
-    package func defaultQueueType(in vhost: String) -> QueueType { configuredQueueType(in: vhost) ?? .quorum }
-
-    private func configuredQueueType(in vhost: String) -> QueueType? {
+    /// The type of queues that are declared in a virtual host without one; nil if they get classic defaults.
+    package func defaultQueueType(in vhost: String) -> QueueType? {
         node.topology.virtualHost(vhost).flatMap { QueueType(rawValue: $0.defaultQueueType) }
-            ?? configuration.queueDefaults.type
+            ?? configuration.queueDefaults.type ?? (node.topology.hasEarlierDefaults ? .quorum : nil)
     }
 
     /// The type of a queue whose arguments do not name one; nil if nothing asks for a type. `x-max-priority` implies a
     /// classic queue, and an argument that streams lack implies a queue even where the default is a stream.
     func type(impliedBy arguments: FieldTable, in vhost: String) -> QueueType? {
         guard arguments["x-max-priority"] == nil else { return .classic }
-        guard let type = configuredQueueType(in: vhost) else {
+        guard let type = defaultQueueType(in: vhost) else {
             return arguments.fields.contains { ArgumentRule.ofQuorumQueues.contains($0.name) } ? .quorum : nil
         }
         let needsQueue =
@@ -71,8 +69,7 @@ extension GatewayLoop {
         var declaration = QueueDeclaration(
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
-        // During an upgrade, a queue gets the behaviour that the older nodes give it, and keeps it. A cluster at the
-        // first feature level is new, and its nodes have not all connected yet.
+        // Older nodes would not give an imported queue these defaults. A cluster at the first level is new.
         declaration.wantsClassicDefaults =
             arguments.wantsClassicDefaults
             && (node.topology.isEnabled(.untypedQueueDefaults) || node.topology.featureLevel == .first)

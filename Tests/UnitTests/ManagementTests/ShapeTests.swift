@@ -26,7 +26,7 @@ import Topology
         var view = VirtualHostView(VirtualHostRecord(name: "/", text: "ours"))
         view.cluster_state["warren-1@h"] = "running"
         try expect(
-            view, #""cluster_state":{"warren-1@h":"running"}"#, #""default_queue_type":"quorum""#,
+            view, #""cluster_state":{"warren-1@h":"running"}"#, #""default_queue_type":"undefined""#,
             #""description":"ours""#,
             #""name":"/""#, #""protected_from_deletion":false"#, #""tags":[]"#, #""tracing":false"#)
     }

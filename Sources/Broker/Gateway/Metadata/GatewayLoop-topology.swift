@@ -12,6 +12,7 @@ package struct MetadataWork {
     var cleanups: [TopologyCommand] = []
     var placer = DeclarationPlacer()
     var hasReportedPlacementTag = false
+    var ignoredSettings = IgnoredSettings()
     let filters = SubscriptionFilters()
     package var observer: (any TopologyObserver)?
 }

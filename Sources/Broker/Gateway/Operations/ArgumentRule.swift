@@ -27,6 +27,8 @@ enum ArgumentRule {
         "x-consumer-disconnected-timeout": .number(0...Int64.max),
         "x-delayed-retry-min": .number(1...Int64.max),
         "x-delayed-retry-max": .number(1...Int64.max),
+        "x-delayed-retry-multiplier": .number(2...100),
+        "x-delayed-retry-jitter": .number(0...100),
         "x-queue-version": .number(1...2),
         "x-dead-letter-routing-key": .name,
         "x-queue-mode": .text,

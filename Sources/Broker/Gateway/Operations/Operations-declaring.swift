@@ -190,6 +190,7 @@ extension Operations {
             guard isAwaited() else { return }
             guard isFenced else { return answer(.failure(.noMetadata)) }
             broker.statistics.churn.queuesDeclared += 1
+            if isNew { broker.reportIgnoredSettings(of: record) }
             answer(.success(DeclaredQueue(record: record, counts: counts, isNew: isNew)))
         }
     }

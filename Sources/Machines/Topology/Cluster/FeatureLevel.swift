@@ -117,6 +117,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case earlyVoteRequests = "early_vote_requests"
     /// The metadata keeps the messages that are confirmed for a node-local queue on a silent node.
     case spools = "spools_for_silent_nodes"
+    /// Queues follow the seventh version of their rules.
+    case numberedDeadLetters = "queue_rules_7"
 
     package var level: FeatureLevel {
         switch self {
@@ -135,7 +137,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .orderedRetries, .untypedQueueDefaults, .fencedDeletions, .lostStreamRanges, .streamCopies, .staticShovels,
             .mqttStore2, .topicSelectors, .workQueues, .singleMessages, .zones, .largeClusters, .sharedLogSegments:
             FeatureLevel(known: 12)
-        case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests, .spools: FeatureLevel(known: 13)
+        case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests, .spools, .numberedDeadLetters:
+            FeatureLevel(known: 13)
         }
     }
 
@@ -186,6 +189,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .joiningReplicas: "A new replica counts as online only once it has the queue's data"
         case .fittingInsertions: "Moving, requeueing and restoring stop at a length limit instead of dropping messages"
         case .earlyVoteRequests: "Candidates ask for votes while they sync their own"
+        case .numberedDeadLetters:
+            "Dead letters arrive once, a queue takes a transaction whole or not at all, and retries can be exponential"
         case .spools: "Publishers stop waiting for the exclusive and auto-delete queues of a silent node"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"
@@ -258,6 +263,8 @@ extension TopologyState {
         // A cluster upgraded from an earlier release is already past the first level. These queues were therefore
         // declared in a new cluster, before all its nodes had connected.
         if featureLevel == .first && level >= ClusterFeature.queueTypes.level { followTypes() }
+        // Release 0.3.0 has given its clusters RabbitMQ's defaults already, and does not know this parameter.
+        if hasEarlierDefaults && level > ClusterFeature.untypedQueueDefaults.level { recordEarlierDefaults() }
         featureLevel = level
         changes.append(.featureLevelRaised(level))
         return .done

@@ -60,6 +60,17 @@ extension Topology {
             prefersClassic: hasClassicDefaults(queue))
     }
 
+    /// If a queue with classic defaults matches a policy for each type, returns both.
+    package func competingPolicies(_ kind: PolicyKind, of queue: QueueRecord) -> (
+        applied: PolicyRecord, ignored: PolicyRecord
+    )? {
+        guard hasClassicDefaults(queue), let applied = policy(kind, of: queue),
+            let other = policies(queue.vhost)?.policy(kind, of: queue, includesClassic: true, prefersClassic: false),
+            other.name != applied.name
+        else { return nil }
+        return (applied, other)
+    }
+
     /// The policy of this kind that applies to an exchange.
     package func policy(_ kind: PolicyKind, of exchange: ExchangeRecord) -> PolicyRecord? {
         policies(exchange.vhost)?.policy(kind, ofExchange: exchange.name)

@@ -87,6 +87,14 @@ extension PolicySetting {
             name: "dead-letter-strategy", values: .words(["at-most-once", "at-least-once"]),
             noun: "dead letter strategy"),
         PolicySetting(
+            name: "delayed-retry-jitter", values: .integers(0...100),
+            noun: "delayed retry jitter. Must be a whole percentage from 0 to 100", withArgument: .second,
+            withOperators: .second),
+        PolicySetting(
+            name: "delayed-retry-multiplier", values: .integers(2...100),
+            noun: "delayed retry multiplier. Must be an integer from 2 to 100", withArgument: .second,
+            withOperators: .second),
+        PolicySetting(
             name: "delayed-retry-max", values: atLeast1,
             noun: "delayed retry maximum delay. Must be a positive integer", withArgument: .smaller,
             withOperators: .smaller),
@@ -176,7 +184,8 @@ extension PolicySetting {
     ]
     static let foreignToStreams: Set<String> = [
         "dead-letter-exchange", "dead-letter-routing-key", "dead-letter-strategy", "delayed-retry-max",
-        "delayed-retry-min", "delayed-retry-type", "delivery-limit", "delivery-limit-action", "expires",
+        "delayed-retry-jitter", "delayed-retry-multiplier", "delayed-retry-min", "delayed-retry-type", "delivery-limit",
+        "delivery-limit-action", "expires",
         "history-max-age", "history-max-bytes", "max-in-memory-bytes", "max-in-memory-length", "max-length",
         "message-ttl", "nack-mode", "overflow", "queue-mode", "target-group-size",
     ]

@@ -21,6 +21,9 @@ extension PolicyRecord {
         {
             return "\(key) has no effect without a rate in the same policy"
         }
+        if key == "delayed-retry-multiplier" || key == "delayed-retry-jitter", definition["delayed-retry-type"] == nil {
+            return "\(key) has an effect only on queues with x-delayed-retry-type"
+        }
         let isUnused = PolicySetting.ineffective.contains(key) || PolicySetting.named(key) == nil
         if let queues = queuesExcluded(by: key) {
             return "\(key) " + (isUnused ? "has no effect in Warren, and " : "")

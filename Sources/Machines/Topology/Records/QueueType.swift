@@ -48,6 +48,11 @@ extension Topology {
     package func hasClassicDefaults(_ queue: QueueRecord) -> Bool {
         queue.declaration.wantsClassicDefaults && queue.declaredType == nil && isEnabled(.untypedQueueDefaults)
     }
+
+    /// Whether the node's consumer timeout is the queue's default. In RabbitMQ 4.3, only quorum queues follow it.
+    package func followsConsumerTimeout(_ queue: QueueRecord) -> Bool {
+        !hasClassicDefaults(queue) && (queue.effectiveType == .quorum || hasEarlierDefaults)
+    }
 }
 
 extension TopologyState {

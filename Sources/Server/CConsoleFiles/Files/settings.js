@@ -31,6 +31,8 @@ const ofQueues = {
     ["all", "failed", "returned", "disabled"]],
   "delayed-retry-min": ["Initial retry delay in milliseconds", "number"],
   "delayed-retry-max": ["Maximum retry delay in milliseconds", "number"],
+  "delayed-retry-multiplier": ["Factor by which each failure lengthens the retry delay", "number"],
+  "delayed-retry-jitter": ["Percentage by which a retry delay may be shortened at random", "number"],
   "queue-leader-locator": ["How the leader of a new queue is chosen", ["client-local", "balanced"]],
   "group-by": ["Key of a message's group: routing-key, header:NAME or property:NAME", "text"],
   ...deliveryLimits,
@@ -62,7 +64,8 @@ export const policySettings = {
 /** @type {Known} */
 export const operatorSettings = Object.fromEntries([
   "max-length", "max-length-bytes", "overflow", "message-ttl", "expires", "delivery-limit", "delayed-retry-type",
-  "delayed-retry-min", "delayed-retry-max", "target-group-size", ...Object.keys(deliveryLimits),
+  "delayed-retry-min", "delayed-retry-max", "delayed-retry-multiplier", "delayed-retry-jitter", "target-group-size",
+  ...Object.keys(deliveryLimits),
 ].map(name => [name, policySettings[name]]))
 
 /** @type {Known} */

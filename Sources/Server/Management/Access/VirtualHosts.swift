@@ -231,6 +231,6 @@ package struct VirtualHostView: ResponseEncodable, Sendable {
     package init(_ record: VirtualHostRecord) {
         name = record.name
         description = record.text
-        default_queue_type = record.defaultQueueType.isEmpty ? "quorum" : record.defaultQueueType
+        default_queue_type = record.defaultQueueType.isEmpty ? "undefined" : record.defaultQueueType
     }
 }

@@ -11,6 +11,7 @@ import Topology
 struct QueueView: ResponseEncodable, Sendable {
     var summary: QueueSummary
     let replicas: ReplicaSet
+    private let defaults: QueueDefaultsView
     var usage = QueueUsage()
     var stream = StreamUsage()
     var delivery = DeliveryNumbers()
@@ -29,6 +30,7 @@ struct QueueView: ResponseEncodable, Sendable {
     init(withoutStatistics record: QueueRecord, _ broker: NodeBroker) {
         summary = QueueSummary(record, broker)
         replicas = ReplicaSet(record.replicas, in: broker.topology)
+        defaults = QueueDefaultsView(record, broker)
     }
 
     subscript<Value>(dynamicMember member: KeyPath<QueueSummary, Value>) -> Value { summary[keyPath: member] }
@@ -36,6 +38,7 @@ struct QueueView: ResponseEncodable, Sendable {
     func encode(to encoder: any Encoder) throws {
         try summary.encode(to: encoder)
         try replicas.encode(to: encoder)
+        try defaults.encode(to: encoder)
         try usage.encode(to: encoder)
         try stream.encode(to: encoder)
         try DeliveryView(delivery).encode(to: encoder)
@@ -63,6 +66,20 @@ struct QueueView: ResponseEncodable, Sendable {
         stream.show(numbers)
         delivery = numbers.delivery ?? DeliveryNumbers()
         blockedLetters = numbers.blocked_letters
+    }
+}
+
+/// What follows from a queue's type, and that its other members do not show.
+private struct QueueDefaultsView: Encodable, Sendable {
+    /// Present, and true, for a queue without a type that has the defaults of a classic queue.
+    var classic_defaults: Bool?
+    /// The settings that do not apply to the queue, although that may be expected; omitted if there are none.
+    var warnings: [String]?
+
+    init(_ record: QueueRecord, _ broker: NodeBroker) {
+        if broker.topology.hasClassicDefaults(record) { classic_defaults = true }
+        let ignored = broker.loop.map { IgnoredSettings.of(record, in: broker.topology, $0.configuration) } ?? []
+        if !ignored.isEmpty { warnings = ignored }
     }
 }
 

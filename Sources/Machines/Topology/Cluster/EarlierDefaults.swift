@@ -1,0 +1,23 @@
+import Primitives
+
+extension Topology {
+    /// The global parameter that marks a cluster which was upgraded from release 0.2.0 or earlier.
+    package static let earlierDefaultsParameter = "internal_earlier_defaults"
+
+    /// Whether declarations mean what they did up to release 0.2.0: a queue without a type is a quorum queue, and the
+    /// node's consumer timeout applies to every queue.
+    package var hasEarlierDefaults: Bool { box.state.hasEarlierDefaults }
+}
+
+extension TopologyState {
+    /// A cluster at the first level is new, and its nodes have not all connected yet.
+    var hasEarlierDefaults: Bool {
+        guard featureLevel >= ClusterFeature.untypedQueueDefaults.level else { return featureLevel > .first }
+        return parameters[Bytes(Topology.earlierDefaultsParameter)] != nil
+    }
+
+    mutating func recordEarlierDefaults() {
+        let name = Topology.earlierDefaultsParameter
+        parameters[Bytes(name)] = GlobalParameter(name: name, value: .bool(true))
+    }
+}
