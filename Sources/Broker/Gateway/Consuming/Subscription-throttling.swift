@@ -25,6 +25,8 @@ struct Throttle {
     fileprivate var isPaused = false
     /// Distinguishes a pause from the next one.
     fileprivate var pauseCount: UInt32 = 0
+    /// The `GatewayLoop.deliveryTime` of the oldest auto-acknowledged delivery that the socket has not accepted.
+    var unreadSince: UInt32 = 0
 }
 
 extension Subscription {

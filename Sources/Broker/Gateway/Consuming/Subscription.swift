@@ -159,6 +159,7 @@ package final class Subscription: QueueConsumer {
         } else {
             settleWritten()
             written = number...number
+            throttle.unreadSince = channel.broker.deliveryTime
             output.autoAcks.append(self)
         }
         return table.unacked.skip()
@@ -175,6 +176,19 @@ package final class Subscription: QueueConsumer {
 
     /// Whether auto-acknowledged deliveries are in the output and not settled.
     var awaitsSocket: Bool { written != nil }
+
+    /// Whether deliveries that the client does not read keep a work queue from serving its other consumers.
+    var blocksQueue: Bool { awaitsSocket && timeout != nil && session?.handle.workQueue?.mayBlock == true }
+
+    /// Requeues auto-acknowledged deliveries that the socket has not accepted in time. Returns whether it did.
+    func expireWritten() -> Bool {
+        guard let numbers = written, let timeout,
+            UInt64(channel.broker.deliveryTime &- throttle.unreadSince) * GatewayLoop.deliveryTimeUnit >= timeout
+        else { return false }
+        written = nil
+        requeue(numbers, .unused)
+        return true
+    }
 
     // MARK: Settling
 

@@ -151,21 +151,21 @@ package final class SubscriptionTable {
         let slot = freeSlots.popLast() ?? UInt32(slots.count)
         if Int(slot) == slots.count { slots.append(nil) }
         let timeout = ownTimeout ?? acknowledgementTimeout(of: queue)
+        if state == .attaching { broker.reportIgnoredSettings(of: queue) }
         let subscription = Subscription(
             channel, slot: slot, queue: queue, options, timeout: timeout == 0 ? nil : timeout, state: state)
         slots[Int(slot)] = subscription
         return subscription
     }
 
-    /// The timeout of the queue or its policy, in milliseconds; 0 for none. As in RabbitMQ 4.3, the node's timeout is
-    /// a default only for quorum queues.
+    /// The timeout of the queue or its policy, in milliseconds; 0 for none.
     private func acknowledgementTimeout(of queue: QueueRecord) -> UInt64 {
         if topology.maySet("x-consumer-timeout", of: queue),
             case .int(let milliseconds)? = topology.effectiveArguments(of: queue)["consumer-timeout"], milliseconds >= 0
         {
             return UInt64(milliseconds)
         }
-        guard queue.effectiveType == .quorum, !topology.hasClassicDefaults(queue) else { return 0 }
+        guard topology.followsConsumerTimeout(queue) else { return 0 }
         return broker.configuration.consumerTimeout.nanoseconds / 1_000_000
     }
 
@@ -361,6 +361,11 @@ package final class SubscriptionTable {
         expireDeliveries()
         var isActive = unacked.count > 0 || !cancellations.isEmpty
         for case let subscription? in slots {
+            if subscription.blocksQueue {
+                isActive = true
+                if subscription.expireWritten() { timedOut(subscription) }
+                guard !channel.hasEnded else { return false }
+            }
             subscription.requeueWithheld(now: now)
             subscription.pace.sample(
                 at: now, delivered: subscription.deliveredCount, acknowledged: subscription.acknowledgedCount,
