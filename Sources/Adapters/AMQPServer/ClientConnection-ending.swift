@@ -53,8 +53,9 @@ extension ClientConnection {
 
     package func socketClosed() {
         if stage == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
-        // Otherwise a commit could reach only some of its queues, and messages that were read would be dropped.
-        if stage == .open && hasWaitingPublisher { leave() } else { release() }
+        // Otherwise a commit could take effect only in part, and messages that were read would be dropped.
+        let mayCommit = openChannels.contains { $0.isBusy && $0.gateway.transaction != nil }
+        if stage == .open && (hasWaitingPublisher || mayCommit) { leave() } else { release() }
     }
 
     private var hasWaitingPublisher: Bool { openChannels.contains { $0.publisher.isWaiting } }

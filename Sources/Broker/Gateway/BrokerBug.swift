@@ -12,6 +12,8 @@ package enum BrokerBug: Sendable {
     case buriesEarly
     /// A dead letter is settled although its target queue has refused it.
     case settlesRefusedLetters
+    /// Each forwarder gives the dead letters numbers of its own.
+    case renumbersLetters
     /// A conditional delete checks stale counts instead of sealing the queue.
     case deletesUnsealed
     /// A metadata change is acknowledged before the other nodes have applied it.

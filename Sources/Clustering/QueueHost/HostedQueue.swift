@@ -325,6 +325,7 @@ final class HostedQueue: HostedMachine {
                 topology.isEnabled(.deadLettersBeforeDeletion) ? 4 : topology.isEnabled(.sealedAutoDeletion) ? 3 : 2
             if topology.isEnabled(.queueBacklogBytes) { newest = 5 }
             if topology.isEnabled(.orderedRetries) { newest = 6 }
+            if topology.isEnabled(.numberedDeadLetters) { newest = 7 }
             if max(machine.version, leadership.proposedVersion) < newest {
                 leadership.proposedVersion = newest
                 propose { $0.upgrade(to: newest) }

@@ -52,6 +52,10 @@ extension QueueRules {
         }
         delayedRetryMin = number("delayed-retry-min") ?? 0
         delayedRetryMax = number("delayed-retry-max")
+        if delayedRetry != .disabled, delayedRetry != .refused, topology.isEnabled(.numberedDeadLetters) {
+            delayedRetryMultiplier = UInt8(clamping: number("delayed-retry-multiplier") ?? 0)
+            delayedRetryJitter = UInt8(min(number("delayed-retry-jitter") ?? 0, 100))
+        }
         setLimits(arguments)
     }
 

@@ -133,12 +133,12 @@ extension Attachment {
         precondition(bodies.count == Int(delivery.count))
         budget.total += bodies.bytes.count
         budget.message += bodies.bytes.count
-        if delivery.isForLink {
+        if delivery.isForLink || delivery.letterOffset != 0 {
             let first = Position(index: delivery.index, ordinal: Int(delivery.firstOrdinal)).rawValue
             events.append(
                 .positions(
                     session: delivery.consumer.session.number, consumer: delivery.consumer.number,
-                    offset: first &- delivery.firstNumber))
+                    offset: first &+ delivery.letterOffset &- delivery.firstNumber))
         }
         events.append(
             .deliver(

@@ -349,7 +349,10 @@ extension QueueClient {
     /// Numbers the next command of a session and makes the encoder ready for it.
     /// - Parameter size: the size of the command's payload in bytes, excluding its small fixed header.
     mutating func begin(_ index: Int, size: Int) -> UInt64 {
-        if encoder.isFull || (encoder.commandCount > 0 && encoder.byteCount + size > EntryHeader.sizeLimit) { seal() }
+        // A large message stays in the batch of its announcement.
+        if encoder.isFull || (encoder.byteCount + size > EntryHeader.sizeLimit && encoder.commandCount > encodedShare) {
+            seal()
+        }
         let number = sessions[index].number
         let sequence = sessions[index].lastSequence + 1
         sessions[index].lastSequence = sequence
@@ -388,7 +391,7 @@ extension QueueClient {
     mutating func seal() {
         guard !encoder.isEmpty else { return }
         endDeferral()
-        encodedPublishes = 0
+        (encodedPublishes, encodedShare) = (0, 0)
         let batch = encoder.take()
         retainedCommands += batch.commandCount
         retainedBytes += batch.byteCount

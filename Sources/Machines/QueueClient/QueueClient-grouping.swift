@@ -10,11 +10,19 @@ extension QueueClient {
         guard let index = open(session) else { return }
         // Encode earlier acknowledgements first, because they are not among the commands to be stored atomically.
         settleNow(index)
-        let size = bytes + commands * QueueClient.headerAllowance
+        let size = bytes + QueueClient.overhead(ofCommands: commands)
         let fits =
             encoder.commandCount + commands <= EntryHeader.commandLimit
-            && encoder.byteCount + size <= EntryHeader.sizeLimit - 2 * CommandLimits.tag
+            && encoder.byteCount + size <= EntryHeader.sizeLimit
         if !fits { seal() }
+    }
+
+    /// Announces the messages of a transaction that follow.
+    public mutating func announce(_ share: TransactionShare, in session: SessionID) {
+        guard let index = open(session) else { return }
+        _ = begin(index, size: 0)
+        encoder.share(share)
+        encodedShare = encoder.commandCount
     }
 
     /// Ends a series of commands that are stored atomically, and adds its buffered acknowledgements to their batch.
@@ -31,6 +39,6 @@ extension QueueClient {
         return sessions[index].unanswered > 0 ? sessions[index].lastSequence : nil
     }
 
-    /// An upper bound on a command header's size in bytes, for estimating whether commands fit into one batch.
-    private static var headerAllowance: Int { 96 }
+    /// An upper bound on the bytes of a batch that commands need besides their bodies.
+    public static func overhead(ofCommands count: Int) -> Int { 96 * count + 2 * CommandLimits.tag }
 }

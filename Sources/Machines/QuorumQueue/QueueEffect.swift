@@ -41,10 +41,12 @@ public struct Delivery: Hashable, Sendable {
     public var history: MessageHistory
     /// Whether the consumer is a shovel or federation link, which is also told the messages' log positions.
     public var isForLink: Bool
+    /// For dead letters that have numbers, what to add to their log positions to get those; otherwise 0.
+    public var letterOffset: UInt64
 
     public init(
         consumer: ConsumerID, firstNumber: UInt64, index: LogIndex, firstOrdinal: UInt16, count: UInt16,
-        history: MessageHistory, isForLink: Bool = false
+        history: MessageHistory, isForLink: Bool = false, letterOffset: UInt64 = 0
     ) {
         self.consumer = consumer
         self.firstNumber = firstNumber
@@ -53,6 +55,7 @@ public struct Delivery: Hashable, Sendable {
         self.count = count
         self.history = history
         self.isForLink = isForLink
+        self.letterOffset = letterOffset
     }
 
     /// The last message's delivery number.
@@ -68,7 +71,7 @@ extension [QueueEffect] {
         guard case .deliver(var joined)? = last, joined.index == next.index,
             joined.firstOrdinal + joined.count == next.firstOrdinal, joined.consumer == next.consumer,
             next.consumer.number != 0, joined.firstNumber + UInt64(joined.count) == next.firstNumber,
-            joined.history == next.history
+            joined.history == next.history, joined.letterOffset == next.letterOffset
         else { return append(.deliver(next)) }
         joined.count += next.count
         self[count - 1] = .deliver(joined)

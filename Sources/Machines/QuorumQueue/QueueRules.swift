@@ -27,6 +27,8 @@ public enum DelayedRetryRule: UInt8, Hashable, Sendable {
     /// How often a nacked message is redelivered immediately before the back-off begins.
     static let immediateRetries: UInt32 = 10
     private static let longestDoubling: UInt32 = 9
+    /// The longest back-off for which a sole consumer gets no other message, in milliseconds.
+    package static let longestHold: UInt64 = 4_000
 
     /// Returns the back-off in milliseconds after this many failures, or nil for immediate redelivery.
     public static func delay(afterRefusals failures: UInt32) -> UInt64? {
@@ -66,6 +68,11 @@ public struct QueueRules: Hashable, Sendable {
     public var delayedRetryMin: UInt64 = 0
     /// The maximum retry delay in milliseconds; nil means `delayedRetryMin`.
     public var delayedRetryMax: UInt64?
+    /// The factor by which each failure lengthens the retry delay; 0 for a linear delay. This and the jitter require
+    /// state machine version 7.
+    public var delayedRetryMultiplier: UInt8 = 0
+    /// The percentage by which a retry delay may be shortened at random.
+    public var delayedRetryJitter: UInt8 = 0
     /// Any other value than the default requires the feature `work_queues` on all nodes.
     public var limits = DeliveryLimits()
 
@@ -80,6 +87,26 @@ public struct QueueRules: Hashable, Sendable {
         }
         // Without priorities, all messages get the default priority, which is the cheapest to store.
         return maxPriority.map { min(priority ?? 0, $0) } ?? ReadySet.defaultPriority
+    }
+
+    /// How many milliseconds a requeued message waits, without jitter; nil if it is redelivered at once.
+    func retryDelay(after failures: UInt32, _ reason: ReturnReason) -> UInt64? {
+        switch delayedRetry {
+        case .disabled: return nil
+        case .all: break
+        case .failed: if !reason.isFailure { return nil }
+        case .returned: if reason.isFailure { return nil }
+        case .refused: return reason == .refused ? DelayedRetryRule.delay(afterRefusals: failures) : nil
+        }
+        var delay = min(delayedRetryMin, QueueRules.longestTime)
+        guard delayedRetryMultiplier != 0 else {
+            let (product, isHuge) = delay.multipliedReportingOverflow(by: UInt64(max(1, failures)))
+            return min(isHuge ? .max : product, delayedRetryMax ?? delay, QueueRules.longestTime)
+        }
+        for _ in 1..<min(max(1, failures), 64) {
+            delay = min(delay * UInt64(delayedRetryMultiplier), QueueRules.longestTime)
+        }
+        return min(delay, delayedRetryMax ?? .max)
     }
 
     /// A message is suspected to be poison once this many consumers disappeared while they held it. Nil without a
@@ -105,16 +132,17 @@ extension QueueMachine {
 }
 
 extension QueueRules {
-    private static let flagCount = 12
+    private static let flagCount = 13
 
     /// Writes flags (u16: 1 message TTL, 2 length, 4 bytes, 8 delivery limit, 16 dead letter exchange, 32 drops
     /// failed, 64 single active consumer, 128 delayed retry, 256 its maximum, 512 highest priority, 1,024 classic,
-    /// 2,048 limits), the overflow rule (u8) and, as varints, the values that the flags announce (priority: u8).
+    /// 2,048 limits, 4,096 retry multiplier and jitter), the overflow rule (u8) and, as varints, the values that the
+    /// flags announce (priority, multiplier and jitter: u8).
     public func encode(into writer: inout ByteWriter) {
         let isSet = [
             messageTTL != nil, maxLength != nil, maxLengthBytes != nil, deliveryLimit != nil, hasDeadLetterExchange,
             dropsFailed, singleActiveConsumer, delayedRetry != .disabled, delayedRetryMax != nil,
-            maxPriority != nil, isClassic, limits != DeliveryLimits(),
+            maxPriority != nil, isClassic, limits != DeliveryLimits(), delayedRetryMultiplier | delayedRetryJitter != 0,
         ]
         var flags: UInt16 = 0
         for (bit, isOn) in isSet.enumerated() where isOn { flags |= 1 << bit }
@@ -131,6 +159,9 @@ extension QueueRules {
         if let delayedRetryMax { writer.writeVarint(delayedRetryMax) }
         if let maxPriority { writer.write(maxPriority) }
         if limits != DeliveryLimits() { limits.encode(into: &writer) }
+        guard delayedRetryMultiplier | delayedRetryJitter != 0 else { return }
+        writer.write(delayedRetryMultiplier)
+        writer.write(delayedRetryJitter)
     }
 
     /// - Throws: when the bytes end early or hold what `encode(into:)` does not write.
@@ -159,5 +190,11 @@ extension QueueRules {
         if isSet(9) { maxPriority = try reader.read() }
         isClassic = isSet(10)
         if isSet(11) { limits = try DeliveryLimits(decoding: &reader) }
+        guard isSet(12) else { return }
+        delayedRetryMultiplier = try reader.read()
+        delayedRetryJitter = try reader.read()
+        guard delayedRetryMultiplier | delayedRetryJitter != 0, delayedRetryJitter <= 100 else {
+            throw .invalid("jitter")
+        }
     }
 }

@@ -16,7 +16,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "snapshot-forgets-deliveries", "request-repeated", "dismissed-copy-counts", "older-copy-trusted",
         "incarnation-reused", "away-disk-retired", "survivors-not-heard", "own-clock-counts", "old-metadata-trusted",
         "refusal-forgotten", "settled-before-stored", "buried-early", "refused-letter-settled",
-        "deletion-not-sealed", "lease-not-sealed",
+        "letters-renumbered", "deletion-not-sealed", "lease-not-sealed",
         "answered-by-one", "histories-merged", "late-connection-opens", "answered-for-main-loop",
         "metadata-lease-ignored", "declared-before-fence", "bound-before-fence", "stale-route-confirmed",
         "receipt-before-confirm", "ack-across-subscriptions", "snapshot-forgets-sequences",

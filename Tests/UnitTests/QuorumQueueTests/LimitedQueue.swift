@@ -4,7 +4,7 @@ import Testing
 
 /// A queue with one session, and a twin that is restored from a snapshot before every entry and must behave the same.
 struct LimitedQueue {
-    var machine = QueueMachine(settings: QueueSettings(version: 6))
+    var machine = QueueMachine(settings: QueueSettings(version: QueueMachine.versions.upperBound))
     /// The index of the last entry, which is also its time in milliseconds.
     var index: UInt64 = 0
     private(set) var outcomes: [Outcome] = []

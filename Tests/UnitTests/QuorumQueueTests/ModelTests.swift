@@ -4,7 +4,7 @@ import TestSeeds
 import Testing
 
 struct ModelTests {
-    /// Effects with every delivery split into its messages.
+    /// Effects with every delivery split into its messages, and without the numbers of dead letters.
     static func single(_ effects: [QueueEffect]) -> [QueueEffect] {
         effects.flatMap { effect -> [QueueEffect] in
             guard case .deliver(let run) = effect else { return [effect] }
@@ -13,6 +13,7 @@ struct ModelTests {
                 one.firstNumber += UInt64(index)
                 one.firstOrdinal += index
                 one.count = 1
+                one.letterOffset = 0
                 return .deliver(one)
             }
         }

@@ -240,9 +240,10 @@ struct ReferenceModel {
         }
         if version >= 5 { message.length = meanLength ?? max(0, run.length - Int(run.options.headLength)) }
         if rules.maxLengthBytes != nil { message.length = max(0, run.length - Int(run.options.headLength)) }
-        if let delay = run.options.delay, delay > 0 {
-            message.due = now + delay
-        } else if version >= 6, mayRefuse, run.options.isDeadLetter,
+        let isDelayed = run.options.delay ?? 0 > 0
+        if isDelayed && (version < 7 || run.options.isKept) {
+            // There is always room.
+        } else if version >= 6, !isDelayed, mayRefuse, run.options.isDeadLetter,
             sessions[session]?.outcomes.max(by: { $0.key < $1.key })?.value == .rejected(.full)
         {
             record(.rejected(.full), session, sequence)
@@ -260,6 +261,7 @@ struct ReferenceModel {
                 return false
             }
         }
+        if isDelayed { message.due = now + (run.options.delay ?? 0) }
         if message.isReady && heads[message.group] == nil { drawTurn(message.group) }
         messages.append(message)
         return true

@@ -12,7 +12,7 @@ private struct Workbench {
     var machine: QueueMachine { queue.machine }
 
     /// The messages are stored before the queue is upgraded.
-    init(messages: Int, version: UInt32 = 6, _ change: (inout QueueRules) -> Void = { _ in }) throws {
+    init(messages: Int, version: UInt32 = 7, _ change: (inout QueueRules) -> Void = { _ in }) throws {
         var rules = QueueRules()
         change(&rules)
         try say(.open, .enqueue(messages), .configure(rules, asOf: .zero), .upgrade(version))
@@ -81,10 +81,56 @@ struct RetryTests {
         var queue = try Workbench(messages: 5) { $0.singleActiveConsumer = isSingle }
         try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 2)))
         try queue.refuseFirst()
-        #expect(queue.inbox.count == 1)
+        #expect(queue.inbox.count == (isSingle ? 1 : 2))
         #expect(try queue.acknowledgeAll() == (isSingle ? [1] : [1, 2, 3, 4]))
         try queue.awaitTimeout()
         #expect(try queue.acknowledgeAll() == (isSingle ? [0, 2, 3, 4] : [0]))
+    }
+
+    @Test(arguments: [6, 7] as [UInt32]) func aFailingJobDoesNotStopOtherWorkers(version: UInt32) throws {
+        var queue = try Workbench(messages: 3, version: version)
+        try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+        try queue.refuseFirst()
+        try queue.say(.attach(consumer: 2, ConsumerOptions(prefetch: 1)))
+        #expect(queue.inbox.map(\.message) == (version == 6 ? [1] : [1, 2]))
+    }
+
+    @Test func aFailingJobStopsASoleWorkerForLessThanAMinute() throws {
+        var queue = try Workbench(messages: 2)
+        try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+        while queue.inbox.first?.message != 1 {
+            if queue.inbox.isEmpty { try queue.awaitTimeout() }
+            try queue.say(.return(consumer: 1, queue.inbox.removeFirst().numbers, .refused))
+        }
+        #expect(queue.machine.messagesDead == 1 && queue.machine.time.milliseconds < 60_000)
+    }
+
+    @Test(arguments: [nil, 500] as [UInt64?]) func aDelayGrowsByItsMultiplier(most: UInt64?) throws {
+        var queue = try Workbench(messages: 1) {
+            ($0.delayedRetry, $0.delayedRetryMin, $0.delayedRetryMax, $0.delayedRetryMultiplier) = (.all, 100, most, 3)
+        }
+        try queue.say(.attach(consumer: 1, ConsumerOptions()))
+        for delay in [100, 300, 900, 2_700] as [UInt64] {
+            try queue.say(.return(consumer: 1, queue.inbox.removeFirst().numbers, .refused))
+            #expect(
+                queue.machine.nextTimeout?.milliseconds == queue.machine.time.milliseconds + min(delay, most ?? .max))
+            try queue.awaitTimeout()
+        }
+    }
+
+    @Test func jitterSpreadsMessagesThatFailedTogether() throws {
+        var queue = try Workbench(messages: 50) {
+            ($0.delayedRetry, $0.delayedRetryMin, $0.delayedRetryJitter) = (.all, 10_000, 40)
+        }
+        try queue.say(.attach(consumer: 1, ConsumerOptions()))
+        try queue.say(.return(consumer: 1, 1...50, .refused))
+        let start = queue.machine.time.milliseconds
+        var delays: Set<UInt64> = []
+        while let due = queue.machine.nextTimeout {
+            delays.insert(due.milliseconds - start)
+            try queue.awaitTimeout()
+        }
+        #expect(delays.count > 40 && delays.allSatisfy { (6_000...10_000).contains($0) })
     }
 
     @Test func aSessionThatPollsWaitsForWhatItRefused() throws {

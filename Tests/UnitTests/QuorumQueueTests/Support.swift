@@ -60,6 +60,7 @@ extension CommandEncoder {
         case .reread(let consumer, let numbers, let first): reread(consumer: consumer, numbers, numberedFrom: first)
         case .edit(let change): edit(change)
         case .cancelJob(let key): cancelJob(key)
+        case .share(let announced): share(announced)
         case .take: takeMessage()
         case .pause(let time): pause(until: time)
         case .serve: serve()

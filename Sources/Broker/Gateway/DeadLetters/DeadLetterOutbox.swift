@@ -121,6 +121,10 @@ final class DeadLetterOutbox {
         guard let letter = item.letter.unsettled, let routed = letter.routed else { return fetchedBytes -= item.weight }
         var options = PublishOptions(priority: routed.priority)
         options.isDeadLetter = broker.node.topology.isEnabled(.queueBacklogBytes)
+        if var number = letter.identity {
+            if broker.planted(.renumbersLetters) { number &+= item.letter.source.session.number << 20 }
+            options.publishingID = PublishingID(publisher: item.letter.source.publisherID, number: number)
+        }
         var head = EnvelopeHead()
         head.restore(routed.head, addressEnd: routed.addressEnd)
         let size = routed.bodyLength

@@ -8,8 +8,8 @@ import QuorumQueue
 import Topology
 
 /// Publishes the dead letters of the queues that this node leads. It receives them as a special consumer, and settles
-/// each once all target queues have stored it. No letter is lost, but a failover can cause duplicates. A letter that
-/// only some targets have stored is retried for the others.
+/// each once all target queues have stored it. A letter that is sent again after a failover has the same number,
+/// so its targets drop it. A letter that only some targets have stored is retried for the others.
 final class DeadLetterPublisher {
     /// How often idle sources and targets are ended.
     private static let sweepInterval = Interval.seconds(1)

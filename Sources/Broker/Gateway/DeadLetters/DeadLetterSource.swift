@@ -51,6 +51,15 @@ final class DeadLetterSource {
     /// Whether the `BacklogFetcher` lists this source. `lastTurn` is the target of the source's last fetch.
     var isAtFetcher = false
     var lastTurn = GroupID.topology
+    /// What to add to the numbers of each consumer's next delivery to get the letters' identities.
+    private var identityOffsets: [UInt32: UInt64] = [:]
+    /// Names the queue to the targets of its letters. It is read once the metadata has the queue.
+    private(set) lazy var publisherID: UInt64 = {
+        let created = handle.broker.node.topology.queue(group: handle.group)?.createdAt ?? .zero
+        return Bytes("dead letters of \(handle.group.rawValue) \(created.milliseconds)").withUnsafeBytes {
+            JobKey(hashing: $0, seed: 0).low
+        }
+    }()
 
     init(handle: QueueHandle, session: SessionID, now: Instant) {
         self.handle = handle
@@ -62,7 +71,9 @@ final class DeadLetterSource {
     func isNew(_ trace: String, _ number: UInt64) -> Bool { traces.updateValue(number, forKey: trace) == nil }
 
     func add(_ message: Bytes, number: UInt64, _ history: MessageHistory) {
-        let known = letters.updateValue(UnsettledLetter(message, history), forKey: number)
+        let letter = UnsettledLetter(
+            message, history, identity: identityOffsets[DeadLetterSource.consumer].map { number &+ $0 })
+        let known = letters.updateValue(letter, forKey: number)
         precondition(known == nil, "the queue client lets each delivery through once")
         bytes += message.count
         unrouted.append(number)
@@ -170,8 +181,9 @@ final class DeadLetterSource {
 
     private func receiveCopies(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory) {
         for (offset, body) in bodies.enumerated() {
-            guard let number = fetch?.originals[first + UInt64(offset)] else { continue }
-            var letter = UnsettledLetter(body, history)
+            let copy = first + UInt64(offset)
+            guard let number = fetch?.originals[copy] else { continue }
+            var letter = UnsettledLetter(body, history, identity: identityOffsets[0].map { copy &+ $0 })
             letter.open = 0
             letter.usesWindow = false
             letter.storedIn = backlog.storingQueues(of: number)
@@ -223,9 +235,12 @@ extension DeadLetterSource: QueueSessionDelegate {
     private var publisher: DeadLetterPublisher { handle.broker.deadLetters }
 
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+        defer { identityOffsets[consumer] = nil }
         guard consumer != 0 else { return receiveCopies(bodies, from: firstNumber, history) }
         publisher.receive(bodies, from: firstNumber, history, of: self)
     }
+
+    func locate(_ consumer: UInt32, offset: UInt64) { identityOffsets[consumer] = offset }
 
     func applied(through: UInt64) {
         if let sequence = fetch?.sequence, sequence <= through { routeFetched() }

@@ -8,6 +8,8 @@ struct UnsettledLetter {
 
     let message: Bytes
     let history: MessageHistory
+    /// The number that its queue gave it, which is the same for every forwarder; nil in older queues.
+    let identity: UInt64?
     /// The number of outstanding answers from target queues, plus one while the letter is being routed.
     var open = 1
     var storedIn: [GroupID] = []
@@ -23,10 +25,11 @@ struct UnsettledLetter {
     var routed: RoutedLetter?
     var routedIn: UInt64 = 0
 
-    init(_ message: Bytes, _ history: MessageHistory) {
+    init(_ message: Bytes, _ history: MessageHistory, identity: UInt64?) {
         self.message =
             message.count < UnsettledLetter.copiedSize ? message.withUnsafeBytes { Bytes(copying: $0) } : message
         self.history = history
+        self.identity = identity
     }
 
     mutating func expectAnswer(of queue: GroupID) {

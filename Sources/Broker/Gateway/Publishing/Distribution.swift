@@ -1,5 +1,7 @@
 import Messages
 import Primitives
+import QueueClient
+import QuorumQueue
 import Topology
 
 /// The progress of handing a publisher's held messages to their queues.
@@ -18,6 +20,7 @@ final class Distribution {
         let share: HeldPublishes.Share
         var positions: [Int] = []
         var bytes = 0
+        let beginsShare: Bool
         var endsShare = false
     }
 
@@ -42,12 +45,15 @@ final class Distribution {
 
     fileprivate func takeBatch() -> Batch {
         precondition(numbered == messages.count && next.share < shares.count)
-        var batch = Batch(share: shares[next.share])
+        var batch = Batch(share: shares[next.share], beginsShare: next.run == 0 && next.offset == 0)
         while next.run < batch.share.runs.count {
             let run = batch.share.runs[next.run]
             let position = run.lowerBound + next.offset
             let size = messages[position].size
-            let fits = batch.bytes + size <= EntryHeader.sizeLimit && batch.positions.count < EntryHeader.commandLimit
+            // The announcement has to share its batch with the messages that it is for.
+            let count = batch.positions.count + (batch.share.isAnnounced ? 2 : 1)
+            let overhead = batch.share.isAnnounced ? QueueClient.overhead(ofCommands: count) : 0
+            let fits = batch.bytes + size + overhead <= EntryHeader.sizeLimit && count <= EntryHeader.commandLimit
             guard fits || batch.positions.isEmpty else { return batch }
             batch.positions.append(position)
             batch.bytes += size
@@ -125,11 +131,14 @@ extension Publisher {
     private func send(_ batch: Distribution.Batch, of distribution: Distribution) {
         let session = current(batch.share.session)
         let settlements = batch.endsShare ? batch.share.settlements : 0
-        session.beginGroup(commands: batch.positions.count + settlements, bytes: batch.bytes)
+        let isAnnounced = batch.share.isAnnounced
+        session.beginGroup(commands: batch.positions.count + settlements + (isAnnounced ? 1 : 0), bytes: batch.bytes)
+        if isAnnounced { announce(batch, of: distribution, in: session) }
         for position in batch.positions {
             let message = distribution.messages[position]
             restore(message)
             let tag = distribution.firstTag == 0 ? 0 : distribution.firstTag + UInt64(position)
+            publish.options.isInShare = isAnnounced
             message.body.withUnsafeBytes { session.publish(self, $0, tag: tag) }
             if let trace = publish.trace { session.handle.follow(trace) }
         }
@@ -138,6 +147,19 @@ extension Publisher {
         session.handle.noteUnanswered()
         broker.flushing.turn.charge(TurnBudget.batch)
         if broker.largeBodies.isFull { overdraw(batch.bytes, at: session) }
+    }
+
+    private func announce(_ batch: Distribution.Batch, of distribution: Distribution, in session: QueueSession) {
+        guard batch.beginsShare else { return session.continueShare() }
+        let rule = session.handle.workQueue?.jobs
+        let later = batch.share.runs.joined().dropFirst(batch.positions.count).map { distribution.messages[$0] }
+        let plain = later.filter { message in
+            message.state.options.delay == nil && message.state.options.publishingID == nil
+                && message.head.withUnsafeBytes { head in
+                    message.body.withUnsafeBytes { rule?.header(publishing: head, body: $0) == nil }
+                }
+        }
+        session.beginShare(laterMessages: plain.count, laterBytes: plain.reduce(0) { $0 + $1.body.count })
     }
 
     /// A queue may have ended the channel's idle session while the message waited. The old session would treat the

@@ -25,6 +25,10 @@ struct HeldPublishes {
         var runs: [Range<Int>] = []
         /// The commands that the transaction's acknowledgements add.
         var settlements = 0
+        /// Whether the queue is asked to admit or refuse the messages as a whole.
+        var isAnnounced = false
+
+        var messageCount: Int { runs.reduce(0) { $0 + $1.count } }
     }
 
     /// An estimate of the bytes that a message needs besides its head and body.
@@ -76,6 +80,13 @@ struct HeldPublishes {
 
     /// Forbids the queues to refuse the messages.
     mutating func admitAll() { for position in messages.indices { messages[position].state.options.admit() } }
+
+    /// Has the shares of several messages announced to the queues that may refuse some.
+    mutating func announceShares(to mayRefuse: (GroupID) -> Bool) {
+        for index in shares.indices where shares[index].messageCount > 1 {
+            shares[index].isAnnounced = mayRefuse(shares[index].session.handle.group)
+        }
+    }
 
     mutating func addSettlement(at session: QueueSession) {
         let index = shareIndex(of: session)

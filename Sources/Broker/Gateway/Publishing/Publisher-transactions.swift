@@ -65,6 +65,9 @@ extension Publisher {
         let shares = held.shares
         func commit(isOne: Bool) {
             if isOne && shares.isEmpty { settle() }
+            if !(isOne && !settlements.isEmpty) && broker.node.topology.isEnabled(.numberedDeadLetters) {
+                held.announceShares { mayRefuse($0) || limitsKeys($0) }
+            }
             pace.distribution = Distribution(held, settle: isOne && !shares.isEmpty ? settle : nil)
             whenReady(done)
         }
@@ -83,6 +86,10 @@ extension Publisher {
             if isOne { held.admitAll() }
             commit(isOne: isOne)
         }
+    }
+
+    private func limitsKeys(_ group: GroupID) -> Bool {
+        broker.node.topology.queue(group: group).map { broker.node.topology.deduplication(of: $0).replaces } ?? false
     }
 
     private func mayRefuse(_ group: GroupID) -> Bool {

@@ -216,7 +216,9 @@ final class QueueHandle {
     func handle(_ event: QueueClientEvent) {
         switch event {
         case .applied(let id, let through): delegates[id.number]?.applied(through: through)
-        case .outcome(let id, let sequence, let outcome): delegates[id.number]?.outcome(outcome, of: sequence)
+        case .outcome(let id, let sequence, let outcome):
+            if case .rejected = outcome { ownerWatch?.spool?.rejected(sequence, of: id) }
+            delegates[id.number]?.outcome(outcome, of: sequence)
         case .delivered(let id, let consumer, let firstNumber, let history, let bodies):
             delegates[id.number]?.delivered(consumer: consumer, firstNumber: firstNumber, history, bodies)
         case .positions(let id, let consumer, let offset): delegates[id.number]?.locate(consumer, offset: offset)

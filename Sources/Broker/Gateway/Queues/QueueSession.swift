@@ -56,6 +56,8 @@ final class QueueSession: QueueSessionDelegate {
     private var waiting = Ring<Waiting>()
     /// The round of the channel's link that the queue was last told of.
     private var round: LinkRound?
+    /// Whether the queue has refused a part of the current transaction's share.
+    private var hasRefusedShare = false
 
     init(handle: QueueHandle, channel: GatewayChannel, id: SessionID) {
         self.handle = handle
@@ -111,7 +113,7 @@ final class QueueSession: QueueSessionDelegate {
     private func publishToSilentNode(_ body: UnsafeRawBufferPointer, tag: UInt64, _ watch: OwnerWatch) {
         let hasRoom = watch.hasRoom
         guard hasRoom || !mayMissMessages else {
-            watch.missedCount += 1
+            watch.noteMissedMessage()
             // A channel for each message still adds the commands that open and close its session.
             if handle.isOverfull { publisher.block(on: handle, size: 0) }
             guard tag != 0 else { return }
@@ -138,6 +140,16 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     func beginGroup(commands: Int, bytes: Int) { handle.client.beginGroup(id, commands: commands, bytes: bytes) }
+
+    /// Announces the first batch of a transaction's messages, and those in later batches that are sure to need room.
+    func beginShare(laterMessages: Int, laterBytes: Int) {
+        hasRefusedShare = false
+        let share = TransactionShare(
+            .first, laterMessages: UInt32(clamping: laterMessages), laterBytes: UInt32(clamping: laterBytes))
+        handle.client.announce(share, in: id)
+    }
+
+    func continueShare() { handle.client.announce(TransactionShare(hasRefusedShare ? .refused : .next), in: id) }
 
     func endGroup() { handle.client.endGroup(id) }
 
@@ -302,6 +314,7 @@ final class QueueSession: QueueSessionDelegate {
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         if case .rejected = outcome {
+            hasRefusedShare = true
             if let tag = publishes.tag(of: sequence), !channel.broker.planted(.forgetsRefusals) {
                 publisher.ledger.refuse(tag, .queueFull)
             }

@@ -146,6 +146,7 @@ package struct Backlog: Sendable {
         // A consumer received and rejected this message, so its next delivery is a redelivery.
         if version >= 4, run.state.death == .rejected { run.state.redelivered = true }
         ready.unpark(&run)
+        run.state.letterOffset = 0
         run.state.death = nil
         run.state.deliveryCount = 0
         run.state.losses = 0

@@ -1,3 +1,5 @@
+import Primitives
+
 /// Messages that wait for a due time, because of a delayed retry or because they were published with a delay.
 struct DelayedMessages: Sendable {
     /// A run's rank is the wall time at which it becomes ready, in milliseconds.
@@ -13,6 +15,15 @@ struct DelayedMessages: Sendable {
         if isBackOff { backOffCount += Int(run.count) }
         bytes += run.bytes
         runs.insert(IndexedRuns.Item(rank: due, place: run.first, run: run, isBackOff: isBackOff))
+    }
+
+    /// Makes each message due at its own time, up to `jitter` milliseconds early. All replicas choose the same.
+    mutating func insert(_ run: MessageRun, due: UInt64, jitter: UInt64) {
+        var rest = run
+        while rest.count > 0 {
+            var random = SeededRandom(seed: rest.first.rawValue ^ due << 20)
+            insert(rest.split(at: 1), due: due - random.next(below: jitter + 1))
+        }
     }
 
     /// Removes and returns the messages with the earliest due time, if that time has come.

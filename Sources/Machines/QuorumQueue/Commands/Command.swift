@@ -33,6 +33,7 @@ enum CommandTag: UInt8 {
     case job = 28
     case edit = 29
     case cancelJob = 30
+    case share = 31
     case gatewayDown = 32
     case gatewayUp = 33
     case gatewayExpired = 34
@@ -112,6 +113,7 @@ public enum Command: Hashable, Sendable {
     indirect case edit(MessageEdit)
     /// Removes the message that has this key and waits for its first delivery.
     case cancelJob(JobKey)
+    case share(TransactionShare)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)

@@ -228,6 +228,12 @@ public struct CommandEncoder: ~Copyable, Sendable {
         key.encode(into: &headers)
     }
 
+    /// Announces the messages of a transaction.
+    public mutating func share(_ share: TransactionShare) {
+        sessionCommand(.share)
+        share.encode(into: &headers)
+    }
+
     /// Peeks at ready messages without removing them.
     public mutating func peek(skipped: UInt32, count: UInt32) {
         sessionCommand(.peek)

@@ -8,6 +8,12 @@ public struct CommandReader {
     /// The reader does not copy `headers`, so that memory must outlive it.
     public init(_ headers: UnsafeRawBufferPointer) { reader = ByteReader(headers) }
 
+    /// Begins at the command that has this offset.
+    init(_ headers: UnsafeRawBufferPointer, from offset: Int) {
+        self.init(headers)
+        try? reader.skip(offset)
+    }
+
     public var offset: Int { reader.offset }
 
     /// The next command; nil at the end.
@@ -44,6 +50,7 @@ public struct CommandReader {
         case .blocked, .reread: return try readDeadLetterCommand(tag)
         case .get: return .get(autoAck: try readFlag())
         case .take: return .take
+        case .share: return .share(try TransactionShare(decoding: &reader))
         case .job, .edit, .cancelJob: return try readSingleMessageCommand(tag)
         case .pause: return .pause(until: WallTime(milliseconds: try reader.readVarint()))
         case .purge: return .purge

@@ -18,6 +18,8 @@ public struct PublishOptions: Hashable, Sendable {
     /// Whether a `drop-head` queue must refuse the message instead of dropping another for it, now or when its delay
     /// ends. It is for messages with an ID or a job header. Requires the feature `fitting_insertions`.
     public var mustFit = false
+    /// Whether the message belongs to the session's last ``TransactionShare``.
+    public var isInShare = false
     /// The ID of the message's ``MessageGroup``; 0 for a queue without groups. Requires the feature `work_queues`.
     public var group: UInt32 = 0
     /// The message's time to live, in milliseconds.
@@ -81,13 +83,17 @@ public struct PublishOptions: Hashable, Sendable {
     /// Requires state machine version 6.
     public mutating func admit() { if !isLinked { headAndMarks |= PublishOptions.repeated } }
 
-    /// The encoded field that holds `headLength`, `isAdmitted` in bit 28, and `mustFit` in bit 29.
+    /// The encoded field that holds `headLength`, `isAdmitted` in bit 28, `mustFit` in 29 and `isInShare` in 30.
     var encodedHead: UInt32 {
-        get { headLength | (isAdmitted ? PublishOptions.repeated : 0) | (mustFit ? 1 << 29 : 0) }
+        get {
+            headLength | (isAdmitted ? PublishOptions.repeated : 0) | (mustFit ? 1 << 29 : 0)
+                | (isInShare ? 1 << 30 : 0)
+        }
         set {
             headLength = newValue
             if newValue & PublishOptions.repeated != 0 { admit() }
             mustFit = newValue & 1 << 29 != 0
+            isInShare = newValue & 1 << 30 != 0
         }
     }
 

@@ -108,7 +108,9 @@ struct JobPublish {
         }
         // The new message arrives before the old one leaves, so that their group keeps its turn.
         if isDelayed {
-            _ = store(in: &machine, into: &effects)
+            var admitted = run
+            admitted.options.admit()
+            _ = machine.store(admitted, position, count: 1, in: context, at: sessionIndex, into: &effects)
         } else {
             machine.traffic.published += 1
             if new.state.group == old.run.state.group { machine.backlog.ready.places.pass(from: old.run, to: position) }

@@ -9,6 +9,7 @@ package final class DormantQueue {
     private let rules: QueueRules
     private let rulesIndex: LogIndex
     private let publishers: Publishers
+    private let letterNumbers: LetterNumbers
     private let gateways: [QueueMachine.GatewayRecord]
     private let nodes: [QueueMachine.NodeRecord]
     private let attachments: UInt64
@@ -27,6 +28,7 @@ package final class DormantQueue {
         rules = machine.rules
         rulesIndex = machine.rulesIndex
         publishers = machine.publishers
+        letterNumbers = machine.letterNumbers
         gateways = machine.gateways
         nodes = machine.nodes
         attachments = machine.attachments
@@ -45,6 +47,7 @@ package final class DormantQueue {
         machine.rules = rules
         machine.rulesIndex = rulesIndex
         machine.publishers = publishers
+        machine.letterNumbers = letterNumbers
         machine.gateways = gateways
         machine.nodes = nodes
         machine.attachments = attachments

@@ -9,6 +9,9 @@ extension QueueMachine {
         _ run: EnqueueRun, _ first: Position, count: Int, of entry: Entry, in context: CommandContext, at index: Int,
         into effects: inout [QueueEffect]
     ) -> Bool {
+        if run.options.isInShare {
+            return enqueue(shared: run, first, count: count, of: entry, in: context, at: index, into: &effects)
+        }
         if run.jobOffset != 0, let job = entry.headers.withUnsafeBytes({ run.job(in: $0) }) {
             return JobPublish(job: job, run: run, position: first, context: context, sessionIndex: index)
                 .apply(to: &self, into: &effects)

@@ -6,11 +6,22 @@ extension QueueMachine {
     /// How many more messages consumers may get while nacked messages wait for their retry; it may be negative.
     ///
     /// Each waiting message uses up one unit of prefetch, as if it had been redelivered at once. The retry delay
-    /// therefore lets no additional messages get ahead of it.
+    /// therefore lets no additional messages get ahead of it. From version 7 on, only a consumer that depends on the
+    /// order waits.
     var creditDuringBackOff: Int {
-        consumers.reduce(-backlog.delayed.backOffCount) {
+        guard version < 7 else { return servesOneAtATime ? 0 : Int(Int32.max) }
+        return consumers.reduce(-backlog.delayed.backOffCount) {
             $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0
         }
+    }
+
+    /// Whether the queue has a sole consumer, which asks for one message at a time and so sees the queue's order.
+    var servesOneAtATime: Bool {
+        attachedConsumers == 1
+            && consumers.contains {
+                $0.isAttached && !$0.options.takesDeadLetters
+                    && ($0.prefetch == 1 || $0.options.usesCredit && $0.creditLimit <= $0.nextNumber)
+            }
     }
 
     /// Delivers suspected poison messages singly: requeues all but the first, and pauses the receiving consumer.

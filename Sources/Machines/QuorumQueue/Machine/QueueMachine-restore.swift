@@ -27,6 +27,7 @@ extension QueueMachine {
         try backlog.restore(&reader, decoder, version: version)
         try publishers.restore(&reader, version: version, appliedIndex: appliedIndex)
         if version >= 2 { isSealed = try reader.readFlags(below: 2) != 0 }
+        if version >= 7 { letterNumbers.next = try reader.readVarint() }
         try publishers.links.restore(&reader)
         try backlog.annotations.restore(&reader)
         try backlog.deadLetters.blocked.restoreSection(&reader)

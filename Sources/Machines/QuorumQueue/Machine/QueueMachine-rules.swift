@@ -45,7 +45,17 @@ extension QueueMachine {
         }
         if let delay = options.delay, delay > 0 {
             state.priority = priority
-            backlog.delayed.insert(MessageRun(first: first, count: UInt16(count), state: state), due: after(delay))
+            let delayed = MessageRun(first: first, count: UInt16(count), state: state)
+            // Delayed messages take no room, but a full queue accepts none. Operators' messages were accepted before.
+            let isChecked = version >= 7 && !options.isKept && !options.isAdmitted
+            if isChecked && freeCapacity(for: state, isDeadLetter: options.isDeadLetter) == 0 {
+                serve(into: &effects)
+                guard freeCapacity(for: state, isDeadLetter: options.isDeadLetter) > 0 else {
+                    refuse(delayed, options, at: index, through: context.sequence - 1, into: &effects)
+                    return false
+                }
+            }
+            backlog.delayed.insert(delayed, due: after(delay))
             return true
         }
         guard rules.overflow != .dropHead || state.group != 0 && rules.limits.groupMaxLength != 0, !options.isAdmitted
@@ -219,13 +229,22 @@ extension QueueMachine {
                 dead.append(run)
             } else if let limit = rules.deliveryLimit, run.state.deliveryCount > limit {
                 deadLetter(run, .deliveryLimit)
-            } else if asked != 0, let delay = asked ?? retryDelay(run.state, reason) {
+            } else if asked != 0, var delay = asked ?? rules.retryDelay(after: run.state.deliveryCount, reason) {
                 // A group keeps its own order, so its back-off need not hold up the queue.
-                let isBackOff = version >= 6 && due == nil && rules.delayedRetry == .refused && run.state.group == 0
+                var isBackOff = version >= 6 && due == nil && rules.delayedRetry == .refused && run.state.group == 0
+                if isBackOff && version >= 7 && !rules.singleActiveConsumer {
+                    isBackOff = getter == nil ? servesOneAtATime : attachedConsumers == 0
+                    if isBackOff { delay = min(delay, DelayedRetryRule.longestHold) }
+                }
                 if run.state.isGroupRetry && !planted(.retryFreesSlot) {
                     backlog.ready.groups.adjustSlots(of: run.state.group, retrying: Int(run.count))
                 }
-                backlog.delayed.insert(run, due: after(delay), isBackOff: isBackOff)
+                if due == nil && rules.delayedRetryJitter != 0 {
+                    backlog.delayed.insert(
+                        run, due: after(delay), jitter: delay * UInt64(rules.delayedRetryJitter) / 100)
+                } else {
+                    backlog.delayed.insert(run, due: after(delay), isBackOff: isBackOff)
+                }
                 if isBackOff, let getter {
                     consumers[getter].pausedUntil = max(consumers[getter].pausedUntil, after(delay))
                     service.recordPause(until: consumers[getter].pausedUntil)
@@ -238,19 +257,6 @@ extension QueueMachine {
         backlog.deadLetters.prepend(dead)
         backlog.ready.insert(&kept)
         swap(&kept, &scratch.returning)
-    }
-
-    private func retryDelay(_ state: MessageState, _ reason: ReturnReason) -> UInt64? {
-        switch rules.delayedRetry {
-        case .disabled: return nil
-        case .all: break
-        case .failed: if !reason.isFailure { return nil }
-        case .returned: if reason.isFailure { return nil }
-        case .refused: return reason == .refused ? DelayedRetryRule.delay(afterRefusals: state.deliveryCount) : nil
-        }
-        let least = min(rules.delayedRetryMin, QueueRules.longestTime)
-        let (delay, isHuge) = least.multipliedReportingOverflow(by: UInt64(max(1, state.deliveryCount)))
-        return min(isHuge ? .max : delay, rules.delayedRetryMax ?? least)
     }
 }
 

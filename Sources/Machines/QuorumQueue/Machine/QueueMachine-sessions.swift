@@ -54,11 +54,20 @@ extension QueueMachine.CommandContext {
                 break
             }
             guard !machine.publishers.isDuplicate(id) else { break }
-            if machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects) {
-                machine.publishers.recordAccepted(id, at: machine.appliedIndex, version: machine.version)
+            let isLetter = run.options.isDeadLetter
+            // The source does not repeat a letter that this queue has dead-lettered in turn, except after a failover.
+            if machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects)
+                || isLetter && machine.version >= 7
+                    && machine.sessions[sessionIndex].outcomes.last?.outcome == .rejected(.deadLettered)
+            {
+                machine.publishers.recordAccepted(
+                    id, at: machine.appliedIndex, version: machine.version, isDeadLetter: isLetter)
             } else {
                 machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version)
             }
+        case .share(let share):
+            let outcome = share.judge(from: sessionIndex, in: &machine, entry, into: &effects)
+            machine.record(outcome, at: sessionIndex, sequence: sequence - 1, into: &effects)
         case .close:
             machine.close(at: sessionIndex)
             self.sessionIndex = nil

@@ -4,7 +4,7 @@ import StreamLog
 extension QueueMachine {
     /// The supported machine versions. A queue's leader proposes an upgrade once the cluster's feature level shows that
     /// every node supports the new version.
-    public static let versions: ClosedRange<UInt32> = 1...6
+    public static let versions: ClosedRange<UInt32> = 1...7
 
     /// A digest of the whole state, the same on every replica that applied the same entries, whether from the log or
     /// on top of a snapshot; costs time in proportion to the snapshot.
@@ -41,6 +41,7 @@ extension QueueMachine {
         backlog.encode(version: version, into: &writer)
         publishers.encode(version: version, into: &writer)
         if version >= 2 { writer.write((isSealed ? 1 : 0) as UInt8) }
+        if version >= 7 { writer.writeVarint(letterNumbers.next) }
         publishers.links.encode(into: &writer)
         backlog.annotations.encode(into: &writer)
         backlog.deadLetters.blocked.encodeSection(into: &writer)

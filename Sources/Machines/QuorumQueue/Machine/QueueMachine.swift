@@ -28,6 +28,7 @@ public struct QueueMachine: Sendable {
 
     package internal(set) var backlog = Backlog()
     var publishers = Publishers()
+    var letterNumbers = LetterNumbers()
     var service = ServiceQueue()
     /// The open client sessions, by ascending ID.
     var sessions: [Session] = []
@@ -112,13 +113,17 @@ public struct QueueMachine: Sendable {
         appliedIndex = entry.index
         time = max(time, min(entry.header.timestamp, QueueMachine.latestTime))
         stream?.begin(time: time, term: entry.term, version: version)
-        guard entry.header.kind == .commands else { return }
+        guard entry.header.kind == .commands else {
+            if version >= 7 { letterNumbers.skip(term: entry.term, time: time) }
+            return
+        }
         let formerlyActive = activeCreditConsumer
         wake()
         entry.headers.withUnsafeBytes { apply($0, of: entry, into: &effects) }
         for touch in scratch.touched { effects.append(.applied(touch.session, through: touch.through)) }
         scratch.touched.removeAll(keepingCapacity: scratch.touched.capacity <= 64)
         processArrivals(into: &effects)
+        if letterNumbers.next == 0 && version >= 7 { letterNumbers.skip(term: entry.term, time: time) }
         while serveDeadLetters(into: &effects) { processArrivals(into: &effects) }
         if isLimited || backlog.ready.hasGroups { scheduleWake() } else { service.throttle.wakeAt = MessageState.never }
         reportActivity(formerly: formerlyActive, into: &effects)

@@ -46,6 +46,13 @@ struct MessageState: Hashable, Sendable {
     /// Whether the message uses a slot of its group while it is delayed. One that was published with a delay does not.
     var isGroupRetry: Bool { groupBits != 0 && redelivered }
 
+    /// The difference between a dead letter's number and its position; 0 if it has no number. A dead letter does not
+    /// expire, so this shares the memory of `expiry`.
+    var letterOffset: UInt64 {
+        get { death == nil ? 0 : ~expiry }
+        set { expiry = ~newValue }
+    }
+
     static let never = UInt64.max
     /// The default attributes: no expiry, recorded length or earlier delivery. They take no memory in `StateRuns`.
     static let plain = MessageState()

@@ -59,6 +59,6 @@ struct Consumer: Sendable {
         Delivery(
             consumer: id, firstNumber: run.number, index: run.messages.first.index,
             firstOrdinal: run.messages.first.ordinal, count: run.count, history: run.messages.state.history,
-            isForLink: options.link != 0)
+            isForLink: options.link != 0, letterOffset: run.messages.state.letterOffset)
     }
 }

@@ -73,6 +73,20 @@ struct Publishers: Sendable {
             if number > range.lowerBound { missing.insert(range.lowerBound...number - 1, at: at) }
         }
 
+        /// Stops tracking the numbers of dead letters that are far behind the newest. A source has only a few hundred
+        /// letters under way, but leaves gaps in every target if it spreads them over several.
+        mutating func forgetDistant() {
+            var distance: UInt64 = 0
+            // The gap at a source's change of leader is huge, but holds no letters.
+            let distant = missing.lastIndex {
+                distance += 8 + min($0.upperBound - $0.lowerBound, 1_024)
+                return distance > 16_384
+            }
+            guard let distant, distant < missing.count - 1 else { return }
+            first = missing[distant].upperBound + 1
+            missing.removeFirst(distant + 1)
+        }
+
         /// Stops tracking the publisher's lowest sequence numbers while there are too many gaps among them. In state
         /// machine version 1, the limit counts missing numbers instead of gaps.
         mutating func forgetLowest(version: UInt32) {
@@ -120,11 +134,15 @@ struct Publishers: Sendable {
     }
 
     /// Records that the queue accepted a new message. `version` is the machine version.
-    mutating func recordAccepted(_ message: PublishingID, at index: LogIndex, version: UInt32) {
+    mutating func recordAccepted(_ message: PublishingID, at index: LogIndex, version: UInt32, isDeadLetter: Bool) {
         let position = findOrInsert(for: message)
+        let gaps = records[position].missing.count
         if version >= 3 { records[position].skip(to: message.number) }
         if version >= 4 { records[position].lowerFirst(to: message.number) }
         records[position].removeMissing(message.number)
+        if isDeadLetter && version >= 7 && records[position].missing.count / 64 > gaps / 64 {
+            records[position].forgetDistant()
+        }
         records[position].forgetLowest(version: version)
         records[position].last = max(records[position].last, message.number)
         records[position].used = index

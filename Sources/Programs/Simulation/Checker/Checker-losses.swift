@@ -23,6 +23,7 @@ extension Checker {
             configurations[group] = nil
             models[group] = nil
             history[group] = nil
+            deadLetters.forget(group)
             simulation.streams?.checker.forget(group)
             simulation.shovels?.checker.forget(group)
             simulation.mqtt?.model.remove(group)
@@ -62,6 +63,7 @@ extension Checker {
             return
         }
         models[group] = nil
+        deadLetters.forget(group)
         simulation.streams?.checker.forget(group)
         simulation.shovels?.checker.forget(group)
         simulation.mqtt?.model.forget(group)

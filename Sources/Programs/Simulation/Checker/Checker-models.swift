@@ -23,6 +23,7 @@ extension Checker {
             "\(group), \(topology.queue(group: group)?.name ?? "deleted"), \(entry.index): \(entry.commands)")
         if let fault = model.fault { fail(fault.invariant, fault.detail) }
         if let loss = deadLetters.check(model, in: topology) { fail("no loss", loss) }
+        if let duplicate = deadLetters.findDuplicate(model) { fail("dead letters arrive once", duplicate) }
         if simulation.options.hasWorkQueues { checkKeys(&model) }
         checkJobEvents(of: model)
         checkType(model, of: group)

@@ -1,7 +1,8 @@
 import Primitives
 import Topology
 
-/// Checks that a queue settles a dead letter only after the letter's target has stored it.
+/// Checks that a queue settles a dead letter only after the letter's target has stored it, and that no target stores a
+/// numbered letter twice.
 struct DeadLetterCheck {
     private struct Letter: Hashable {
         var death: LetterRecords.Death
@@ -13,6 +14,9 @@ struct DeadLetterCheck {
     var hasLostTarget = false
     /// How often each letter was stored. A store still counts after its queue has lost the majority of its disks.
     private var stores: [Letter: Int] = [:]
+    /// How often each letter can have come about, and how often each target has stored it under a number.
+    private var lives: [LetterRecords.Death: Int] = [:]
+    private var numberedStores: [GroupID: [Letter: Int]] = [:]
     /// For each target, the number of the newest message at the last time when the target had no route.
     private var unroutableThrough: [String: UInt64] = [:]
 
@@ -26,7 +30,7 @@ struct DeadLetterCheck {
 
     /// Records the stores of the entry that `model` has just applied, and describes a letter that it settled too early.
     mutating func check(_ model: QueueModel, in topology: Topology) -> String? {
-        for (death, source) in model.letters.stored { stores[Letter(death: death, source: source), default: 0] += 1 }
+        for (death, source, _) in model.letters.stored { stores[Letter(death: death, source: source), default: 0] += 1 }
         for (death, stamp) in model.letters.settled {
             guard let source = topology.queue(group: model.group)?.name else { return nil }
             let stored = stores[Letter(death: death, source: source), default: 0]
@@ -38,6 +42,22 @@ struct DeadLetterCheck {
                 return "\(source) has settled \(settled) letters for death \(death.count) of message \(stamp.message), "
                     + "but \(target) has stored \(stored)"
             }
+        }
+        return nil
+    }
+
+    /// Must be called before a target's model is built anew.
+    mutating func forget(_ group: GroupID) { numberedStores[group] = nil }
+
+    /// Describes a letter that the entry which `model` has just applied has stored once too often.
+    mutating func findDuplicate(_ model: QueueModel) -> String? {
+        for death in model.letters.possible { lives[death, default: 0] += 1 }
+        for (death, source, isNumbered) in model.letters.stored where isNumbered {
+            let letter = Letter(death: death, source: source)
+            numberedStores[model.group, default: [:]][letter, default: 0] += 1
+            guard numberedStores[model.group]?[letter] ?? 0 > max(1, lives[death, default: 0]) else { continue }
+            return "\(model.group) has stored death \(death.count) of message \(death.number) of publisher "
+                + "\(death.publisher) from \(source) again"
         }
         return nil
     }

@@ -117,6 +117,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case buriedEarly = "buried-early"
     /// A dead letter is settled although its target queue has refused it.
     case refusedLetterSettled = "refused-letter-settled"
+    /// A dead letter gets another number when it is sent again after a failover.
+    case lettersRenumbered = "letters-renumbered"
     /// The conditions of a queue deletion are checked against stale counts.
     case deletionNotSealed = "deletion-not-sealed"
     /// An auto-delete or expiring queue accepts consumers while its deletion is being committed.
@@ -353,6 +355,7 @@ extension PlantedBug {
         case .refusalForgotten: .forgetsRefusals
         case .settledBeforeStored: .settlesBeforeStored
         case .buriedEarly: .buriesEarly
+        case .lettersRenumbered: .renumbersLetters
         case .refusedLetterSettled: .settlesRefusedLetters
         case .deletionNotSealed: .deletesUnsealed
         case .answeredByOne: .answersAlone

@@ -91,3 +91,13 @@ struct EntryEffects {
 extension Delivery {
     var position: UInt64 { Position(index: index, ordinal: Int(firstOrdinal)).rawValue }
 }
+
+extension Command {
+    /// Whether the earlier messages of the entry are delivered before this command runs.
+    var isOrdered: Bool {
+        switch self {
+        case .get, .take, .peek, .purge, .seal, .serve: true
+        default: false
+        }
+    }
+}

@@ -19,7 +19,9 @@ struct LetterRecords {
     }
 
     /// The letters that the current entry has stored, with the names of the queues that they came from.
-    private(set) var stored: [(death: Death, source: String)] = []
+    private(set) var stored: [(death: Death, source: String, isNumbered: Bool)] = []
+    /// The deaths that messages can die which the current entry has stored or revived.
+    private(set) var possible: [Death] = []
     /// The letters that the current entry has settled.
     private(set) var settled: [(death: Death, stamp: MessageStamp)] = []
     /// How often each letter was settled. A queue may hold several copies of a message.
@@ -29,18 +31,23 @@ struct LetterRecords {
 
     mutating func beginEntry() {
         stored = []
+        possible = []
         settled = []
     }
 
     /// Records a stored message if it is a dead letter, and returns its number of deaths.
-    mutating func noteStored(_ message: Bytes, _ stamp: MessageStamp) -> Int64 {
+    mutating func noteStored(_ message: Bytes, _ stamp: MessageStamp, isNumbered: Bool) -> Int64 {
         let properties = message.withUnsafeBytes { (try? MessageView($0))?.decodedProperties }
         guard case .array(let deaths)? = properties?.headers?["x-death"],
             let source = deaths.first?.table?["queue"]?.text
         else { return 0 }
         let count = deaths.compactMap { $0.table?["count"]?.integer }.reduce(0, +)
-        stored.append((Death(of: stamp, count: count), source))
+        stored.append((Death(of: stamp, count: count), source, isNumbered))
         return count
+    }
+
+    mutating func noteLife(of message: QueueModel.Message) {
+        possible.append(Death(of: message.stamp, count: message.earlierDeaths + 1))
     }
 
     mutating func noteSettled(_ message: QueueModel.Message) {

@@ -81,6 +81,7 @@ extension QueueModel {
     }
 
     mutating func revive(_ parked: Message, at position: UInt64) {
+        letters.noteLife(of: parked)
         var message = Message(stamp: parked.stamp, wasDelivered: true, priority: parked.priority, isReturned: true)
         message.group = parked.group
         message.isMarked = parked.isMarked

@@ -30,11 +30,25 @@ extension QueueModel {
         consumer.suspect.map { $0.until > time && consumer.held[$0.number] != nil } ?? false
     }
 
+    var attachedConsumers: [Consumer] {
+        consumers.filter { $0.key.number != 0 && $0.value.isAttached && !$0.value.takesDeadLetters }.map(\.value)
+    }
+
+    /// Whether the order of retries matters to the queue's only consumer.
+    var servesOneAtATime: Bool {
+        let attached = attachedConsumers
+        guard attached.count == 1, let sole = attached.first else { return false }
+        return sole.prefetch == 1 || sole.creditLimit.map { $0 <= sole.nextNumber } ?? false
+    }
+
     /// Returns the invariant that forbids `count` more deliveries to a consumer, despite its free capacity.
     func objection(toGiving count: Int, to consumer: Consumer) -> String? {
         if isPaused(consumer) { return "one suspect at a time" }
         guard retries.backOffEnd > time else { return nil }
         let waiting = live.values.count { $0.isBackedOff && $0.due > time && $0.reservation == nil }
+        guard version < 7 else {
+            return waiting > 0 && (rules.singleActiveConsumer || servesOneAtATime) ? "ordered retries" : nil
+        }
         let served = consumers.filter { id, other in
             id.number != 0 && other.isAttached && !other.takesDeadLetters && !suspended.contains(id.session)
                 && !isPaused(other)

@@ -14,6 +14,7 @@ extension QueueModel {
     /// - Parameter due: replaces the queue's delayed retry.
     mutating func requeue(_ position: UInt64, _ reason: ReturnReason, until due: WallTime? = nil) {
         guard var message = live[position] else { return }
+        let wasFetched = if case .held(let consumer, _) = message.location { consumer.number == 0 } else { false }
         message.location = .waiting
         message.isReturned = true
         if reason.isFailure, version < 4 || message.death == nil { message.failures += 1 }
@@ -25,6 +26,10 @@ extension QueueModel {
                 message.due =
                     due.map { max(time, $0.milliseconds) } ?? time + retryDelay(after: message.failures, reason)
                 message.isBackedOff = version >= 6 && due == nil && rules.delayedRetry == .refused && message.group == 0
+                if message.isBackedOff && version >= 7 && !rules.singleActiveConsumer {
+                    message.isBackedOff = wasFetched ? attachedConsumers.isEmpty : servesOneAtATime
+                    if message.isBackedOff { message.due = min(message.due, time + DelayedRetryRule.longestHold) }
+                }
                 if message.isBackedOff { retries.backOffEnd = max(retries.backOffEnd, message.due) }
             }
         }

@@ -92,7 +92,7 @@ struct QueueModel {
     }
 
     let group: GroupID
-    /// Whether the queue receives dead letters, which may arrive twice and in any order.
+    /// Whether the queue receives dead letters, which may arrive in any order.
     let takesLetters: Bool
     var machine = QueueMachine()
     /// The messages in the queue, by position (log index and ordinal within the entry).
@@ -120,7 +120,7 @@ struct QueueModel {
     var credit = CreditRecords()
     var retries = RetryRecords()
     var work = WorkRecords()
-    private(set) var letters = LetterRecords()
+    var letters = LetterRecords()
     var order = ReadyOrder()
     var active = ActiveConsumer()
     /// The queue is being deleted, and takes nothing any more.
@@ -221,8 +221,8 @@ struct QueueModel {
                             job, name, isRefused: reported.refused.contains(name), identify: identify)
                     }
                     ordinal += run.count
-                    // A delayed message does not count towards the length limit.
-                    if run.options.delay ?? 0 == 0 { deliverEarly(&reported) }
+                    // Before version 7, a delayed message was accepted without a look at the length limit.
+                    if run.options.delay ?? 0 == 0 || version >= 7 { deliverEarly(&reported) }
                 default:
                     // The messages before an ordered command are delivered before it runs.
                     if version >= 2, command.isOrdered {
@@ -361,7 +361,7 @@ struct QueueModel {
             if !isRefused { numbered.record(id) }
         }
         if takesLetters {
-            // Dead letters may repeat, because the source's node may crash before it settles them.
+            // A message can die more than once. `DeadLetterCheck` looks for duplicates.
         } else if letters.refused.contains(stamp.message) || isMoved && work.jobs.erased.contains(number) {
             // A publisher may repeat a refused message that was dead-lettered, and a mover one that was erased.
         } else if let known = fates[stamp.message] {
@@ -396,7 +396,10 @@ struct QueueModel {
             message.death = .maxlen
             letters.refused.insert(stamp.message)
         }
-        if takesLetters && !isRefused { message.earlierDeaths = letters.noteStored(body, stamp) }
+        if takesLetters && !isRefused {
+            message.earlierDeaths = letters.noteStored(body, stamp, isNumbered: options.publishingID != nil)
+        }
+        letters.noteLife(of: message)
         fates[stamp.message] = .some(nil)
         work.jobs.erased.remove(number)
         live[position] = message
@@ -434,15 +437,5 @@ struct QueueModel {
         let expected = live.keys.sorted()
         let found = machine.liveMessages().map { QueueModel.position($0.index, Int($0.ordinal)) }
         if expected != found { fail("no loss", "the machine's messages are not the model's") }
-    }
-}
-
-extension Command {
-    /// Whether the earlier messages of the entry are delivered before this command runs.
-    fileprivate var isOrdered: Bool {
-        switch self {
-        case .get, .take, .peek, .purge, .seal, .serve: true
-        default: false
-        }
     }
 }

@@ -1,0 +1,90 @@
+import Primitives
+
+/// By how much a transaction's messages would make a queue grow, after its duplicates, replacements and cancellations.
+struct ShareDemand {
+    private struct Message {
+        var isReady: Bool
+        var length: Int
+        var group: UInt32
+    }
+
+    private var count: Int
+    private var bytes: Int
+    /// False if the first part of the share has claimed the queue's room for the plain messages already.
+    private let countsPlain: Bool
+    private var byGroup: [UInt32: Int] = [:]
+    /// The waiting message of each key that the share has changed.
+    private var jobs: [JobKey: Message?] = [:]
+    private var keyCount = 0
+    /// How many more keys a queue that replaces messages can take.
+    private var freeKeys = Int.max
+    /// The groups of new delayed messages, which take no room but are refused if there is none.
+    private var delayed: Set<UInt32> = []
+
+    init(count: Int, bytes: Int, countsPlain: Bool) {
+        self.count = count
+        self.bytes = bytes
+        self.countsPlain = countsPlain
+    }
+
+    mutating func add(_ run: EnqueueRun, _ headers: UnsafeRawBufferPointer, _ machine: inout QueueMachine) {
+        if let id = run.options.publishingID, machine.publishers.isDuplicate(id) { return }
+        var new = Message(isReady: run.options.delay ?? 0 == 0, length: run.countedLength, group: run.options.group)
+        if let job = run.job(in: headers) { return add(new, job, &machine) }
+        for message in 0..<run.count {
+            new.group = run.group(of: message, in: headers)
+            if !new.isReady { delayed.insert(new.group) }
+            change(by: 1, new, inQueue: countsPlain || run.options.publishingID != nil)
+        }
+    }
+
+    private mutating func add(_ new: Message, _ job: JobHeader, _ machine: inout QueueMachine) {
+        let old = jobs[job.key] ?? ShareDemand.waiting(job.key, in: &machine)
+        let isRemembered = machine.backlog.jobs[job.key]?.until ?? 0 > machine.time.milliseconds
+        if job.action == .drop && (old != nil || isRemembered) { return }
+        if job.action == .replace { freeKeys = Int(job.cacheSize) - machine.backlog.jobs.waitingCount }
+        let stored = job.action == .cancel ? nil : new
+        if let old { change(by: -1, old) }
+        if let stored { change(by: 1, stored) }
+        if old == nil && stored?.isReady == false { delayed.insert(new.group) }
+        keyCount += (stored == nil ? 0 : 1) - (old == nil ? 0 : 1)
+        jobs[job.key] = .some(stored)
+    }
+
+    private static func waiting(_ key: JobKey, in machine: inout QueueMachine) -> Message? {
+        guard let id = machine.waitingJob(key) else { return nil }
+        // A message that is being moved is not found, and frees no room.
+        let found = machine.backlog.find(Position(id))
+        return Message(
+            isReady: found?.status == .ready, length: Int(found?.run.state.length ?? 0),
+            group: found?.run.state.group ?? 0)
+    }
+
+    private mutating func change(by sign: Int, _ message: Message, inQueue: Bool = true) {
+        guard message.isReady else { return }
+        if message.group != 0 { byGroup[message.group, default: 0] += sign }
+        guard inQueue else { return }
+        count += sign
+        bytes += sign * message.length
+    }
+
+    /// A limit that is reached admits nothing, so a wrong guess of what consumers take exceeds it only once.
+    func fits(in machine: QueueMachine, delivering credit: Int) -> Bool {
+        func fits(_ needed: Int, into room: Int, less taken: Int) -> Bool {
+            needed <= 0 || room > 0 && needed - taken <= room
+        }
+        var waiting = MessageState.plain
+        let taken = count > 0 ? max(0, bytes) / count * min(count, credit) : 0
+        waiting.length = bytes > 0 ? UInt32(clamping: max(1, bytes - taken)) : 0
+        let room = machine.freeCapacity(for: .plain)
+        guard fits(keyCount, into: freeKeys, less: 0), fits(count, into: room, less: credit),
+            delayed.isEmpty || room > 0 || count < 0, machine.freeCapacity(for: waiting, replacing: .plain) > 0
+        else { return false }
+        guard machine.backlog.ready.hasGroups else { return true }
+        let groups = machine.backlog.ready.groups
+        return delayed.allSatisfy { $0 == 0 || groups.capacity(of: $0) > 0 }
+            && byGroup.allSatisfy {
+                fits($1, into: groups.capacity(of: $0), less: min(credit, groups.concurrency(of: $0)))
+            }
+    }
+}

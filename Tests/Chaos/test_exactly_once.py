@@ -1,0 +1,103 @@
+"""A commit takes effect as a whole, and dead letters arrive once, whichever client or node fails."""
+import os
+import signal
+import socket
+
+import pika
+import pytest
+from channels import confirming
+from local_cluster import NODES, ask, connect, run, wait_for
+
+
+def length(channel, queue):
+    return channel.queue_declare(queue, passive=True).method.message_count
+
+
+def test_a_commit_completes_although_its_client_has_gone(queue):
+    result = f"{queue}-result"
+    with connect(1) as connection:
+        watcher = confirming(connection)
+        watcher.queue_declare(result, durable=True)
+        for done in range(1, 6):
+            watcher.basic_publish("", queue, b"job")
+            worker = connect(2)
+            channel = worker.channel()
+            channel.tx_select()
+            delivery = channel.basic_get(queue)[0]
+            assert not delivery.redelivered
+            channel.basic_publish("", result, b"result")
+            channel.basic_ack(delivery.delivery_tag)
+            stream = worker._impl._transport._sock
+            stream.sendall(pika.frame.Method(channel.channel_number, pika.spec.Tx.Commit()).marshal())
+            stream.shutdown(socket.SHUT_RDWR)
+            wait_for(lambda done=done: length(watcher, result) == done)
+            wait_for(lambda: ask(f"queues/%2F/{queue}")["messages"] == 0, what="the acknowledgement")
+        watcher.queue_delete(result)
+
+
+@pytest.mark.parametrize("size", [10, 600_000, 1_500_000])
+@pytest.mark.parametrize("limit", ["x-max-length", "x-max-length-bytes"])
+def test_a_queue_refuses_its_share_of_a_transaction_as_a_whole(queue, limit, size):
+    name = f"{queue}-limited"
+    arguments = {limit: 3 * size if limit.endswith("bytes") else 3, "x-overflow": "reject-publish"}
+    with connect(1) as connection:
+        connection.channel().queue_declare(name, durable=True, arguments=arguments)
+
+        def commit(count):
+            channel = connection.channel()
+            channel.tx_select()
+            for _ in range(count):
+                channel.basic_publish("", name, bytes(size))
+            channel.tx_commit()
+
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker):
+            commit(5)
+        commit(3)
+        assert connection.channel().queue_delete(name).method.message_count == 3
+
+
+@pytest.mark.parametrize("count, kills", [(15_000, 3), pytest.param(100_000, 20, marks=pytest.mark.long)])
+def test_dead_letters_arrive_once_and_in_order_through_kills(queue, count, kills):
+    source, share = f"{queue}-source", count // kills
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
+    with connect(1) as connection:
+        connection.channel().queue_declare(source, durable=True, arguments=arguments)
+    for kill in range(kills):
+        leader = wait_for(lambda: ask(f"queues/%2F/{source}")["leader"])
+        # Most kills hit the node that forwards the letters.
+        victim = int(leader.split("@")[0].split("-")[1]) if kill % 4 != 3 else NODES[kill % len(NODES)]
+        with connect(victim % len(NODES) + 1) as connection:
+            channel = connection.channel()
+            channel.tx_select()
+            for number in range(kill * share, (kill + 1) * share):
+                channel.basic_publish("", source, b"%d" % number, pika.BasicProperties(expiration="0"))
+            pid = int(run("Cluster/node", victim, "pid").stdout)
+            channel.tx_commit()
+            wait_for(lambda kill=kill, channel=channel: length(channel, queue) > kill * share)
+            os.kill(pid, signal.SIGKILL)
+            wait_for(lambda kill=kill, channel=channel: length(channel, queue) >= (kill + 1) * share)
+        wait_for(lambda victim=victim: run("Cluster/node", victim, "pid", check=False).returncode)
+        run("Cluster/node", victim, "start")
+    wait_for(lambda: (found := ask(f"queues/%2F/{source}"))["messages"] + found["messages_dlx"] == 0)
+    with connect(1) as connection:
+        channel = connection.channel()
+        channel.queue_delete(source)
+        assert length(channel, queue) == count
+        deliveries = channel.consume(queue, auto_ack=True)
+        assert [int(next(deliveries)[2]) for _ in range(count)] == list(range(count))
+
+
+def test_a_consumer_that_does_not_read_loses_its_groups_after_the_timeout(queue):
+    name = f"{queue}-grouped"
+    with connect(1) as connection:
+        channel = confirming(connection)
+        arguments = {"x-group-by": "header:key", "x-consumer-timeout": 1_000}
+        channel.queue_declare(name, durable=True, arguments=arguments)
+        stalled = connect(1)
+        stalled.channel().basic_consume(name, lambda *_: None, auto_ack=True)
+        for number in range(200):
+            channel.basic_publish("", name, bytes(100_000), pika.BasicProperties(headers={"key": number % 5}))
+        channel.basic_consume(name, lambda *_: None, auto_ack=True)
+        wait_for(lambda: connection.process_data_events(0.1) or length(channel, name) == 0, what="the other consumer")
+        channel.queue_delete(name)
+        stalled._impl._transport._sock.close()
