@@ -27,6 +27,15 @@ import Testing
         #expect(queue.machine.messagesReady == (room == 5 ? 5 : 0))
     }
 
+    @Test func aDelayedMessageOfALaterPartIsNotRefusedForTheEarlierParts() throws {
+        var queue = try queue(room: 3)
+        var delayed = PublishOptions(delay: 1_000)
+        delayed.isInShare = true
+        _ = try queue.apply([share, messages(3)])
+        _ = try queue.apply([.share(TransactionShare(.next)), .enqueue(1, delayed)])
+        #expect(queue.list(.ready).count == 3 && queue.list(.delayed).count == 1)
+    }
+
     @Test func aRefusedShareDoesNotAffectTheNext() throws {
         var queue = try queue(room: 3)
         _ = try queue.apply([share, messages(5), share, messages(2), .share(TransactionShare(.refused)), messages(1)])

@@ -78,7 +78,8 @@ struct ShareDemand {
         waiting.length = bytes > 0 ? UInt32(clamping: max(1, bytes - taken)) : 0
         let room = machine.freeCapacity(for: .plain)
         guard fits(keyCount, into: freeKeys, less: 0), fits(count, into: room, less: credit),
-            delayed.isEmpty || room > 0 || count < 0, machine.freeCapacity(for: waiting, replacing: .plain) > 0
+            delayed.isEmpty || !countsPlain || room > 0 || count < 0,
+            machine.freeCapacity(for: waiting, replacing: .plain) > 0
         else { return false }
         guard machine.backlog.ready.hasGroups else { return true }
         let groups = machine.backlog.ready.groups
