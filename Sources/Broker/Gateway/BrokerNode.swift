@@ -1,3 +1,4 @@
+package import Logging
 package import NodeTypes
 package import Primitives
 package import QueueClient
@@ -57,6 +58,8 @@ package protocol BrokerNode: AnyObject {
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool)
     /// Reports which nodes of the cluster have an alarm.
     func setAlarmedNodes(_ nodes: [NodeID])
+    /// Called about once a second while any node has a memory alarm, with this node's limit in bytes.
+    func relieveMemory(limit: UInt64, logger: Logger)
     /// The current monotonic time. `GatewayLoop.now` is the time of the last tick.
     var instant: Instant { get }
     /// This machine's wall clock, read now.
@@ -76,4 +79,5 @@ extension BrokerNode {
     package func trace(_ trace: String, in group: GroupID) {}
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
     package func setAlarmedNodes(_ nodes: [NodeID]) {}
+    package func relieveMemory(limit: UInt64, logger: Logger) {}
 }

@@ -86,6 +86,9 @@ final class HostedQueue: HostedMachine {
         @inline(__always) unsafeMutableAddress { storage.awake ?? storage.wake() }
     }
 
+    /// A dormant machine remembers no keys.
+    var rememberedKeyCount: Int { storage.awake?.pointee.rememberedKeyCount ?? 0 }
+
     /// Reads the machine without waking it. The parameter is `inout` only to avoid a copy; see `inPlace`.
     @inline(__always)
     func readMachine<Value>(_ read: (inout QueueMachine) -> Value) -> Value {

@@ -129,6 +129,8 @@ extension NodeBroker: WiredNode {
         if alarm == .disk { replication.setDiskAlarm(isRaised) }
     }
 
+    package func relieveMemory(limit: UInt64, logger: Logger) { KeyRelief(limit: limit, logger: logger).run(on: self) }
+
     package var instant: Instant { .now }
 
     package func newSecret() -> String { Secret.new() }

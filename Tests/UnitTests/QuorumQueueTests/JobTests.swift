@@ -24,6 +24,18 @@ struct JobTests {
         #expect(queue.machine.jobKeyCount == 0)
     }
 
+    @Test func theOldestRememberedKeysAreForgottenFirst() throws {
+        var queue = try LimitedQueue { _ in }
+        try queue.consume()
+        for (key, ttl) in [(1, 900), (2, 500), (3, 700)] as [(UInt64, UInt64)] {
+            try queue.publish("a", job: job(.drop, key, ttl: ttl))
+        }
+        for _ in 0..<2 { try queue.send(.forgetKeys(keeping: 2)) }
+        var delivered: [String] = []
+        for key in 1...3 as ClosedRange<UInt64> { delivered += try queue.publish("b\(key)", job: job(.drop, key)) }
+        #expect(delivered == ["b1"])
+    }
+
     @Test func anExpiredMessageBehindTheHeadDoesNotDiscardItsSuccessor() throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a")

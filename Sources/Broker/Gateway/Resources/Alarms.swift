@@ -111,6 +111,9 @@ package final class Alarms {
         var all = peerResources.mapValues(\.alarms)
         all[node.nodeID] = monitor.state.alarms
         node.setAlarmedNodes(alarmedNodes)
+        if all.values.contains(where: { $0.contains(.memory) }) {
+            node.relieveMemory(limit: broker.configuration.resourceLimits.memory, logger: broker.logger)
+        }
         setActive(ClusterAlarms(all, on: node.nodeID, clusterSize: node.topology.nodes.count))
     }
 

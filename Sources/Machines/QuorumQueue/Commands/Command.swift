@@ -43,6 +43,7 @@ enum CommandTag: UInt8 {
     case upgrade = 38
     case sealUnused = 39
     case leaderStream = 40
+    case forgetKeys = 41
 }
 
 /// The reason why a message is requeued.
@@ -127,6 +128,8 @@ public enum Command: Hashable, Sendable {
     case sealUnused
     /// A command from the leader for a stream, or for the stream in which a queue archives acknowledged messages.
     case leaderStream(EmbeddedStreamCommand)
+    /// Forgets remembered job keys before their time, to free memory. Requires state machine version 7.
+    case forgetKeys(keeping: UInt32)
 
     /// The number of commands that this header encodes: one per enqueued message, 0 for a session header, otherwise 1.
     public var count: Int {
@@ -141,7 +144,7 @@ public enum Command: Hashable, Sendable {
     public var isLeaderOnly: Bool {
         switch self {
         case .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick, .configure, .upgrade, .sealUnused,
-            .leaderStream:
+            .leaderStream, .forgetKeys:
             true
         default: false
         }

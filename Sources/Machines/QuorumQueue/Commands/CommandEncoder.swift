@@ -300,6 +300,12 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Leader only: closes the queue for deletion unless it has consumers. Requires state machine version 3 everywhere.
     public mutating func sealUnused() { leaderCommand(.sealUnused) }
 
+    /// Leader only: see `Command.forgetKeys`.
+    public mutating func forgetKeys(keeping count: UInt32) {
+        leaderCommand(.forgetKeys)
+        headers.writeVarint(UInt64(count))
+    }
+
     /// Adds a stream command, issued by the leader if `isLeaderOnly` and otherwise by the current session.
     package mutating func stream(_ command: StreamCommand, isLeaderOnly: Bool) {
         if isLeaderOnly { leaderCommand(.leaderStream) } else { sessionCommand(.stream) }

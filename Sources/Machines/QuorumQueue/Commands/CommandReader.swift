@@ -66,6 +66,7 @@ public struct CommandReader {
             return .configure(rules, asOf: LogIndex(try reader.readVarint()))
         case .upgrade: return .upgrade(try reader.readVarint32("machine version"))
         case .sealUnused: return .sealUnused
+        case .forgetKeys: return .forgetKeys(keeping: try reader.readVarint32("number of keys"))
         case .serve: return .serve
         case .peek:
             let skipped = try reader.readVarint32("messages")

@@ -127,6 +127,18 @@ struct JobIndex: Sendable {
         }
     }
 
+    /// Forgets the oldest keys that are only remembered, but at most `QueueMachine.forgottenKeyLimit`.
+    mutating func forgetRemembered(keeping kept: Int) {
+        let excess = min(count - waitingCount - kept, QueueMachine.forgottenKeyLimit)
+        guard excess > 0 else { return }
+        var oldest: [Record] = []
+        records.scan(from: .start) { record in
+            if !record.isWaiting { oldest.append(record) }
+            return oldest.count < excess
+        }
+        for record in oldest { remove(record) }
+    }
+
     func encodeSection(_ section: Section, into writer: inout ByteWriter) {
         guard count > 0 else { return }
         writer.write(section.rawValue)

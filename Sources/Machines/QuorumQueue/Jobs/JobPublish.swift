@@ -147,6 +147,12 @@ extension QueueMachine {
     /// The number of job keys that are taken or remembered.
     public var jobKeyCount: Int { backlog.jobs.count }
 
+    /// The number of keys that are only remembered, because their messages have been delivered.
+    public var rememberedKeyCount: Int { backlog.jobs.count - backlog.jobs.waitingCount }
+
+    /// The most keys that one `forgetKeys` command forgets, so that it cannot stall the queue.
+    public static var forgottenKeyLimit: Int { 32_768 }
+
     /// The message that has the key and waits for its first delivery.
     public func waitingJob(_ key: JobKey) -> MessageID? {
         backlog.jobs[key].flatMap { $0.isWaiting ? $0.position.messageID : nil }
