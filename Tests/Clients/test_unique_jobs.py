@@ -243,6 +243,34 @@ def test_a_restored_backup_keeps_all_messages_and_their_keys(tmp_path):
             assert drain(channel) == "a1 a3 b1"
 
 
+def test_remembered_keys_give_way_to_a_memory_alarm(tmp_path):
+    with WarrenCluster(tmp_path) as cluster:
+        node = cluster[0]
+        await_deduplication(node)
+        with node.channel() as channel:
+            declare(channel, {**UNIQUE, "x-cache-ttl": HOUR}, "day")
+            channel.tx_select()
+            for key in range(4000):
+                channel.basic_publish("", "day", b"", pika.BasicProperties(headers={KEY: key}))
+            channel.tx_commit()
+        node.take("day", 4000)
+        wait_for(lambda: node.get("queues/%2F/day").get("deduplication_keys") == 4000)
+        node.kill()
+        node.command += ["--set", "vm_memory_high_watermark.absolute=1MiB"]
+        node.start()
+        wait_for(lambda: 0 < node.get("queues/%2F/day").get("deduplication_keys", 0) < 2700)
+        assert "forgetting deduplication keys" in node.log()
+
+
+def test_unrelated_keys_do_not_share_a_group(site):
+    with site.cluster[0].channel(site.vhost) as channel:
+        declare(channel, {"x-group-by": "header:key", "x-group-max-length": 1})
+        for key in range(5000):
+            channel.basic_publish("", "q", b"", pika.BasicProperties(headers={"key": key}))
+        # A million groups would refuse about twelve. Two billion refuse two in one run of 60,000.
+        wait_for(lambda: channel.queue_declare("q", passive=True).method.message_count >= 4999)
+
+
 def disk_use(node):
     size = 0
     for path in (node.directory / "data").rglob("*"):

@@ -57,7 +57,8 @@ final class GroupKeyReader {
             // After a change of `group-by`, the key at the new place is not that of the message's group.
             guard let view = try? MessageView(bytes),
                 let hash = question.source.hash(of: view, body: view.body, seed: question.queue.rawValue),
-                MessageGroup.id(ofHash: hash) == location.options.group
+                MessageGroup.id(ofHash: hash, isWide: location.options.group > MessageGroup.keyless)
+                    == location.options.group
             else { return nil }
             return question.source.key(of: bytes)
         }

@@ -20,12 +20,34 @@ import Testing
         #expect(queue.machine.liveRanges.map(\.ordinals) == [1..<2, 3..<6])
     }
 
+    @Test(arguments: [1, 2] as [UInt32])
+    func theBacklogFromBeforeTheGroupsTakesTurnsUnlessOrderMatters(concurrency: UInt32) throws {
+        var queue = try LimitedQueue { _ in }
+        try queue.publish("a1", "a2", "a3")
+        try queue.configure { ($0.limits.grouping, $0.limits.groupConcurrency) = (1, concurrency) }
+        try queue.publish("b1", "b2")
+        var order = try queue.consume(prefetch: 1)
+        for _ in 0..<4 { order += try queue.ack(try #require(order.last)) }
+        #expect(order == (concurrency == 1 ? ["a1", "a2", "a3", "b1", "b2"] : ["a1", "b1", "a2", "b2", "a3"]))
+    }
+
+    @Test func aDelayedRetryDoesNotWaitForAllOtherKeys() throws {
+        var queue = try grouped { ($0.delayedRetry, $0.delayedRetryMin) = (.all, 50) }
+        try queue.publish("a1", "b1", "c1", "d1", "e1")
+        try queue.consume(prefetch: 1)
+        for other in ["b1", "c1"] {
+            #expect(try queue.nack("a1") == [other])
+            #expect(try queue.tick() + queue.ack(other) == ["a1"])
+        }
+    }
+
     @Test func aNewKeyOvertakesALongBacklog() throws {
         var queue = try grouped()
         try queue.publish("a1", "a2", "a3")
         try queue.consume(prefetch: 1)
         try queue.publish("b1", "b2")
         #expect(try queue.ack("a1") == ["b1"])
+        #expect(try queue.nack("b1") == ["b1"])
         #expect(try queue.nack("b1") == ["a2"])
         #expect(try queue.ack("a2") == ["b1"])
     }

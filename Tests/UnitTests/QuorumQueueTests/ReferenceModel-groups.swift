@@ -136,8 +136,27 @@ extension ReferenceModel {
             let turn = work.turns.firstIndex(of: group) ?? 0
             let isFromLink = messages[at].history.redelivered && messages[at].history.acquiredCount == 0
             let classes: [Int] = [!isEligible(group: group), !isFromLink, isNew].map { $0 ? 1 : 0 }
-            return classes + [-Int(messages[at].priority), held, turn, at]
+            return classes + [-Int(messages[at].priority), held, isPrompt(messages[at]) ? 0 : 1, turn, at]
         }
-        return front(or: ranks.min { $0.lexicographicallyPrecedes($1) }?.last)
+        let best = ranks.min { $0.lexicographicallyPrecedes($1) }
+        if backlogTakesTurns, let best, best[best.count - 2] < work.turns.firstIndex(of: 0) ?? -1 { return best.last }
+        return front(or: best?.last)
+    }
+
+    private func isPrompt(_ message: Message) -> Bool {
+        let returns = message.history.acquiredCount
+        let isDelayed = rules.delayedRetry == .all && rules.delayedRetryMin > 0
+        return version >= 7 && isGrouping && (returns == 1 || returns > 1 && isDelayed)
+    }
+
+    private var backlogTakesTurns: Bool {
+        version >= 7 && isGrouping && rules.limits.groupConcurrency != 1
+            && heads.keys.contains { isEligible(group: $0) }
+    }
+
+    /// Draws the turn for a message that is about to be assigned. Messages without a group take turns as group 0.
+    mutating func drawTurn(serving at: Int) {
+        guard messages[at].group == 0, backlogTakesTurns else { return drawTurn(messages[at].group) }
+        work.turns = work.turns.filter { $0 != 0 } + [0]
     }
 }

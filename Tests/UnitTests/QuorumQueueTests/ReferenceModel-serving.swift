@@ -90,8 +90,8 @@ extension ReferenceModel {
         var order: [Int] = []
         var copy = self
         while order.count < skipped + count, let at = copy.nextAssigned {
+            copy.drawTurn(serving: at)
             copy.messages[at].holder = ConsumerID(session: id, number: 0)
-            copy.drawTurn(messages[at].group)
             order.append(at)
         }
         let total = readyCount
@@ -190,7 +190,7 @@ extension ReferenceModel {
     mutating func deliver(to id: ConsumerID, isOperator: Bool = false) {
         guard let at = nextAssigned else { return }
         if !isOperator { for group in Set([0, messages[at].group]) { spendToken(group) } }
-        drawTurn(messages[at].group)
+        drawTurn(serving: at)
         deliver(at, to: id)
     }
 

@@ -13,4 +13,17 @@ import Topology
         harness.apply(.raiseFeatureLevel(.newest))
         #expect(try harness.restored().hasEarlierDefaults == keeps)
     }
+
+    @Test func onlyAQueueThatHadGroupsKeepsItsGroupIDs() throws {
+        var harness = Harness.bootstrapped()
+        let grouped: TopologyArguments = ["x-group-by": .string("routing-key")]
+        harness.apply(.raiseFeatureLevel(ClusterFeature.workQueues.level))
+        harness.apply(.declareQueue(.quorum("old", arguments: grouped)))
+        harness.declareQueue("plain")
+        harness.apply(.raiseFeatureLevel(.newest))
+        harness.apply(.declareQueue(.quorum("new", arguments: grouped)))
+        let restored = try harness.restored()
+        #expect(
+            ["old", "plain", "new"].map { restored.queue($0, vhost: "/")?.hasNarrowGroups } == [true, false, false])
+    }
 }

@@ -7,6 +7,7 @@ import Topology
 /// What a gateway must know of a queue's message groups, delivery limits and deduplication.
 final class WorkQueueTraits {
     fileprivate let keySource: GroupKeySource?
+    fileprivate let hasWideGroups: Bool
     /// Whether an unacknowledged message can keep the queue from delivering to other consumers.
     let mayBlock: Bool
     let jobs: JobRule?
@@ -17,6 +18,7 @@ final class WorkQueueTraits {
         var source: GroupKeySource?
         if case .string(let text)? = arguments[WorkQueueKey.groupBy.rawValue] { source = GroupKeySource(text) }
         keySource = source
+        hasWideGroups = topology.isEnabled(.numberedDeadLetters) && !queue.hasNarrowGroups
         mayBlock = source != nil || arguments[WorkQueueKey.maxUnacknowledged.rawValue] != nil
         jobs = JobRule(of: queue, in: topology)
         if !mayBlock, jobs == nil { return nil }
@@ -79,11 +81,11 @@ extension QueueHandle {
     /// - Parameter body: nil if the envelope includes it.
     @inline(never)
     func messageGroup(of envelope: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer? = nil) -> UInt32 {
-        guard let source = workQueue?.keySource else { return 0 }
+        guard let traits = workQueue, let source = traits.keySource else { return 0 }
         guard let view = try? MessageView(envelope),
             let hash = source.hash(of: view, body: body ?? view.body, seed: group.rawValue)
         else { return MessageGroup.keyless }
-        return MessageGroup.id(ofHash: hash)
+        return MessageGroup.id(ofHash: hash, isWide: traits.hasWideGroups)
     }
 }
 

@@ -258,7 +258,16 @@ extension ReadySet {
     /// Removes the next messages for a consumer, which requires `hasDeliverable`, or for an operator.
     @inline(__always)
     mutating func assign(limit: Int, toOperator: Bool = false) -> MessageRun? {
-        hasGroups && areGroupsNext ? removed(groups.assign(toOperator: toOperator)) : popFirst(limit: limit)
+        hasGroups ? assignBesideGroups(limit: limit, toOperator: toOperator) : popFirst(limit: limit)
+    }
+
+    @inline(never)
+    private mutating func assignBesideGroups(limit: Int, toOperator: Bool) -> MessageRun? {
+        if !areGroupsNext {
+            guard groups.competeWithBacklog else { return popFirst(limit: limit) }
+            if groups.takeBacklogTurn() { return popFirst(limit: 1) }
+        }
+        return removed(groups.assign(toOperator: toOperator))
     }
 
     /// Removes the messages that a length limit drops first.

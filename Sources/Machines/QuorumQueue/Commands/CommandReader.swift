@@ -155,7 +155,7 @@ public struct CommandReader {
         var first: UInt32 = 0
         for _ in 0..<count {
             let group = UInt32(try reader.read(UInt64.self) >> 32)
-            guard group >= 1 && group <= MessageGroup.keyless else { throw .invalid("message's group") }
+            guard group >= 1 && group <= MessageGroup.last else { throw .invalid("message's group") }
             if first == 0 { first = group }
         }
         return first

@@ -2,31 +2,23 @@ import Primitives
 
 /// The group of each message in the groups' backlogs, by position.
 struct GroupPositions: Sendable {
-    /// Consecutive messages of one entry and group, in 12 bytes, because interleaved groups need one for each message.
+    /// Consecutive messages of one entry and group, in 14 bytes, because interleaved groups need one for each message.
     struct Run: Sendable {
-        private let high: UInt32
-        private let low: UInt32
-        private let groupAndCount: UInt32
-
-        static let countLimit = 1 << 11
+        /// Parts of 16 bits avoid padding.
+        private let position: (UInt16, UInt16, UInt16, UInt16)
+        private let id: (UInt16, UInt16)
+        private let length: UInt16
 
         init(_ first: Position, count: Int, group: UInt32) {
-            (high, low) = (UInt32(first.rawValue >> 32), UInt32(truncatingIfNeeded: first.rawValue))
-            groupAndCount = group << 11 | UInt32(count - 1)
+            position = unsafeBitCast(first.rawValue, to: (UInt16, UInt16, UInt16, UInt16).self)
+            id = unsafeBitCast(group, to: (UInt16, UInt16).self)
+            length = UInt16(count)
         }
 
-        var first: Position { Position(rawValue: UInt64(high) << 32 | UInt64(low)) }
-        var count: Int { Int(groupAndCount) % Run.countLimit + 1 }
-        var group: UInt32 { groupAndCount >> 11 }
+        var first: Position { Position(rawValue: unsafeBitCast(position, to: UInt64.self)) }
+        var count: Int { Int(length) }
+        var group: UInt32 { unsafeBitCast(id, to: UInt32.self) }
         var end: Position { first.advanced(by: count) }
-
-        @inline(__always)
-        static func divide(_ run: MessageRun, of group: UInt32, _ visit: (Run) -> Void) {
-            for offset in stride(from: 0, to: Int(run.count), by: countLimit) {
-                visit(
-                    Run(run.first.advanced(by: offset), count: min(Int(run.count) - offset, countLimit), group: group))
-            }
-        }
     }
 
     private var runs = SortedChunks<Run>()
@@ -44,7 +36,9 @@ struct GroupPositions: Sendable {
     }
 
     /// The messages must follow all others.
-    mutating func append(_ run: MessageRun) { Run.divide(run, of: run.state.group) { runs.append($0) } }
+    mutating func append(_ run: MessageRun) {
+        runs.append(Run(run.first, count: Int(run.count), group: run.state.group))
+    }
 
     func group(at position: Position) -> UInt32? {
         runs[runs.search { $0.end > position }].flatMap { $0.first <= position ? $0.group : nil }

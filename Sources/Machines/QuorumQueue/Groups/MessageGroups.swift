@@ -18,6 +18,7 @@ struct MessageGroups: Sendable {
     }
 
     private static let marker: UInt8 = 0x47
+    private static let backlogMarker: UInt8 = 0x4F
     /// The memory of up to this many records is not worth releasing.
     private static let retainedRecords = 16_384
 
@@ -32,6 +33,10 @@ struct MessageGroups: Sendable {
     /// The entry that last changed where messages have their key. Older messages are delivered first.
     private var regroupedAt = LogIndex.zero
     private var lastTurn: UInt64 = 0
+    /// The turn of the messages from before the queue had groups.
+    private var backlogTurn: UInt64 = 0
+    /// Up to this many returns, a message goes ahead of the groups that wait for their turn. 0 before version 7.
+    private var promptReturns: UInt32 = 0
     /// The time of the last entry with commands, in milliseconds.
     private var now: UInt64 = 0
 
@@ -87,13 +92,20 @@ struct MessageGroups: Sendable {
 
     // MARK: Rules and time
 
-    mutating func configure(_ new: DeliveryLimits, at index: LogIndex, time: UInt64) {
+    mutating func configure(_ rules: QueueRules, version: UInt32, at index: LogIndex, time: UInt64) {
         now = time
-        guard new != limits else { return }
-        if new.grouping != limits.grouping { regroupedAt = index }
-        limits = new
-        pace = new.groupPace
-        reviewAll()
+        let old = (limits, promptReturns)
+        if rules.limits.grouping != limits.grouping { regroupedAt = index }
+        adopt(rules, version: version)
+        if old != (limits, promptReturns) { reviewAll() }
+    }
+
+    private mutating func adopt(_ rules: QueueRules, version: UInt32) {
+        limits = rules.limits
+        pace = limits.groupPace
+        // Retries without a delay could take every turn.
+        let isDelayed = rules.delayedRetry == .all && rules.delayedRetryMin > 0
+        promptReturns = version < 7 || !isGrouping ? 0 : isDelayed ? .max : 1
     }
 
     mutating func advance(to time: UInt64) {
@@ -246,6 +258,18 @@ struct MessageGroups: Sendable {
         table.records[index].turn = lastTurn
     }
 
+    /// Whether the messages without a group are served as one more group. With a concurrency of 1 they go first, so
+    /// that no key's messages are reordered.
+    var competeWithBacklog: Bool { promptReturns > 0 && limits.groupConcurrency != 1 && totals.eligibleGroups > 0 }
+
+    /// Returns whether the messages without a group are next, and if so puts them behind the groups.
+    mutating func takeBacklogTurn() -> Bool {
+        guard backlogTurn < order.first?.tieBreak ?? .max else { return false }
+        lastTurn += 1
+        backlogTurn = lastTurn
+        return true
+    }
+
     mutating func reviewAll() {
         for index in table.indices { review(index) }
     }
@@ -271,7 +295,9 @@ struct MessageGroups: Sendable {
         guard waiting > 0 else { return retire(index) }
         let next = next(of: index)
         let head = next.run
-        var rank = UInt64(UInt8.max - head.state.priority) << 32 | UInt64(UInt32(bitPattern: table.records[index].held))
+        var rank = UInt64(UInt8.max - head.state.priority) << 32
+        rank |= UInt64(UInt32(bitPattern: table.records[index].held) << 1)
+        if head.state.acquiredCount == 0 || head.state.acquiredCount > promptReturns { rank |= 1 }
         if next.place.index >= regroupedAt { rank |= 1 << 40 }
         // Only a shovel or federation link requeues without counting. Its target remembers duplicates only briefly.
         if !head.state.redelivered || head.state.acquiredCount > 0 { rank |= 1 << 41 }
@@ -356,15 +382,18 @@ extension MessageGroups {
             writer.writeVarint(UInt64(others.count))
             for run in others { run.encode(behind: &entry, into: &writer) }
         }
+        guard backlogTurn != 0 else { return }
+        writer.write(MessageGroups.backlogMarker)
+        writer.writeVarint(backlogTurn)
     }
 
     /// Returns nil if the snapshot has no groups. The caller then counts the slots, and reviews all groups.
-    init?(section reader: inout ByteReader, limits: DeliveryLimits, places: InheritedPlaces, _ decoder: RunDecoder)
-        throws(DecodingFailure)
-    {
+    init?(
+        section reader: inout ByteReader, rules: QueueRules, version: UInt32, places: InheritedPlaces,
+        _ decoder: RunDecoder
+    ) throws(DecodingFailure) {
         guard reader.skipMarker(MessageGroups.marker) else { return nil }
-        self.limits = limits
-        pace = limits.groupPace
+        adopt(rules, version: version)
         regroupedAt = LogIndex(try reader.readVarint())
         lastTurn = UInt64(try reader.readTotal())
         now = try reader.readVarint()
@@ -372,7 +401,7 @@ extension MessageGroups {
         var entry: UInt64 = 0
         for _ in 0..<(try reader.readCount(ofSize: 5)) {
             let id = try reader.readVarint32("group")
-            guard id > table.records.last?.id ?? 0, id <= MessageGroup.keyless else {
+            guard id > table.records.last?.id ?? 0, id <= MessageGroup.last else {
                 throw .invalid("order of groups")
             }
             let index = table.open(id)
@@ -382,7 +411,7 @@ extension MessageGroups {
                 let run = try decoder.run(behind: &entry, &reader)
                 guard run.first >= table.records[index].backlog.end else { throw .invalid("order of messages") }
                 table.records[index].backlog.append(run)
-                GroupPositions.Run.divide(run, of: id) { fresh.append($0) }
+                fresh.append(GroupPositions.Run(run.first, count: Int(run.count), group: id))
                 totals.runs += 1
                 adjustWaiting(index, by: Int(run.count))
             }
@@ -396,5 +425,8 @@ extension MessageGroups {
             }
         }
         positions = try GroupPositions(sorting: &fresh)
+        guard reader.skipMarker(MessageGroups.backlogMarker) else { return }
+        backlogTurn = try reader.readVarint()
+        guard backlogTurn > 0 && backlogTurn <= lastTurn else { throw .invalid("backlog's turn") }
     }
 }

@@ -41,7 +41,8 @@ extension QueueMachine {
 
     /// Reads the groups' section, and derives their slots from the messages that have been restored before.
     mutating func restoreGroups(_ reader: inout ByteReader, _ decoder: RunDecoder) throws(DecodingFailure) {
-        var section = try MessageGroups(section: &reader, limits: rules.limits, places: backlog.ready.places, decoder)
+        var section = try MessageGroups(
+            section: &reader, rules: rules, version: version, places: backlog.ready.places, decoder)
         let isStored = section != nil
         var groups = section.take() ?? MessageGroups()
         for consumer in consumers where !consumer.options.takesDeadLetters {

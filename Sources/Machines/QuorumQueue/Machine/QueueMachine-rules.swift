@@ -10,7 +10,7 @@ extension QueueMachine {
         self.rules = rules
         if rules.limits.rate == 0 { service.throttle.bucket = TokenBucket() }
         if backlog.ready.hasGroups || rules.limits.grouping != 0 {
-            backlog.ready.groups.configure(rules.limits, at: appliedIndex, time: time.milliseconds)
+            backlog.ready.groups.configure(rules, version: version, at: appliedIndex, time: time.milliseconds)
         }
         guard !rules.singleActiveConsumer, let slot = activeSlot else { return }
         activeSlot = nil

@@ -115,7 +115,7 @@ extension MessageState {
         if flags & 64 != 0 { losses = try reader.read() }
         guard flags & 128 != 0 else { return }
         groupBits = try reader.readVarint32("message's group")
-        guard (1...MessageGroup.keyless).contains(group), death != nil || !holdsGroup else {
+        guard group != 0, death != nil || !holdsGroup else {
             throw .invalid("message's group")
         }
     }

@@ -265,6 +265,8 @@ extension TopologyState {
         if featureLevel == .first && level >= ClusterFeature.queueTypes.level { followTypes() }
         // Release 0.3.0 has given its clusters RabbitMQ's defaults already, and does not know this parameter.
         if hasEarlierDefaults && level > ClusterFeature.untypedQueueDefaults.level { recordEarlierDefaults() }
+        let wideGroups = ClusterFeature.numberedDeadLetters.level
+        if featureLevel < wideGroups && level >= wideGroups { keepNarrowGroups() }
         featureLevel = level
         changes.append(.featureLevelRaised(level))
         return .done

@@ -13,6 +13,7 @@ package import Primitives
 // which is written only if a node has a zone, is version 8 followed by the zones (varint count; u16 node, name).
 // From feature level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`. Version 10,
 // which is written only while there is a spool, is version 9 with any number of zones, followed by the `Spools`.
+// From level 13 on, the byte of `followsType` may also include 2, `QueueRecord.hasNarrowGroups`.
 
 extension Topology {
     package func encodeSnapshot(into writer: inout ByteWriter) { state.encode(into: &writer) }
@@ -209,7 +210,11 @@ extension TopologyState {
             let createdAt = WallTime(milliseconds: try reader.read())
             var queue = QueueRecord(id: id, declaration: try QueueDeclaration(decoding: &reader), createdAt: createdAt)
             if version > 4, try reader.readFlag() { queue.membership = try QueueMembership(decoding: &reader) }
-            if version > 7 { queue.followsType = try reader.readFlag() }
+            if version > 7 {
+                let flags = try reader.read(UInt8.self)
+                guard flags < 4 else { throw .invalid("queue's flags") }
+                (queue.followsType, queue.hasNarrowGroups) = (flags & 1 != 0, flags & 2 != 0)
+            }
             guard host.queues[Bytes(queue.name)] == nil, queueKeys[id] == nil, id <= lastID else {
                 throw .invalid("queue twice")
             }
@@ -264,7 +269,7 @@ extension VirtualHost {
             guard version > 4 else { continue }
             writer.write(flag: queue.membership != nil)
             queue.membership?.encode(into: &writer)
-            if version > 7 { writer.write(flag: queue.followsType) }
+            if version > 7 { writer.write(UInt8(queue.followsType ? 1 : 0) | (queue.hasNarrowGroups ? 2 : 0)) }
         }
         let bindings = sortedBindings
         writer.writeVarint(UInt64(bindings.count))

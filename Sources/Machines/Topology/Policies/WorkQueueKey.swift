@@ -1,3 +1,4 @@
+import HashTreeCollections
 import Primitives
 
 /// The policy keys for message groups and delivery limits. With `x-`, each is also an argument.
@@ -81,5 +82,19 @@ extension PolicyRecord {
         if scope == .streams { return "streams do not support \(name)" }
         if kind == .operator && key == .groupBy { return "an operator policy cannot set \(name)" }
         return key.problem(value).map { "\(value.term) is not a valid \(name): \($0)" }
+    }
+}
+
+extension TopologyState {
+    /// Marks the queues that have message groups now; see `QueueRecord.hasNarrowGroups`.
+    mutating func keepNarrowGroups() {
+        let topology = Topology(self)
+        for id in queueIDs {
+            guard var record = queue(id: id),
+                topology.effectiveArguments(of: record)[WorkQueueKey.groupBy.rawValue] != nil
+            else { continue }
+            record.hasNarrowGroups = true
+            hosts[Bytes(record.vhost)]?.update(record)
+        }
     }
 }

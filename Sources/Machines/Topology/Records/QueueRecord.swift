@@ -64,6 +64,8 @@ package struct QueueRecord: Hashable, Sendable {
     package let createdAt: WallTime
     /// Whether the queue follows the rules of its type. False if it predates `ClusterFeature.queueTypes`.
     package internal(set) var followsType = false
+    /// Whether the queue had message groups before `queue_rules_7`. Its keys keep their group IDs, and so their order.
+    package internal(set) var hasNarrowGroups = false
     /// Nil as long as the members are those of the declaration.
     package internal(set) var membership: QueueMembership?
 
