@@ -63,7 +63,7 @@ def test_dead_letters_arrive_once_and_in_order_through_kills(queue, count, kills
     with connect(1) as connection:
         connection.channel().queue_declare(source, durable=True, arguments=arguments)
     for kill in range(kills):
-        leader = wait_for(lambda: ask(f"queues/%2F/{source}")["leader"])
+        leader = wait_for(lambda: ask(f"queues/%2F/{source}").get("leader"))
         # Most kills hit the node that forwards the letters.
         victim = int(leader.split("@")[0].split("-")[1]) if kill % 4 != 3 else NODES[kill % len(NODES)]
         with connect(victim % len(NODES) + 1) as connection:
@@ -78,7 +78,7 @@ def test_dead_letters_arrive_once_and_in_order_through_kills(queue, count, kills
             wait_for(lambda kill=kill, channel=channel: length(channel, queue) >= (kill + 1) * share)
         wait_for(lambda victim=victim: run("Cluster/node", victim, "pid", check=False).returncode)
         run("Cluster/node", victim, "start")
-    wait_for(lambda: (found := ask(f"queues/%2F/{source}"))["messages"] + found["messages_dlx"] == 0)
+    wait_for(lambda: (found := ask(f"queues/%2F/{source}")).get("messages") == found.get("messages_dlx") == 0)
     with connect(1) as connection:
         channel = connection.channel()
         channel.queue_delete(source)

@@ -183,7 +183,8 @@ def test_a_subscriber_on_a_silent_node_does_not_stop_the_other_queues_of_its_exc
                 channel.basic_publish("amq.direct", queue, b"refused")
             assert "stopped" in ask("vhosts/%2F", 1)["cluster_state"].values()
         log = CLUSTER / "node-1/log"
-        missed = wait_for(lambda: re.search(rf"missed=(\d+).*{re.escape(own)}", log.read_text(errors="replace")))
+        total = re.compile(rf"missed=(\d+).*{re.escape(own)}.*has missed")
+        missed = wait_for(lambda: total.search(log.read_text(errors="replace")))
         wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 123 - int(missed[1]))
         bodies = {owner.basic_get(own, auto_ack=True)[2] for _ in range(123 - int(missed[1]))}
         assert bodies == {b"confirmed", b"committed", bytes(100_000)}
