@@ -350,9 +350,8 @@ extension QueueClient {
     /// - Parameter size: the size of the command's payload in bytes, excluding its small fixed header.
     mutating func begin(_ index: Int, size: Int) -> UInt64 {
         // A large message stays in the batch of its announcement.
-        if encoder.isFull || (encoder.byteCount + size > EntryHeader.sizeLimit && encoder.commandCount > encodedShare) {
-            seal()
-        }
+        let maySeal = encoder.commandCount > encoder.countThroughShare
+        if encoder.isFull || (encoder.byteCount + size > EntryHeader.sizeLimit && maySeal) { seal() }
         let number = sessions[index].number
         let sequence = sessions[index].lastSequence + 1
         sessions[index].lastSequence = sequence
@@ -391,7 +390,7 @@ extension QueueClient {
     mutating func seal() {
         guard !encoder.isEmpty else { return }
         endDeferral()
-        (encodedPublishes, encodedShare) = (0, 0)
+        encodedPublishes = 0
         let batch = encoder.take()
         retainedCommands += batch.commandCount
         retainedBytes += batch.byteCount

@@ -22,7 +22,6 @@ extension QueueClient {
         guard let index = open(session) else { return }
         _ = begin(index, size: 0)
         encoder.share(share)
-        encodedShare = encoder.commandCount
     }
 
     /// Ends a series of commands that are stored atomically, and adds its buffered acknowledgements to their batch.

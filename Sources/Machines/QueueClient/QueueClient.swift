@@ -47,8 +47,6 @@ public struct QueueClient: ~Copyable, Sendable {
     var encodingSpans: [BatchSpan] = []
     /// The number of publishes in the batch that is being built.
     var encodedPublishes = 0
-    /// The number of commands in that batch up to its last announcement of a share; 0 if it has none.
-    var encodedShare = 0
     /// The state of the delay that collects more publishes into the current batch.
     public var publishWait = PublishWait()
     /// The sessions with buffered acknowledgements, oldest first.

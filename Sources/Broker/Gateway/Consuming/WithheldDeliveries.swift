@@ -33,7 +33,7 @@ struct WithheldDeliveries {
 }
 
 extension Subscription {
-    func withhold(_ number: UInt64, _ obstacle: QueueSession.UndeliverableReason) {
+    func withhold(_ number: UInt64, _ obstacle: UndeliverableReason) {
         session?.logUndeliverable(obstacle, in: queue)
         if withheld.isEmpty { withheld.due = channel.broker.now + withheld.delay }
         withheld.numbers.append(number)

@@ -421,38 +421,10 @@ final class QueueSession: QueueSessionDelegate {
         for (_, source) in ended { source.endedByQueue() }
     }
 
-    // MARK: Messages that the client cannot read
-
-    enum UndeliverableReason {
-        /// The size of its properties in bytes, which exceeds `GatewayConnection.propertiesLimit`.
-        case tooLarge(Int)
-        /// Its size in bytes, which exceeds the consumer's limit.
-        case exceedsSizeLimit(Int)
-        /// It was stored by a newer release, or is damaged.
-        case unreadable(UnreadableMessage)
-    }
-
     /// Logs that a message stays in its queue, at most once a minute.
-    func logUndeliverable(_ obstacle: UndeliverableReason, in queue: String) {
-        let broker = channel.broker
-        let connection = channel.connection
-        guard broker.now >= silentUntil else { return }
-        silentUntil = broker.now + .seconds(60)
-        var metadata: Logger.Metadata = [
-            "queue": "\(queue)", "vhost": "\(connection.vhost)", "connection": "\(connection.endpoints.name)",
-        ]
-        switch obstacle {
-        case .tooLarge(let size):
-            metadata["properties"] = "\(size) bytes"
-            metadata["frame_max"] = "\(connection.snapshot.frameMax)"
-            broker.logger.warning(
-                "a message stays in its queue: its headers exceed this client's frame_max", metadata: metadata)
-        case .exceedsSizeLimit(let size):
-            metadata["size"] = "\(size) bytes"
-            broker.logger.warning(
-                "a message stays in its queue: it exceeds a link's max-message-size", metadata: metadata)
-        case .unreadable(let failure):
-            broker.logger.error("a message stays in its queue: it cannot be read: \(failure)", metadata: metadata)
-        }
+    func logUndeliverable(_ reason: UndeliverableReason, in queue: String) {
+        guard channel.broker.now >= silentUntil else { return }
+        silentUntil = channel.broker.now + .seconds(60)
+        reason.log(in: queue, for: channel.connection, to: channel.broker.logger)
     }
 }

@@ -7,6 +7,8 @@ package import StreamLog
 public struct CommandEncoder: ~Copyable, Sendable {
     /// The number of commands so far. Each message counts as one, and session headers do not count.
     public private(set) var commandCount = 0
+    /// The number of commands up to the last announcement of a share; 0 if there is none.
+    public private(set) var countThroughShare = 0
     private var headers = ByteWriter()
     private var bodies = ByteWriter()
     /// Whether the last header was a session header or a session command.
@@ -232,6 +234,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     public mutating func share(_ share: TransactionShare) {
         sessionCommand(.share)
         share.encode(into: &headers)
+        countThroughShare = commandCount
     }
 
     /// Peeks at ready messages without removing them.
@@ -317,7 +320,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headersHint = min(headers.count, EntryHeader.sizeLimit)
         bodiesHint = min(bodies.count, EntryHeader.sizeLimit)
         let batch = CommandBatch(headers: headers.take(), bodies: bodies.take(), commandCount: commandCount)
-        commandCount = 0
+        (commandCount, countThroughShare) = (0, 0)
         inSession = false
         run = nil
         return batch
