@@ -26,10 +26,7 @@ struct KeyRecords {
         if keys.isEmpty || group == MessageGroup.keyless { return keys.isEmpty && group == MessageGroup.keyless }
         common[group, default: Set(keys)].formIntersection(keys)
         groups[keys, default: []].insert(group)
-        // A policy that is set anew after an upgrade begins a new grouping, which has wide IDs.
-        let isWide = group > MessageGroup.keyless
-        let known = groups[keys, default: []].count { grouping != .byPolicy || ($0 > MessageGroup.keyless) == isWide }
-        return common[group] != [] && known <= keys.count
+        return common[group] != [] && groups[keys, default: []].count <= keys.count
     }
 }
 
