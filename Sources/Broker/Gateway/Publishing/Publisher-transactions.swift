@@ -93,9 +93,14 @@ extension Publisher {
     }
 
     private func mayRefuse(_ group: GroupID) -> Bool {
-        let topology = broker.node.topology
-        guard let queue = topology.queue(group: group) else { return true }
-        let arguments = topology.effectiveArguments(of: queue)
+        broker.node.topology.queue(group: group).map { broker.node.topology.refusesWhenFull($0) } ?? true
+    }
+}
+
+extension Topology {
+    /// Whether a limit on the queue or on its groups makes it refuse messages, instead of dropping older ones.
+    func refusesWhenFull(_ queue: QueueRecord) -> Bool {
+        let arguments = effectiveArguments(of: queue)
         if arguments[WorkQueueKey.groupMaxLength.rawValue] != nil { return true }
         return arguments["overflow"].map { $0 != .string("drop-head") } ?? false
     }

@@ -54,10 +54,8 @@ final class OwnerWatch {
     private var mustAnswerItself: Bool {
         let topology = broker.node.topology
         guard topology.isEnabled(.spools), let record = topology.queue(group: handle.group) else { return true }
-        let arguments = topology.effectiveArguments(of: record)
-        return arguments["overflow"] ?? .string("drop-head") != .string("drop-head")
-            || arguments[WorkQueueKey.groupMaxLength.rawValue] != nil
-            || arguments["consumer-disconnected-timeout"] != nil || topology.deduplication(of: record).replaces
+        return topology.refusesWhenFull(record) || topology.deduplication(of: record).replaces
+            || topology.effectiveArguments(of: record)["consumer-disconnected-timeout"] != nil
     }
 
     /// Whether another message can be kept. Half of the loop's budget stays free for the publishers of other queues.
