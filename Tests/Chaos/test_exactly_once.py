@@ -1,12 +1,15 @@
-"""A commit takes effect as a whole, and dead letters arrive once, whichever client or node fails."""
+"""A commit takes effect as a whole, and dead letters and moves arrive once, whichever client or node fails."""
+import json
 import os
 import signal
 import socket
+from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
 from channels import confirming
-from local_cluster import NODES, ask, connect, run, wait_for
+from cluster_state import leader as leader_of
+from local_cluster import NODES, ask, connect, ensure_up, run, wait_for, warren
 
 
 def length(channel, queue):
@@ -83,6 +86,42 @@ def test_dead_letters_arrive_once_and_in_order_through_kills(queue, count, kills
         channel = connection.channel()
         channel.queue_delete(source)
         assert length(channel, queue) == count
+        deliveries = channel.consume(queue, auto_ack=True)
+        assert [int(next(deliveries)[2]) for _ in range(count)] == list(range(count))
+
+
+@pytest.mark.parametrize("count, kills", [(10_000, 2), pytest.param(100_000, 20, marks=pytest.mark.long)])
+def test_a_move_arrives_once_and_in_order_although_nobody_resumes_it(queue, count, kills):
+    source = f"{queue}-source"
+    with connect(2) as connection:
+        channel = connection.channel()
+        channel.queue_declare(source, durable=True)
+        for number in range(count):
+            channel.basic_publish("", source, b"%d" % number)
+        wait_for(lambda: length(channel, source) == count)
+    for kill in range(kills):
+        # The node that runs the move dies, and with it the source's leader, the destination's, or any replica.
+        victim = [leader_of(source), leader_of(queue), NODES[kill // 3 % len(NODES)]][kill % 3]
+        pid = int(run("Cluster/node", victim, "pid").stdout)
+        with connect(victim % len(NODES) + 1) as connection, ThreadPoolExecutor() as pool:
+            channel = connection.channel()
+            watched = [source, queue][kill % 2]
+            before = length(channel, watched)
+            request = json.dumps({"destination": queue, "count": count // kills}).encode()
+            running = pool.submit(ask, f"queues/%2F/{source}/messages/move", victim, request)
+            while length(channel, watched) == before and not running.done():
+                pass
+            os.kill(pid, signal.SIGKILL)
+            page = f"queues/%2F/{source}/messages?count=1"
+            wait_for(lambda channel=channel, page=page, victim=victim: (
+                ask(page, victim % len(NODES) + 1)["total"] == length(channel, source) == count - length(channel, queue)
+            ), 30, "the end of the move")
+        run("Cluster/node", victim, "kill", check=False)
+        ensure_up()
+    warren("queue", "move", source, "--to", queue, "--all")
+    with connect(1) as connection:
+        channel = connection.channel()
+        assert (channel.queue_delete(source).method.message_count, length(channel, queue)) == (0, count)
         deliveries = channel.consume(queue, auto_ack=True)
         assert [int(next(deliveries)[2]) for _ in range(count)] == list(range(count))
 

@@ -134,3 +134,8 @@ extension StoreID: CustomStringConvertible {
         return hex(high) + hex(low)
     }
 }
+
+extension Term {
+    /// Each forced recovery begins a new epoch, at a multiple of this number.
+    package static let countPerEpoch: UInt64 = 1_000_000_000
+}

@@ -1,6 +1,7 @@
 package import NodeTypes
 package import Primitives
 package import QueueClient
+package import QuorumQueue
 package import Topology
 
 /// An event from a node to its event loops. Events arrive in the order in which the node saw them.
@@ -23,6 +24,8 @@ package enum GatewayEvent: Sendable {
     case gatewayMessage(Bytes, from: NodeID, loop: UInt16)
     /// A queue led by this node has dead letters and no dead-letter publisher.
     case deadLettersWait(GroupID)
+    /// A queue led by this node has messages whose move has not ended.
+    case moveOverdue(OverdueMove, source: GroupID)
     case nodeUp(NodeID)
     case nodeDown(NodeID)
     /// The peer link to a node was lost, with the data in flight. This event precedes all messages of the next peer

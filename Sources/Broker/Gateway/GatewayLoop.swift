@@ -103,6 +103,7 @@ package final class GatewayLoop {
             for one in applied where !one.changes.isEmpty { topologyChanged(one.changes) }
         case .gatewayMessage(let payload, let sender, _): messaging.receive(payload, from: sender)
         case .deadLettersWait(let group): deadLetters.serve(group)
+        case .moveOverdue(let move, let source): deadLetters.moves.finish(move, from: source, on: self)
         case .nodeUp(let node): nodeUp(node)
         case .nodeDown(let node):
             if messaging.silentSince[node] == nil { messaging.silentSince[node] = now }

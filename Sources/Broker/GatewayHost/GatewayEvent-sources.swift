@@ -31,5 +31,6 @@ extension ShardOutput {
         }
         for (node, loop, payload) in gatewayMessages { emit(.gatewayMessage(payload, from: node, loop: loop)) }
         for group in queues.deadLettersWaiting { emit(.deadLettersWait(group)) }
+        for (source, move) in queues.overdueMoves { emit(.moveOverdue(move, source: source)) }
     }
 }

@@ -6,6 +6,8 @@ package struct BodyLayout: Sendable {
     /// Builds the layout from an entry's command headers, whose format only the state machine knows.
     package typealias Parser = @Sendable (_ headers: Bytes, _ bodiesLength: Int) -> BodyLayout
 
+    /// The time of the entry.
+    package var timestamp = WallTime.zero
     private let start: Int
     private var bodies: [(end: UInt32, checksum: UInt32)] = []
 
@@ -30,7 +32,7 @@ package struct BodyLayout: Sendable {
     /// Describes `bytes`, which are the entry's bytes in `range(of: ordinals)`.
     package func run(_ ordinals: Range<Int>, bytes: Bytes) -> BodyRun {
         let lengths: [Int] = ordinals.count == 1 ? [] : ordinals.map { offset(of: $0 + 1) - offset(of: $0) }
-        return BodyRun(bytes: bytes, lengths: lengths)
+        return BodyRun(bytes: bytes, lengths: lengths, timestamp: timestamp)
     }
 
     /// Whether the bytes that were read for `range(of: ordinals)` are complete and match each body's checksum.
@@ -51,6 +53,8 @@ package struct BodyRun: Sendable {
     package let bytes: Bytes
     /// The length of each body; empty if there is only one.
     package let lengths: [Int]
+    /// The time of the entry.
+    package let timestamp: WallTime
 }
 
 /// Names consecutive message bodies in a group's log.

@@ -75,6 +75,8 @@ package struct BodyRead: Sendable {
         guard let head = end <= start.count ? start : source(location, 0..<end), head.count >= end,
             CRC32C.checksum(head[4..<end]) == header.checksum
         else { return nil }
-        return parser(head[EntryHeader.size..<end], header.bodiesLength)
+        var layout = parser(head[EntryHeader.size..<end], header.bodiesLength)
+        layout.timestamp = header.timestamp
+        return layout
     }
 }

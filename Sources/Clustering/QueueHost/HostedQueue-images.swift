@@ -59,12 +59,23 @@ extension HostedQueue {
 
     fileprivate func read(_ image: QueueImage, from position: Int, requestID: UInt64) {
         guard image.reading == nil else { return service.output.images.append((requestID, .unreadable)) }
-        var reading = QueueImage.Reading(requestID: requestID, ranges: position..<position, entries: [:])
+        self.image?.reading = QueueImage.Reading(requestID: requestID, ranges: position..<position, entries: [:])
+        let heirs = image.ranges[position...].prefix(QueueImage.heirLimit).filter { $0.place != nil && $0.due == .zero }
+        replica.readBodies(of: heirs.map(\.firstID), byteLimit: QueueImage.partSize) { [weak self] bodies in
+            guard let self, self.image?.reading?.requestID == requestID else { return }
+            self.image?.reading?.heirs = bodies
+            readEntriesOfImage()
+        }
+    }
+
+    private func readEntriesOfImage() {
+        guard let image, var reading = image.reading else { return }
+        let position = reading.ranges.lowerBound
         var locations: [EntryLocation] = []
         var last = LogIndex.zero
         var size = 0
         for range in image.ranges[position...] {
-            if range.index != last {
+            if range.index != last && reading.heirs[range.firstID] == nil {
                 guard size < QueueImage.partSize else { break }
                 last = range.index
                 if let entry = replica.cachedEntry(at: last) {
@@ -102,6 +113,11 @@ extension HostedQueue {
         var part = QueueImagePart()
         var position = reading.ranges.lowerBound
         for range in image.ranges[reading.ranges] {
+            if let heir = reading.heirs[range.firstID] {
+                part.messages.append(QueueImagePart.Message(body: heir.bytes, due: .zero))
+                position += 1
+                continue
+            }
             guard let entry = reading.entries[range.index] else { break }
             let table = table(of: entry)
             for ordinal in range.ordinals {

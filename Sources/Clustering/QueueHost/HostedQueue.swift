@@ -7,34 +7,6 @@ import Replication
 import StreamLog
 import Topology
 
-/// The state of a queue that exists only while its replica leads.
-final class QueueLeadership {
-    /// The leader's side of the queue clients.
-    var port = LeaderPort()
-    /// Nil for a queue that is never deleted automatically.
-    var lease: QueueLease?
-    /// The rules and the machine version that this leader proposed last.
-    var proposedRules: QueueRules?
-    var proposedVersion: UInt32 = 0
-    var proposedStreamRole: StreamState.Role?
-    /// The traffic whose departures have been counted, by this leader or an earlier one.
-    var counted: QueueTraffic
-    /// `QueueTraffic.stored` when this leader began to serve; nil until then.
-    var storedAtStart: UInt64?
-    var hasConfirmed = false
-    /// For each silent node with consumers, the time from which other consumers may replace them.
-    var takeovers: [NodeID: Instant] = [:]
-    var waste = ReadAheadWaste()
-    var spoolReplay = SpoolReplay()
-    /// The newest entry with long command headers that was delivered from.
-    var newestDelivered = LogIndex.zero
-
-    init(term: Term, traffic: QueueTraffic) {
-        counted = traffic
-        port.lead(term: term)
-    }
-}
-
 /// One replica of a queue: applies entries to the `QueueMachine` and, on the leader, serves the queue's clients.
 final class HostedQueue: HostedMachine {
     let replica: ReplicaHandle
@@ -154,7 +126,7 @@ final class HostedQueue: HostedMachine {
                 leadership.hasConfirmed = true
                 replica.noteFirstConfirm()
             }
-            if machine.traffic.ended != leadership.counted.ended { countDepartures(leadership) }
+            if machine.traffic.removalsRevision != leadership.counted.removalsRevision { countDepartures(leadership) }
             proposePortCommands(leadership)
             if leadership.lease != nil || machine.isSealed { noteUse(service.effects) }
         }
@@ -362,7 +334,11 @@ final class HostedQueue: HostedMachine {
     private static let deadLetterCallInterval = Interval.seconds(1)
 
     func checkIn(now: Instant) -> Instant {
-        min(requestDeadLetterPublisher(now: now), leadership?.spoolReplay.retryTime ?? .distantFuture)
+        let next = min(requestDeadLetterPublisher(now: now), leadership?.spoolReplay.retryTime ?? .distantFuture)
+        guard let leadership, readMachine({ $0.backlog.reservedCount > 0 }) else { return next }
+        let watch = leadership.moveWatch ?? MoveWatch(now: now)
+        leadership.moveWatch = watch
+        return min(next, watch.nextCheck)
     }
 
     /// Returns when to ask again.
@@ -382,6 +358,7 @@ final class HostedQueue: HostedMachine {
     func timerFired() {
         service.refreshRules(of: self)
         if let due = leadership?.spoolReplay.retryTime, due <= host.now { replaySpools() }
+        leadership?.moveWatch?.check(self)
     }
 
     // MARK: Reads

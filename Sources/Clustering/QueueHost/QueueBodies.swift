@@ -63,7 +63,7 @@ struct QueueBodies: MessageBodySource {
         return layout.run(delivery.ordinals, bytes: entry.bytes[range]).messageBodies
     }
 
-    private static func layout(headers: Bytes, bodiesLength: Int) -> BodyLayout {
+    static func layout(headers: Bytes, bodiesLength: Int) -> BodyLayout {
         let table = MessageTable(headers: headers, bodiesLength: bodiesLength)
         var layout = BodyLayout(headersLength: headers.count, capacity: table.count)
         for ordinal in 0..<table.count {

@@ -1,3 +1,4 @@
+import LogStore
 package import Primitives
 import QuorumQueue
 
@@ -19,7 +20,7 @@ package struct QueueImagePart: Sendable {
         package let due: WallTime
     }
 
-    /// In the order in which they were published.
+    /// In the order of `QueueMachine.liveRanges`.
     package var messages: [Message] = []
     /// Where the next part begins; nil after the last part.
     package var next: Int?
@@ -43,6 +44,8 @@ struct QueueImage {
         var ranges: Range<Int>
         /// The entries that were in memory.
         var entries: [LogIndex: Entry]
+        /// The replacements of jobs.
+        var heirs = ScatteredBodies()
     }
 
     /// An image that is not read for this long is discarded.
@@ -51,4 +54,6 @@ struct QueueImage {
     static let growthLimit = 4 << 30
     /// The bytes of entries in one part. The last entry may exceed this limit.
     static let partSize = 1 << 20
+    /// The most replacements that one part reads without their entries.
+    static let heirLimit = 4_096
 }

@@ -1,5 +1,6 @@
 package import Primitives
 package import QueueClient
+package import QuorumQueue
 
 /// What the queues of a shard have produced in a tick for this node's event loops.
 package struct QueueOutput: Sendable {
@@ -7,6 +8,7 @@ package struct QueueOutput: Sendable {
     package var leaderMessages: [(group: GroupID, from: NodeID, to: UInt16?, message: LeaderMessage)] = []
     /// Queues led by this node that have dead letters and no dead-letter publisher.
     package var deadLettersWaiting: [GroupID] = []
+    package var overdueMoves: [(source: GroupID, move: OverdueMove)] = []
     package var images: [(requestID: UInt64, answer: QueueImageAnswer)] = []
     package var pieces: [(ticket: UInt64, answer: PieceAnswer)] = []
     /// Work on the files of streams. The jobs run in order, and each is answered by `StreamService.finished`.
@@ -14,5 +16,6 @@ package struct QueueOutput: Sendable {
 
     package var isEmpty: Bool {
         leaderMessages.isEmpty && deadLettersWaiting.isEmpty && images.isEmpty && pieces.isEmpty && streamJobs.isEmpty
+            && overdueMoves.isEmpty
     }
 }

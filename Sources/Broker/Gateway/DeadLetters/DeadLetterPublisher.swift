@@ -29,6 +29,7 @@ final class DeadLetterPublisher {
     unowned let broker: GatewayLoop
     let targets = PublishTargets()
     let fetcher = BacklogFetcher()
+    let moves = MoveFinisher()
     private var sources: [GroupID: DeadLetterSource] = [:]
     private var outboxes: [GroupID: DeadLetterOutbox] = [:]
     /// The sum of the `bytes` of all sources.

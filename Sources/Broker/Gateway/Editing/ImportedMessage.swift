@@ -38,7 +38,7 @@ package struct ImportedMessage: Sendable {
                 guard view.deaths > 0, !isTrusted || view.death(in: queue.name, trustsHeaders: false) != nil else {
                     return
                 }
-                stored = view.envelope(exchange: exchange, routingKey: key, furtherKeys: view.furtherKeys)
+                stored = view.envelopeWithoutDeaths
             }
         } catch UnreadableMessage.unknownFormat(let format) where isTrusted {
             // A later release's format is stored unchanged, as by a restore. Lower ones are the records of streams.

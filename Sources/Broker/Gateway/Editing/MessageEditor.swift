@@ -19,7 +19,7 @@ package struct MessageEditor {
     /// Applies an action to those of the messages that have the status.
     ///
     /// - Parameters:
-    ///   - ids: strictly ascending, and at most `batchLimit`.
+    ///   - ids: distinct, and at most `batchLimit`.
     ///   - isAwaited: once it returns false, unanswered commands are withdrawn and `answer` may never be called.
     ///   - answer: gets the changed messages in order; nil if the queue is gone or the result is unknown.
     package func edit(
@@ -27,12 +27,29 @@ package struct MessageEditor {
         while isAwaited: @escaping () -> Bool = { true }, _ answer: @escaping ([MessageID]?) -> Void
     ) {
         precondition(ids.count <= MessageEditor.batchLimit)
-        guard !ids.isEmpty else { return answer([]) }
-        guard let handle = broker.existing(group) else { return answer(nil) }
+        let ids = ids.sorted()
         let mustFit = mustFit && broker.node.topology.isEnabled(.fittingInsertions)
         let edits = stride(from: 0, to: ids.count, by: MessageEdit.idLimit).map { start in
             MessageEdit(action, in: status, ids: Array(ids[start...].prefix(MessageEdit.idLimit)), mustFit: mustFit)
         }
+        send(edits, while: isAwaited) { outcomes in
+            guard let outcomes else { return answer(nil) }
+            var changed: [MessageID] = []
+            for (edit, outcome) in zip(edits, outcomes) {
+                guard case .edited(let mask) = outcome else { return answer(nil) }
+                for (bit, id) in edit.ids.enumerated() where (mask >> UInt64(bit)) & 1 != 0 { changed.append(id) }
+            }
+            answer(changed)
+        }
+    }
+
+    /// Answers with the outcome of each edit, and otherwise behaves like `edit`.
+    package func send(
+        _ edits: [MessageEdit], while isAwaited: @escaping () -> Bool = { true },
+        _ answer: @escaping ([Outcome]?) -> Void
+    ) {
+        guard !edits.isEmpty else { return answer([]) }
+        guard let handle = broker.existing(group) else { return answer(nil) }
         handle.open { EditSession(handle, $0, answer) }.send(edits, while: isAwaited)
     }
 
@@ -48,16 +65,15 @@ package struct MessageEditor {
     }
 }
 
-/// A session that sends the commands of one edit and collects their outcomes.
+/// A session that sends edits and collects their outcomes.
 private final class EditSession: QueueSessionDelegate {
     private let handle: QueueHandle
     private let session: SessionID
-    /// The messages of each unanswered command, by its sequence number.
-    private var unanswered: [UInt64: [MessageID]] = [:]
-    private var changed: [MessageID] = []
-    private let answer: ([MessageID]?) -> Void
+    private var sequences: [UInt64] = []
+    private var outcomes: [UInt64: Outcome] = [:]
+    private let answer: ([Outcome]?) -> Void
 
-    init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping ([MessageID]?) -> Void) {
+    init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping ([Outcome]?) -> Void) {
         self.handle = handle
         self.session = session
         self.answer = answer
@@ -67,21 +83,19 @@ private final class EditSession: QueueSessionDelegate {
         for edit in edits {
             let sequence = handle.client.edit(session, edit)
             guard sequence != 0 else { return finish(nil) }
-            unanswered[sequence] = edit.ids
+            sequences.append(sequence)
             handle.limit(sequence, of: session, while: isAwaited) { [handle, session] in handle.close(session) }
         }
     }
 
-    private func finish(_ result: [MessageID]?) {
+    private func finish(_ result: [Outcome]?) {
         handle.close(session)
         answer(result)
     }
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
-        guard let ids = unanswered.removeValue(forKey: sequence) else { return }
-        guard case .edited(let mask) = outcome else { return finish(nil) }
-        for (bit, id) in ids.enumerated() where (mask >> UInt64(bit)) & 1 != 0 { changed.append(id) }
-        if unanswered.isEmpty { finish(changed.sorted()) }
+        outcomes[sequence] = outcome
+        if outcomes.count == sequences.count { finish(sequences.compactMap { outcomes[$0] }) }
     }
 
     func ended(_ end: SessionEnd) { answer(nil) }

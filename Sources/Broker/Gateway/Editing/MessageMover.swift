@@ -9,88 +9,130 @@ package struct MoveOutcome: Sendable {
         case destinationGone
         /// Nothing was changed: a resource alarm with this reason blocks publishers.
         case alarm(String)
-        /// A session was lost. Messages may be reserved and may have been stored, so the move must be repeated.
+        /// A session was lost. Messages may be reserved, and may have been stored.
         case inDoubt
     }
 
     /// The messages that the destination has confirmed, in order. Without an obstacle, the others were not available.
     package var moved: [MessageID] = []
     package var obstacle: Obstacle?
+    /// The messages that no longer waited in the source.
+    package var gone: Set<MessageID> = []
 }
 
-/// Moves one batch of messages to another queue, so that any node can repeat the move without a loss or a duplicate.
+/// Moves one batch of messages to another queue exactly once, however many nodes try it at the same time.
 /// The caller checks the user's permissions and the feature `single_messages`. See <doc:MovingMessages>.
 package struct MessageMover {
     private let broker: GatewayLoop
     private let source: MessageEditor
     private let status: MessageStatus
-    private let destination: QueueRecord
-    private let mustFit: Bool
+    private let order: MoveOrder
+    /// Names the source to the destination.
+    private let publisher: UInt64
+    /// False while some nodes know only receipts.
+    package var asksForNumbers: Bool
 
-    /// - Parameter mustFit: see `PublishOptions.mustFit`.
-    package init(
-        _ broker: GatewayLoop, from source: QueueRecord, in status: MessageStatus, to destination: QueueRecord,
-        mustFit: Bool = false
-    ) {
-        self.mustFit = mustFit && broker.node.topology.isEnabled(.fittingInsertions)
+    package init(_ broker: GatewayLoop, from source: QueueRecord, in status: MessageStatus, _ order: MoveOrder) {
         self.broker = broker
         self.source = MessageEditor(broker, queue: source.group)
         self.status = status
-        self.destination = destination
+        self.order = order
+        publisher = Bytes("moves from \(source.id) \(source.createdAt.milliseconds)").withUnsafeBytes {
+            JobKey(hashing: $0, seed: 0).low
+        }
+        asksForNumbers = broker.node.topology.isEnabled(.numberedDeadLetters)
     }
 
+    private var destination: QueueRecord? { broker.node.topology.queue(group: GroupID(order.destination)) }
+
     /// - Parameters:
-    ///   - messages: by strictly ascending ID, and at most `MessageEditor.batchLimit`.
+    ///   - messages: with their receipts, and at most `MessageEditor.batchLimit`.
     ///   - isAwaited: once it returns false, nothing more is reserved and `answer` may never be called. Messages that
     ///     have been published are still removed from the source.
     package func move(
         _ messages: [MovingMessage], while isAwaited: @escaping () -> Bool = { true },
         _ answer: @escaping (MoveOutcome) -> Void
     ) {
-        // A publish cannot be withdrawn, so nothing is reserved for a destination that does not answer.
+        guard let destination else { return answer(MoveOutcome(obstacle: .destinationGone)) }
+        // A move cannot be withdrawn, so nothing is reserved for a destination that does not answer.
         broker.whenAnswered(by: destination, while: isAwaited) {
             if let alarm = broker.queueAlarms.reason(for: destination.group) {
                 return answer(MoveOutcome(obstacle: .alarm(alarm)))
             }
-            let reserve = MessageEdit.Action.reserve(destination: destination.group.rawValue)
-            source.edit(reserve, in: status, ids: messages.map(\.id), while: isAwaited) { ids in
-                guard let ids else { return answer(MoveOutcome(obstacle: .inDoubt)) }
-                let reserved = Set(ids)
-                publish(messages.filter { reserved.contains($0.id) }, answer)
+            let action: MessageEdit.Action =
+                asksForNumbers ? .beginMove(order) : .reserve(destination: order.destination)
+            source.send(messages.map { MessageEdit(action, in: status, ids: [$0.id]) }, while: isAwaited) { outcomes in
+                guard let outcomes else { return answer(MoveOutcome(obstacle: .inDoubt)) }
+                var reserved: [MovingMessage] = []
+                var gone: Set<MessageID> = []
+                for (var message, outcome) in zip(messages, outcomes) {
+                    if case .moving(let number) = outcome { message.number = number }
+                    if outcome == .getEmpty {
+                        gone.insert(message.id)
+                    } else if outcome != .edited(mask: 0) {
+                        reserved.append(message)
+                    }
+                }
+                forward(reserved) { answer(MoveOutcome(moved: $0.moved, obstacle: $0.obstacle, gone: gone)) }
             }
         }
     }
 
-    private func publish(_ messages: [MovingMessage], _ answer: @escaping (MoveOutcome) -> Void) {
+    /// Publishes reserved messages, and tells the source how the destination has answered.
+    func forward(_ messages: [MovingMessage], _ answer: @escaping (MoveOutcome) -> Void) {
         guard !messages.isEmpty else { return answer(MoveOutcome()) }
-        guard let handle = broker.existing(destination.group) else {
-            return settle(MoveOutcome(obstacle: .destinationGone), refused: messages.map(\.id), answer)
+        // The bodies need not wait for the source's answer.
+        let names = messages.map { (id: $0.id, number: $0.number) }
+        guard let destination, let handle = broker.existing(destination.group) else {
+            return end(names, areStored: names.map { _ in false }, .destinationGone, answer)
         }
-        let session = handle.open { id in MoveSession(handle, id) { settle($0, refused: $1, answer) } }
-        session.publish(messages, toStream: destination.type == .stream, mustFit: mustFit)
-    }
-
-    private func settle(_ outcome: MoveOutcome, refused: [MessageID], _ answer: @escaping (MoveOutcome) -> Void) {
-        source.edit(.finishMove, in: status, ids: outcome.moved) { finished in
-            source.edit(.release(destination: destination.group.rawValue), in: status, ids: refused) { released in
-                answer(
-                    finished == nil || released == nil ? MoveOutcome(moved: outcome.moved, obstacle: .inDoubt) : outcome
-                )
+        let session = handle.open { id in MoveSession(handle, id) { end(names, areStored: $0, $1, answer) } }
+        let isStream = destination.type == .stream
+        for message in messages {
+            var options = message.content.options
+            options.isKept = true
+            options.mustFit = order.mustFit && !isStream && broker.node.topology.isEnabled(.fittingInsertions)
+            // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
+            options.isDeadLetter = true
+            message.content.message.withUnsafeBytes { bytes in
+                if message.number == 0, let receipt = message.receipt {
+                    if isStream { options.publishingID = receipt.publishingID }
+                    return session.publish(bytes, options, JobHeader(key: receipt.key, action: .receipt))
+                }
+                options.publishingID = PublishingID(publisher: publisher, number: message.number)
+                let rule = message.isDeadLetter || status == .parked ? nil : handle.workQueue?.jobs
+                session.publish(
+                    bytes, options, rule?.header(copying: bytes, .move) ?? JobHeader(key: .absent, action: .move))
             }
         }
+        session.endIfQueueIsGone()
+    }
+
+    /// - Parameter areStored: the answers for the first messages. The others stay reserved.
+    func end(
+        _ messages: [(id: MessageID, number: UInt64)], areStored: [Bool], _ obstacle: MoveOutcome.Obstacle?,
+        _ answer: @escaping (MoveOutcome) -> Void
+    ) {
+        let edits = zip(messages, areStored).map { message, isStored in
+            let unnumbered: MessageEdit.Action = isStored ? .finishMove : .release(destination: order.destination)
+            let action = message.number == 0 ? unnumbered : .endMove(number: message.number, isStored: isStored)
+            return MessageEdit(action, in: status, ids: [message.id])
+        }
+        let moved = zip(messages, areStored).filter(\.1).map(\.0.id)
+        source.send(edits) { answer(MoveOutcome(moved: moved, obstacle: $0 == nil ? .inDoubt : obstacle)) }
     }
 }
 
 /// A session that publishes reserved messages to their destination.
 private final class MoveSession: QueueSessionDelegate {
-    typealias Answer = (MoveOutcome, _ refused: [MessageID]) -> Void
+    typealias Answer = (_ areStored: [Bool], MoveOutcome.Obstacle?) -> Void
 
     private let handle: QueueHandle
     private let session: SessionID
-    private var unanswered = Ring<(sequence: UInt64, id: MessageID)>()
+    /// Sequence numbers.
+    private var unanswered = Ring<UInt64>()
     private var rejections: Set<UInt64> = []
-    private var stored: [MessageID] = []
-    private var refused: [MessageID] = []
+    private var areStored: [Bool] = []
     private let answer: Answer
 
     init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping Answer) {
@@ -99,24 +141,14 @@ private final class MoveSession: QueueSessionDelegate {
         self.answer = answer
     }
 
-    func publish(_ messages: [MovingMessage], toStream isStream: Bool, mustFit: Bool) {
-        for message in messages {
-            var options = message.content.options
-            options.isKept = true
-            options.mustFit = mustFit && !isStream
-            // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
-            options.isDeadLetter = true
-            options.delay = message.delay
-            if isStream { options.publishingID = message.publishingID }
-            let job = JobHeader(key: message.receipt, action: .receipt)
-            let sequence = message.content.message.withUnsafeBytes { bytes in
-                options.group = handle.messageGroup(of: bytes)
-                return handle.client.publish(session, options, job: job, length: bytes.count) {
-                    $0.copyMemory(from: bytes)
-                }
-            }
-            unanswered.append((sequence, message.id))
-        }
+    func publish(_ envelope: UnsafeRawBufferPointer, _ options: PublishOptions, _ job: JobHeader) {
+        var options = options
+        options.group = handle.messageGroup(of: envelope)
+        unanswered.append(
+            handle.client.publish(session, options, job: job, length: envelope.count) { $0.copyMemory(from: envelope) })
+    }
+
+    func endIfQueueIsGone() {
         guard handle.client.isGone else { return }
         handle.close(session)
         ended(.queueGone)
@@ -127,18 +159,17 @@ private final class MoveSession: QueueSessionDelegate {
     }
 
     func applied(through: UInt64) {
-        while let first = unanswered.first, first.sequence <= through {
+        while let sequence = unanswered.first, sequence <= through {
             unanswered.popFirst()
-            if rejections.contains(first.sequence) { refused.append(first.id) } else { stored.append(first.id) }
+            areStored.append(!rejections.contains(sequence))
         }
         guard unanswered.isEmpty else { return }
         handle.close(session)
-        answer(MoveOutcome(moved: stored, obstacle: refused.isEmpty ? nil : .full), refused)
+        answer(areStored, rejections.isEmpty ? nil : .full)
     }
 
     func ended(_ end: SessionEnd) {
-        guard case .queueGone = end else { return answer(MoveOutcome(moved: stored, obstacle: .inDoubt), refused) }
-        while let publish = unanswered.popFirst() { refused.append(publish.id) }
-        answer(MoveOutcome(moved: stored, obstacle: .destinationGone), refused)
+        guard case .queueGone = end else { return answer(areStored, .inDoubt) }
+        answer(areStored + repeatElement(false, count: unanswered.count), .destinationGone)
     }
 }

@@ -1,7 +1,7 @@
 import AMQP
 import Messages
 package import Primitives
-import QuorumQueue
+package import QuorumQueue
 package import Topology
 
 /// A message that an operator moves to another queue, encoded for that queue.
@@ -10,28 +10,22 @@ package import Topology
 package struct MovedMessage: Sendable {
     package let envelope: Bytes
 
-    /// The queue's name; nil if the queue needs the old routing key to find a message's group.
-    package static func routingKey(for queue: QueueRecord, in topology: Topology) -> Bytes? {
-        guard case .string(let text)? = topology.effectiveArguments(of: queue)[WorkQueueKey.groupBy.rawValue],
-            GroupKeySource(text) == GroupKeySource("routing-key")
-        else { return Bytes(queue.name) }
-        return nil
-    }
-
-    package init(_ taken: TakenMessage, to queue: QueueRecord, in topology: Topology) {
-        let key = MovedMessage.routingKey(for: queue, in: topology) ?? taken.routingKey
+    package init(_ taken: TakenMessage, to queue: QueueRecord) {
         envelope =
-            taken.original.flatMap { MovedMessage($0, routingKey: key)?.envelope }
-            ?? Bytes(exchange: Bytes(), routingKey: key, properties: taken.properties, body: taken.body)
+            taken.original.flatMap { MovedMessage($0, to: queue.name, .destination)?.envelope }
+            ?? Bytes(exchange: Bytes(), routingKey: Bytes(queue.name), properties: taken.properties, body: taken.body)
     }
 
-    /// Addresses a stored message through the default exchange; nil if it cannot be read.
-    ///
-    /// - Parameter routingKey: nil to keep the message's own.
-    package init?(_ stored: Bytes, routingKey: Bytes?) {
+    /// Nil if the message cannot be read, or lacks the address.
+    package init?(_ stored: Bytes, to queue: String, _ address: MoveOrder.Address) {
         let moved = stored.withUnsafeBytes { buffer -> Bytes? in
             guard let view = try? MessageView(buffer) else { return nil }
-            return view.envelope(exchange: Bytes(), routingKey: routingKey ?? Bytes(copying: view.routingKey))
+            switch address {
+            case .destination: return view.envelope(exchange: Bytes(), routingKey: Bytes(queue))
+            case .unchanged: return view.envelopeWithoutDeaths
+            case .origin, .claimedOrigin:
+                return MovedMessage.returned(view, to: queue, trustsHeaders: address == .claimedOrigin)
+            }
         }
         guard let moved else { return nil }
         envelope = moved
@@ -41,28 +35,42 @@ package struct MovedMessage: Sendable {
     /// has no valid entry for that queue.
     ///
     /// - Parameter trustsHeaders: whether entries count that a publisher may have written.
-    package init?(_ stored: Bytes, returningTo origin: String, trustsHeaders: Bool) {
-        let returned = stored.withUnsafeBytes { buffer -> Bytes? in
-            guard let view = try? MessageView(buffer), let death = view.death(in: origin, trustsHeaders: trustsHeaders),
-                let exchange = death["exchange"]?.longString, let key = death["routing-keys"]?.keys.first,
-                exchange.count <= 255, key.count <= 255
-            else { return nil }
-            var properties: BasicProperties?
-            if let ttl = death["original-expiration"]?.text.flatMap({ UInt32($0) }) {
-                properties = view.decodedProperties
-                properties?.expiration = String(ttl)
-            }
-            let hidden = view.furtherKeys?.hidden ?? []
-            return view.envelope(
-                exchange: exchange, routingKey: key, furtherKeys: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden),
-                properties: properties?.encoded())
+    private static func returned(_ view: MessageView, to origin: String, trustsHeaders: Bool) -> Bytes? {
+        guard let death = view.death(in: origin, trustsHeaders: trustsHeaders),
+            let exchange = death["exchange"]?.longString, let key = death["routing-keys"]?.keys.first,
+            exchange.count <= 255, key.count <= 255
+        else { return nil }
+        var properties: BasicProperties?
+        if let ttl = death["original-expiration"]?.text.flatMap({ UInt32($0) }) {
+            properties = view.decodedProperties
+            properties?.expiration = String(ttl)
         }
-        guard let returned else { return nil }
-        envelope = returned
+        let hidden = view.furtherKeys?.hidden ?? []
+        return view.envelope(
+            exchange: exchange, routingKey: key, furtherKeys: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden),
+            properties: properties?.encoded())
+    }
+}
+
+extension MoveOrder.Address {
+    /// The address for a plain move. A queue that groups by routing key needs the message's own, now or on its return.
+    package init(from source: QueueRecord, to destination: QueueRecord, in topology: Topology) {
+        let isNeeded = [source, destination].contains { queue in
+            guard case .string(let text)? = topology.effectiveArguments(of: queue)[WorkQueueKey.groupBy.rawValue] else {
+                return false
+            }
+            return GroupKeySource(text) == GroupKeySource("routing-key")
+        }
+        self = isNeeded ? .unchanged : .destination
     }
 }
 
 extension MessageView {
+    /// A copy with the same address, as if a publisher had sent it.
+    var envelopeWithoutDeaths: Bytes {
+        envelope(exchange: Bytes(copying: exchange), routingKey: Bytes(copying: routingKey), furtherKeys: furtherKeys)
+    }
+
     /// The oldest entry of `x-death` for a queue.
     func death(in queue: String, trustsHeaders: Bool) -> FieldTable? {
         guard case .array(let entries)? = header("x-death")?.decoded else { return nil }

@@ -101,7 +101,7 @@ package final class GatewayLoops {
             sentSteps += 1
             broadcast(.topology(steps, members: main.node.members))
         // Only the main loop needs these. The others have their own topology copies and flow control windows.
-        case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataSyncRequest, .deadLettersWait,
+        case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataSyncRequest, .deadLettersWait, .moveOverdue,
             .peerLinkDrained,
             .logSpaceChanged:
             main.receive(event)

@@ -8,6 +8,8 @@ struct JobRule {
     private let settings: Deduplication
     private let source: GroupKeySource
     private let seed: UInt64
+    /// What `x-cancel` means. Where it cancels nothing, it must not keep the next job out.
+    private let cancellation: JobHeader.Action
 
     /// Nil if the queue does not deduplicate.
     init?(of queue: QueueRecord, in topology: Topology) {
@@ -16,6 +18,8 @@ struct JobRule {
         self.settings = settings
         self.source = source
         seed = queue.id
+        cancellation =
+            settings.replaces ? .cancel : topology.isEnabled(.numberedDeadLetters) ? .dropWithoutTaking : .drop
     }
 
     /// The header for a client's message; nil if it has no key.
@@ -23,14 +27,16 @@ struct JobRule {
         guard let view = try? MessageView(head), let marks = JobMarks(view, body: body, key: source, seed: seed) else {
             return nil
         }
-        guard settings.replaces else { return header(marks, .drop) }
-        return header(marks, marks.cancels ? .cancel : .replace)
+        return header(marks, marks.cancels ? cancellation : settings.replaces ? .replace : .drop)
     }
 
-    /// The header for a message from a backup. A dead letter did not hold its key before, and does not get it now.
-    func header(restoring envelope: UnsafeRawBufferPointer) -> JobHeader? {
-        guard let view = try? MessageView(envelope), view.deaths == 0 else { return nil }
-        return JobMarks(view, body: view.body, key: source, seed: seed).map { header($0, .adopt) }
+    /// The header for a message that is moved, imported or restored. A dead letter or a cancellation held no key
+    /// before, and gets none now.
+    func header(copying envelope: UnsafeRawBufferPointer, _ action: JobHeader.Action) -> JobHeader? {
+        guard let view = try? MessageView(envelope), view.deaths == 0,
+            let marks = JobMarks(view, body: view.body, key: source, seed: seed), !marks.cancels
+        else { return nil }
+        return header(marks, action)
     }
 
     private func header(_ marks: JobMarks, _ action: JobHeader.Action) -> JobHeader {
@@ -53,4 +59,8 @@ extension JobKey {
         guard topology.deduplication(of: queue).isActive else { return nil }
         self = Bytes(text).withUnsafeBytes { JobKey(hashing: $0, seed: queue.id) }
     }
+}
+
+extension Topology {
+    func replacesJobs(in group: GroupID) -> Bool { queue(group: group).map { deduplication(of: $0).replaces } ?? false }
 }

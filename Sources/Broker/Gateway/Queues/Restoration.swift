@@ -123,7 +123,7 @@ private final class Restoration: QueueSessionDelegate {
                 var options = message.options
                 options.group = handle.messageGroup(of: bytes)
                 options.mustFit = fit == .all || fit == .ready && options.delay == nil
-                if let job = rule?.header(restoring: bytes) {
+                if let job = rule?.header(copying: bytes, .adopt) {
                     return handle.client.publish(session, options, job: job, length: bytes.count) {
                         $0.copyMemory(from: bytes)
                     }

@@ -5,7 +5,7 @@ package struct MessageChange: Sendable {
     package enum Action: Sendable {
         case remove, requeue
         case redrive(trustsHeaders: Bool)
-        case move(destination: String)
+        case move(destination: String, keepsAddress: Bool)
     }
 
     /// The most skipped IDs, and the most notes, that are kept.
@@ -35,7 +35,9 @@ package struct MessageChange: Sendable {
         case .redrive(let trustsHeaders):
             request["to_origin"] = true
             request["trust_headers"] = .bool(trustsHeaders)
-        case .move(let destination): request["destination"] = .string(destination)
+        case .move(let destination, let keepsAddress):
+            request["destination"] = .string(destination)
+            if keepsAddress { request["keep_address"] = true }
         }
         let answer = try await messages.change(action, request)
         guard let count = answer["messages"]?.integer else { throw .malformed("no count of messages") }

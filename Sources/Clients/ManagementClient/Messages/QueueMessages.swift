@@ -32,6 +32,16 @@ package struct QueueMessages: Sendable {
         return messages
     }
 
+    /// Whether the node can list replacements at the places that they have inherited.
+    package func knowsPlaces() async -> Bool {
+        do {
+            _ = try await client.repeatable(.GET, queue + ["messages"], query: "order=place&end=0")
+        } catch {
+            if case .refused(400, _) = error { return false }
+        }
+        return true
+    }
+
     /// Reads a route below the queue.
     package func get(_ route: [String], _ parameters: [String: JSON]) async throws(ManagementFailure) -> JSON {
         try await repeating { () throws(ManagementFailure) in

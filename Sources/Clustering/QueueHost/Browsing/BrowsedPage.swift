@@ -16,6 +16,8 @@ package struct BrowsedMessage: Equatable, Sendable {
     package var consumer: ConsumerID?
     /// Whether a move has reserved the message.
     package var isReserved = false
+    /// The place that the message has inherited from the job that it replaced.
+    package var place: MessageID?
     /// The queue in which the message first became a dead letter.
     package var origin: String?
     /// Why the message is parked in this queue, or else why it left `origin`.
@@ -45,6 +47,8 @@ package struct BrowsedPage: Equatable, Sendable {
     package var scanned = 0
     /// The number of messages that are now in the selected state.
     package var total = 0
+    /// Whether any message of the queue has inherited a place.
+    package var hasHeirs = false
     private var size = 0
 
     package func isFull(limit: Int) -> Bool {
@@ -63,6 +67,7 @@ package struct BrowsedPage: Equatable, Sendable {
         scanned &+= page.scanned
         next = page.next
         total = page.total
+        if page.hasHeirs { hasHeirs = true }
     }
 }
 
@@ -82,6 +87,10 @@ extension BrowsedPage {
         }
         writer.writeVarint(UInt64(order.count))
         for id in order { writer.writeVarint(id.rawValue) }
+        if hasHeirs {
+            writer.write(1 as UInt8)
+            for message in messages { writeOptional(message.place?.rawValue, into: &writer) }
+        }
         return writer.take()
     }
 
@@ -98,6 +107,10 @@ extension BrowsedPage {
             origins[group] = Int(clamping: try reader.readVarint())
         }
         for _ in 0..<(try reader.readVarint()) { order.append(MessageID(rawValue: try reader.readVarint())) }
+        hasHeirs = reader.isAtEnd ? false : try reader.read(UInt8.self) == 1
+        for index in messages.indices where hasHeirs {
+            messages[index].place = try reader.readOptional().map { MessageID(rawValue: $0) }
+        }
     }
 }
 
@@ -147,4 +160,8 @@ extension ByteReader {
         let limit = remaining
         return Bytes(copying: try readLengthPrefixed(limit: limit))
     }
+}
+
+extension [BrowsedMessage] {
+    package func sortedByPlace() -> [BrowsedMessage] { sorted { $0.place ?? $0.id < $1.place ?? $1.id } }
 }

@@ -44,7 +44,8 @@ extension QueueService {
 }
 
 extension HostedQueue {
-    func readPiece(_ request: PieceRequest, ticket: UInt64) {
+    /// - Parameter heirs: nil until the replacements among the messages have been read.
+    func readPiece(_ request: PieceRequest, ticket: UInt64, heirs: ScatteredBodies? = nil) {
         var piece = QueuePiece(
             end: request.end ?? MessageID(index: replica.applied, ordinal: 0).endOfEntry,
             total: machine.count(of: request.state), time: replica.time)
@@ -53,7 +54,13 @@ extension HostedQueue {
         case .deliveryOrder:
             piece.ranges = machine.nextMessages(limit: request.limit)
             return service.output.pieces.append((ticket, .piece(piece)))
-        case .range(let after):
+        case .places(let after) where machine.backlog.hasHeirs:
+            let listing = PlaceListing(request.state, of: machine, after: after, end: piece.end, limit: request.limit)
+            guard let heirs else { return readHeirs(in: listing, for: request, ticket: ticket) }
+            piece.heirs = heirs
+            piece.next = listing.next
+            locations = fill(&piece, from: listing.ranges, limit: request.limit)
+        case .range(let after), .places(let after):
             // One more message shows whether the piece is the last.
             let listed = machine.messages(request.state, after: after, limit: request.limit + 1)
             locations = fill(&piece, from: listed, limit: request.limit)
@@ -64,13 +71,22 @@ extension HostedQueue {
             if hasMore { piece.next = ids.last }
             locations = fill(&piece, from: machine.messages(request.state, among: ids), limit: request.limit)
         }
+        if machine.backlog.hasNotes { addNotes(to: &piece) }
         guard let range = piece.ranges.first else { return service.output.pieces.append((ticket, .piece(piece))) }
-        if !machine.backlog.annotations.isEmpty { addAnnotations(to: &piece) }
-        let first = range.id(at: range.ordinals.lowerBound)
-        let read = PieceRead(group: replica.group, ticket: ticket, first: first, piece: piece)
+        let read = PieceRead(group: replica.group, ticket: ticket, first: range.firstID, piece: piece)
         guard !locations.isEmpty else { return finish(read, .success([])) }
         let id = replica.read(locations)
         service.pieceReads[id] = read
+    }
+
+    private func readHeirs(in listing: PlaceListing, for request: PieceRequest, ticket: UInt64) {
+        let ids = listing.ranges.filter { $0.place != nil }.map(\.firstID)
+        replica.readBodies(of: ids, byteLimit: QueuePiece.sizeLimit) { [unowned service, group = replica.group] in
+            guard let queue = service.queues[group], queue.replica.isServing else {
+                return service.output.pieces.append((ticket, .notLeader))
+            }
+            queue.readPiece(request, ticket: ticket, heirs: $0)
+        }
     }
 
     func finish(_ read: PieceRead, _ result: Result<[Entry], EntryReadFailure>) {
@@ -81,7 +97,7 @@ extension HostedQueue {
         case .failure(.damaged(let location)): replica.reportDamage(at: location)
         case .failure: break
         }
-        let isComplete = piece.ranges.allSatisfy { piece.entries[$0.index] != nil }
+        let isComplete = piece.ranges.allSatisfy { piece.entries[$0.index] != nil || piece.heirs[$0.firstID] != nil }
         service.output.pieces.append((read.ticket, isComplete ? .piece(piece) : .unreadable(read.first)))
     }
 
@@ -90,12 +106,14 @@ extension HostedQueue {
         var locations: [EntryLocation] = []
         var (room, size) = (limit, 0)
         var last: MessageID?
+        var lastEntry: LogIndex?
         for var range in listed where !range.ordinals.isEmpty {
             guard range.id(at: range.ordinals.lowerBound) <= piece.end else { break }
             if range.index == piece.end.index {
                 range.ordinals = range.ordinals.clamped(to: 0..<Int(piece.end.ordinal) + 1)
             }
-            let isNewEntry = range.index != last?.index
+            let isNewEntry = range.index != lastEntry && piece.heirs[range.firstID] == nil
+            if isNewEntry { lastEntry = range.index }
             let isFull = size >= QueuePiece.sizeLimit || piece.entries.count + locations.count >= QueuePiece.entryLimit
             if room == 0 || isNewEntry && isFull {
                 piece.next = last
@@ -111,19 +129,21 @@ extension HostedQueue {
             let isCut = range.ordinals.count > room
             range.ordinals = range.ordinals.prefix(room)
             room -= range.ordinals.count
-            last = range.id(at: range.ordinals.upperBound - 1)
+            last = range.place ?? range.id(at: range.ordinals.upperBound - 1)
             piece.ranges.append(range)
             if isCut { piece.next = last }
         }
         return locations
     }
 
-    /// Sharing the machine's table instead would make its next change copy all of it.
-    private func addAnnotations(to piece: inout QueuePiece) {
+    /// Adds annotations and places. Sharing the machine's tables instead would make their next change copy them.
+    private func addNotes(to piece: inout QueuePiece) {
+        if machine.backlog.hasHeirs { piece.places = [:] }
         for range in piece.ranges {
             for ordinal in range.ordinals {
                 let position = Position(index: range.index, ordinal: ordinal)
                 if let found = machine.backlog.annotations[position] { piece.annotations[position.messageID] = found }
+                piece.places?[position.messageID] = machine.backlog.place(of: position.messageID)
             }
         }
     }

@@ -1,3 +1,4 @@
+import LogStore
 package import Messages
 import Primitives
 package import QuorumQueue
@@ -54,6 +55,8 @@ package struct MessageScan: Sendable {
         } else if let ids = selection.ids {
             let rest = ids[ids.partitioningIndex { $0 > selection.after }...]
             request.subject = .ids(Array(rest.prefix(stride)), hasMore: rest.count > stride)
+        } else if selection.isByPlace {
+            request.subject = .places(after: selection.after)
         }
         if goal != .origins && !selection.examinesContents {
             request.limit = min(request.limit, limit - found.messages.count)
@@ -74,6 +77,7 @@ package struct MessageScan: Sendable {
             hasBegun = true
             found.end = piece.end
             found.total = piece.total
+            if piece.places != nil { found.hasHeirs = true }
             guard goal != .deliveryOrder else {
                 found.order = piece.ranges.flatMap { range in range.ordinals.map { range.id(at: $0) } }
                 return
@@ -90,23 +94,26 @@ package struct MessageScan: Sendable {
     /// Returns the ID after which the scan continues; nil at the end.
     private mutating func examine(_ piece: QueuePiece, pause: () -> Void) -> MessageID? {
         var last: MessageID?
-        var table = MessageTable(headers: Bytes(), bodiesLength: 0)
+        var parsed = (index: LogIndex.zero, table: MessageTable(headers: Bytes(), bodiesLength: 0))
+        func stored(_ id: MessageID) -> (body: Bytes, time: WallTime, checksum: UInt32)? {
+            if let heir = piece.heirs[id] { return (heir.bytes, heir.timestamp, CRC32C.checksum(heir.bytes)) }
+            guard let entry = piece.entries[id.index] else { return nil }
+            if parsed.index != id.index { parsed = (id.index, MessageTable(entry)) }
+            return parsed.table[Int(id.ordinal)].map { (entry.bodies[$0.range], entry.header.timestamp, $0.checksum) }
+        }
         for range in piece.ranges {
-            guard let entry = piece.entries[range.index] else { continue }
-            if last?.index != range.index { table = MessageTable(entry) }
-            let bodies = entry.bodies
             for ordinal in range.ordinals {
                 if found.isFull(limit: limit) { return last }
                 let id = range.id(at: ordinal)
-                last = id
+                last = range.place ?? id
                 found.scanned += 1
                 if found.scanned.isMultiple(of: 256) { pause() }
-                guard let location = table[ordinal] else { continue }
+                guard let (body, time, checksum) = stored(id) else { continue }
                 var message = BrowsedMessage(
-                    id: id, publishedAt: entry.header.timestamp, checksum: location.checksum, history: range.history,
-                    due: range.due, consumer: range.consumer, isReserved: range.isReserved)
+                    id: id, publishedAt: time, checksum: checksum, history: range.history,
+                    due: range.due, consumer: range.consumer, isReserved: range.isReserved, place: piece.places?[id])
                 if let due = range.due, due > piece.time { message.delay = due.milliseconds - piece.time.milliseconds }
-                let envelope = Self.annotated(bodies[location.range], with: piece.annotations[id])
+                let envelope = Self.annotated(body, with: piece.annotations[id])
                 if envelope.withUnsafeBytes({ selects(&message, $0, now: piece.time) }) { collect(message, envelope) }
             }
         }
@@ -142,7 +149,7 @@ package struct MessageScan: Sendable {
         found.append(message)
     }
 
-    private static func annotated(_ envelope: Bytes, with annotations: [Annotation]?) -> Bytes {
+    static func annotated(_ envelope: Bytes, with annotations: [Annotation]?) -> Bytes {
         guard let annotations else { return envelope }
         return envelope.withUnsafeBytes { bytes in
             guard let view = try? MessageView(bytes) else { return envelope }

@@ -18,6 +18,8 @@ package struct MessageSelection: Sendable {
     package var count: Int?
     /// Only higher IDs are selected.
     package var after = MessageID(rawValue: 0)
+    /// Whether the messages are taken in the order of a `PlaceListing`. `after` is then a place.
+    package var isByPlace = false
     /// The highest ID that is selected.
     package var end: MessageID?
 

@@ -1,3 +1,4 @@
+import LogStore
 import Primitives
 package import QuorumQueue
 
@@ -5,6 +6,8 @@ package import QuorumQueue
 package struct PieceRequest: Sendable {
     enum Subject {
         case range(after: MessageID)
+        /// See `PlaceListing`.
+        case places(after: MessageID)
         /// `hasMore` says that the scan has further IDs to ask for.
         case ids([MessageID], hasMore: Bool)
         case job(JobKey)
@@ -38,7 +41,11 @@ package struct QueuePiece: Sendable {
 
     var ranges: [ListedRange] = []
     var entries: [LogIndex: Entry] = [:]
+    /// The replacements of jobs that were read without their entries.
+    var heirs = ScatteredBodies()
     var annotations: [MessageID: [Annotation]] = [:]
+    /// The places that the piece's messages have inherited; nil if no message of the queue has one.
+    var places: [MessageID: MessageID]?
     /// The ID after which the next piece begins; nil for the last piece.
     var next: MessageID?
     var end: MessageID
@@ -48,6 +55,8 @@ package struct QueuePiece: Sendable {
 
 extension ListedRange {
     func id(at ordinal: Int) -> MessageID { MessageID(index: index, ordinal: UInt16(ordinal)) }
+
+    var firstID: MessageID { id(at: ordinals.lowerBound) }
 }
 
 extension MessageID {

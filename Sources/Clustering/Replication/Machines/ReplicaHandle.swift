@@ -97,6 +97,16 @@ package final class ReplicaHandle {
         shard.entryLoader.readBodies(bodies, of: replica, for: gateway, parser: parser)
     }
 
+    /// Reads the first of `bodies` from disk, up to the byte limit or the first failure. `done` may be called at once,
+    /// or after the replica has been removed.
+    package func read(
+        _ bodies: [BodyRange], byteLimit: Int, parser: @escaping BodyLayout.Parser,
+        done: @escaping ([BodyRange: BodyRun]) -> Void
+    ) {
+        let id = shard.entryLoader.readBodies(bodies, of: replica, byteLimit: byteLimit, parser: parser) { done($1) }
+        if id == nil { done([:]) }
+    }
+
     /// Whether entries, or bodies for this gateway, are being prefetched.
     package func isPrefetching(for gateway: GatewayID) -> Bool { shard.entryLoader.isLoading(replica, for: gateway) }
 

@@ -19,9 +19,8 @@ package final class EntryLoader {
     }
 
     private struct PendingBodies {
-        var buffer: ReadBudget.BufferKey
-        var first: LogIndex
         var reservedBytes: Int
+        var done: (_ id: UInt64, [BodyRange: BodyRun]) -> Void
     }
 
     /// A failed read is repeated after this time.
@@ -158,6 +157,26 @@ extension EntryLoader {
     func readBodies(
         _ wanted: [BodyRange], of replica: Replica, for gateway: GatewayID, parser: @escaping BodyLayout.Parser
     ) {
+        let key = ReadBudget.BufferKey(group: replica.group, purpose: .bodies(gateway))
+        let id = readBodies(wanted, of: replica, byteLimit: readSize, parser: parser) { [unowned self] id, bodies in
+            guard let replica = shard.replicas[key.group] else { return }
+            shard.enqueue(replica)
+            guard replica.readBuffers[key.purpose]?.reading == id else { return }
+            var buffer = ReadBackBuffer()
+            buffer.bodies = bodies
+            replica.readBuffers[key.purpose] = buffer
+            budget.bufferFilled(key, read: id, bytes: buffer.byteCount, now: shard.now)
+            // Reading the whole entry finds it where compaction has moved it, or starts its repair.
+            if bodies.isEmpty { read(replica, from: wanted[0].index, for: .delivery) }
+        }
+        if let id { replica.readBuffers[key.purpose, default: ReadBackBuffer()].reading = id }
+    }
+
+    /// Returns the read's ID; nil, without a call of `done`, unless the first body is only on disk.
+    func readBodies(
+        _ wanted: [BodyRange], of replica: Replica, byteLimit: Int, parser: @escaping BodyLayout.Parser,
+        done: @escaping (_ id: UInt64, [BodyRange: BodyRun]) -> Void
+    ) -> UInt64? {
         let now = shard.now
         var items: [BodyRead.Item] = []
         for range in wanted {
@@ -165,38 +184,30 @@ extension EntryLoader {
             let layout = layouts.layout(for: .init(location), now: now)
             items.append(BodyRead.Item(location: location, ordinals: range.ordinals, layout: layout))
         }
-        guard let first = items.first?.location.index else { return }
-        let read = BodyRead(items: items, byteLimit: readSize, parser: parser)
+        guard !items.isEmpty else { return nil }
+        let read = BodyRead(items: items, byteLimit: byteLimit, parser: parser)
         let id = shard.nextRequestID()
-        let key = ReadBudget.BufferKey(group: replica.group, purpose: .bodies(gateway))
-        bodyReads[id] = PendingBodies(buffer: key, first: first, reservedBytes: read.byteLimit)
-        replica.readBuffers[key.purpose, default: ReadBackBuffer()].reading = id
+        bodyReads[id] = PendingBodies(reservedBytes: read.byteLimit, done: done)
         budget.enqueue(ReadRequest(id: id, locations: [], bodies: read))
+        return id
     }
 
     package func bodiesRead(_ id: UInt64, _ outcome: BodyRead.Outcome, now: Instant) {
         shard.now = now
         guard let pending = bodyReads.removeValue(forKey: id) else { return }
         budget.readFinished(bytes: pending.reservedBytes)
-        guard let replica = shard.replicas[pending.buffer.group] else { return }
-        shard.enqueue(replica)
-        guard replica.readBuffers[pending.buffer.purpose]?.reading == id else { return }
         for (location, layout) in outcome.layouts where layout.count > 1 {
             layouts.insert(layout, for: .init(location), now: now)
         }
-        var buffer = ReadBackBuffer()
-        buffer.bodies = outcome.bodies
-        replica.readBuffers[pending.buffer.purpose] = buffer
-        budget.bufferFilled(pending.buffer, read: id, bytes: buffer.byteCount, now: now)
-        // Reading the whole entry finds it where compaction has moved it, or starts its repair.
-        if outcome.bodies.isEmpty { read(replica, from: pending.first, for: .delivery) }
+        pending.done(id, outcome.bodies)
     }
 
     /// Returns the layout of an entry that is in memory, and caches it.
     func layout(of entry: Entry, parser: BodyLayout.Parser) -> BodyLayout {
         let now = shard.now
         if let layout = layouts.layout(for: .init(entry), now: now) { return layout }
-        let layout = parser(entry.headers, entry.header.bodiesLength)
+        var layout = parser(entry.headers, entry.header.bodiesLength)
+        layout.timestamp = entry.header.timestamp
         layouts.insert(layout, for: .init(entry), now: now)
         return layout
     }

@@ -12,9 +12,18 @@ package struct Backlog: Sendable {
     /// The delayed, dead-lettered and reserved messages.
     var unreadyCount: Int { delayed.count + deadLetters.count + reserved.count }
 
+    package var reservedCount: Int { reserved.count }
+    /// Whether the order of delivery differs from that of the log because jobs were replaced.
+    package var hasHeirs: Bool { !ready.places.isEmpty }
+
+    /// The place that a message has inherited from the job that it replaced.
+    package func place(of id: MessageID) -> MessageID? {
+        ready.places.first(in: MessageRun(first: Position(id), count: 1, state: .plain))?.place.messageID
+    }
+
     /// Whether `forget` has anything to do for messages that were delivered.
     @inline(__always)
-    var hasNotes: Bool { !annotations.isEmpty || !ready.places.isEmpty }
+    package var hasNotes: Bool { !annotations.isEmpty || !ready.places.isEmpty }
 
     /// Drops all records of messages that have left the queue.
     mutating func forget(_ run: MessageRun) {
@@ -73,7 +82,8 @@ package struct Backlog: Sendable {
     // MARK: Reservations
 
     /// Reserves a message, or extends its reservation. Returns false if there are too many.
-    mutating func reserve(_ message: WaitingMessage, for destination: UInt64, until: UInt64) -> Bool {
+    mutating func reserve(_ reservation: Reservations.Reservation) -> Bool {
+        let message = reservation.message
         if let earlier = reserved[message.run.first] {
             reserved.remove(earlier)
         } else {
@@ -81,7 +91,7 @@ package struct Backlog: Sendable {
             adjustSlot(ofReserved: message, by: 1)
             detach(message)
         }
-        reserved.insert(Reservations.Reservation(message: message, destination: destination, until: until))
+        reserved.insert(reservation)
         return true
     }
 

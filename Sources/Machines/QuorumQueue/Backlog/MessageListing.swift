@@ -24,6 +24,8 @@ public struct ListedRange: Hashable, Sendable {
     public var consumer: ConsumerID?
     /// Whether an operator is moving the messages.
     public var isReserved = false
+    /// In a ``PlaceListing``, the place that a single message has inherited.
+    public var place: MessageID?
 
     init(_ first: Position, count: Int) {
         index = first.index
@@ -38,7 +40,7 @@ public struct ListedRange: Hashable, Sendable {
         self.isReserved = isReserved
     }
 
-    fileprivate var first: Position { Position(index: index, ordinal: ordinals.lowerBound) }
+    var first: Position { Position(index: index, ordinal: ordinals.lowerBound) }
     fileprivate var end: Position { first.advanced(by: ordinals.count) }
 }
 

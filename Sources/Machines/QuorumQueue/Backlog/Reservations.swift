@@ -14,8 +14,10 @@ struct WaitingMessage: Sendable {
 struct Reservations: Sendable {
     struct Reservation: Sendable {
         var message: WaitingMessage
-        var destination: UInt64
-        /// When the message returns unless it has been moved, in milliseconds.
+        var order: MoveOrder
+        /// From `LetterNumbers`; 0 for a move by receipts, which clusters below feature level 13 make.
+        var number: UInt64 = 0
+        /// In milliseconds. Then the leader finishes a numbered move, and any other message returns.
         var until: UInt64
 
         var position: Position { message.run.first }
@@ -36,12 +38,12 @@ struct Reservations: Sendable {
 
     mutating func insert(_ new: Reservation) {
         all.insert(new, at: all.search { $0.position >= new.position })
-        deadlines.insert(new.position, at: new.until)
+        if new.number == 0 { deadlines.insert(new.position, at: new.until) }
     }
 
     mutating func remove(_ old: Reservation) {
         all.remove(at: all.search { $0.position >= old.position })
-        deadlines.remove(old.position, at: old.until)
+        if old.number == 0 { deadlines.remove(old.position, at: old.until) }
     }
 
     func forEach(_ visit: (MessageRun) -> Void) { all.forEach { visit($0.message.run) } }
@@ -54,8 +56,12 @@ struct Reservations: Sendable {
         all.forEach { reservation in
             let message = reservation.message
             message.run.encode(behind: &index, into: &writer)
-            writer.write(message.status.rawValue << 1 | (message.isBackOff ? 1 : 0))
-            for value in [message.due, reservation.destination, reservation.until] { writer.writeVarint(value) }
+            let isNumbered = reservation.number != 0
+            writer.write(message.status.rawValue << 1 | (message.isBackOff ? 1 : 0) | (isNumbered ? 128 : 0))
+            for value in [message.due, reservation.order.destination, reservation.until] { writer.writeVarint(value) }
+            guard isNumbered else { return }
+            writer.write(reservation.order.flags)
+            writer.writeVarint(reservation.number)
         }
     }
 
@@ -65,12 +71,19 @@ struct Reservations: Sendable {
         for _ in 0..<(try reader.readCount(ofSize: RunDecoder.runSize + 4)) {
             let run = try decoder.run(behind: &index, &reader)
             let flags = try reader.read(UInt8.self)
-            guard let status = MessageStatus(rawValue: flags >> 1), status != .unacknowledged, run.count == 1,
+            guard let status = MessageStatus(rawValue: (flags & 127) >> 1), status != .unacknowledged, run.count == 1,
                 (run.state.death != nil) == (status == .parked), all.last.map({ $0.position < run.first }) ?? true
             else { throw .invalid("reservation") }
             let due = try reader.readVarint()
             let message = WaitingMessage(run: run, status: status, isBackOff: flags & 1 != 0, due: due)
-            insert(Reservation(message: message, destination: try reader.readVarint(), until: try reader.readVarint()))
+            let (destination, until) = (try reader.readVarint(), try reader.readVarint())
+            var reservation = Reservation(message: message, order: MoveOrder(destination: destination), until: until)
+            if flags & 128 != 0 {
+                reservation.order = try MoveOrder(destination: destination, flags: try reader.read())
+                reservation.number = try reader.readVarint()
+                guard reservation.number != 0 else { throw .invalid("move's number") }
+            }
+            insert(reservation)
         }
         guard count > 0 else { throw .invalid("number of reservations") }
     }

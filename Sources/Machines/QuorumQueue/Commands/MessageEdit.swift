@@ -2,7 +2,8 @@ import Primitives
 
 /// An operator's change to chosen messages. Requires the feature `single_messages`.
 public struct MessageEdit: Hashable, Sendable {
-    /// A move reserves messages, stores them in the destination, and then finishes or releases each.
+    /// A move is begun, stored in the destination, and ended. Below feature level 13, it has no numbers, and uses
+    /// `reserve`, `release` and `finishMove`.
     public enum Action: Hashable, Sendable {
         /// Removes the messages without dead-lettering them.
         case delete
@@ -14,11 +15,16 @@ public struct MessageEdit: Hashable, Sendable {
         case release(destination: UInt64)
         /// Removes messages that another queue has stored, whatever their status, unless a consumer holds them.
         case finishMove
+        /// Reserves one message until `endMove`. The outcome is `moving`, also for a repeat with the same destination.
+        /// It is `getEmpty` if the message no longer waits in the queue.
+        case beginMove(MoveOrder)
+        /// Removes or releases the message that has this number, as its destination has answered.
+        case endMove(number: UInt64, isStored: Bool)
     }
 
     /// The outcome has one bit for each ID.
     public static let idLimit = 64
-    /// A reserved message returns after this many milliseconds.
+    /// A message that is reserved without a number returns after this many milliseconds.
     public static let reservationTime: UInt64 = 60_000
 
     public let action: Action
@@ -38,18 +44,20 @@ public struct MessageEdit: Hashable, Sendable {
         self.mustFit = mustFit && action == .makeReady
     }
 
-    /// Writes the action (u8), the destination or 0 (varint), the status and count (u8), and the IDs' distances.
+    /// Writes the action (u8), its argument or 0 (varint), the status and count (u8), and the IDs' distances.
     func encode(into writer: inout ByteWriter) {
-        let (tag, destination): (UInt8, UInt64) =
+        let (tag, argument): (UInt8, UInt64) =
             switch action {
             case .delete: (0, 0)
             case .makeReady: (mustFit ? 5 : 1, 0)
             case .reserve(let destination): (2, destination)
             case .release(let destination): (3, destination)
             case .finishMove: (4, 0)
+            case .endMove(let number, let isStored): (isStored ? 6 : 7, number)
+            case .beginMove(let order): (8 + order.flags, order.destination)
             }
         writer.write(tag)
-        writer.writeVarint(destination)
+        writer.writeVarint(argument)
         writer.write(status.rawValue)
         writer.write(UInt8(ids.count))
         var previous: UInt64 = 0
@@ -68,6 +76,8 @@ public struct MessageEdit: Hashable, Sendable {
         case (2, let destination): action = .reserve(destination: destination)
         case (3, let destination): action = .release(destination: destination)
         case (4, 0): action = .finishMove
+        case (6...7, let number) where number != 0: action = .endMove(number: number, isStored: tag == 6)
+        case (8..., let destination): action = .beginMove(try MoveOrder(destination: destination, flags: tag - 8))
         default: throw .invalid("edit")
         }
         guard let status = MessageStatus(rawValue: try reader.read()) else { throw .invalid("message's status") }
@@ -98,7 +108,28 @@ extension MessageEdit {
             }
             if change(position, in: &machine) { mask |= 1 << bit }
         }
-        return .edited(mask: mask)
+        guard case .beginMove = action else { return .edited(mask: mask) }
+        guard let reservation = machine.backlog.reserved[Position(ids[0])] else {
+            return machine.backlog.find(Position(ids[0])) == nil ? .getEmpty : .edited(mask: 0)
+        }
+        return mask & 1 == 0 ? .edited(mask: 0) : .moving(number: reservation.number)
+    }
+
+    private func reserve(
+        _ message: WaitingMessage, _ order: MoveOrder, wantsNumber: Bool, in machine: inout QueueMachine
+    ) -> Bool {
+        let now = machine.time.milliseconds
+        if let earlier = machine.backlog.reserved[message.run.first] {
+            guard earlier.order.destination == order.destination else { return false }
+            guard earlier.number == 0 else { return wantsNumber }
+        } else if status == .ready && message.run.state.expiry <= now {
+            // An expired message stays until it reaches the head, and a move would start its TTL again.
+            return false
+        } else if wantsNumber, let number = machine.letterNumbers.take() {
+            return machine.backlog.reserve(
+                .init(message: message, order: order, number: number, until: now + OverdueMove.timeout))
+        }
+        return machine.backlog.reserve(.init(message: message, order: order, until: now + MessageEdit.reservationTime))
     }
 
     private func change(_ position: Position, in machine: inout QueueMachine) -> Bool {
@@ -116,14 +147,18 @@ extension MessageEdit {
             guard reservation == nil, status != .ready else { return false }
             machine.backlog.makeReady(message, version: machine.version)
         case .reserve(let destination):
-            guard reservation?.destination ?? destination == destination else { return false }
-            // An expired message stays until it reaches the head, and a move would start its TTL again.
-            let isExpired = status == .ready && message.run.state.expiry <= machine.time.milliseconds
-            guard reservation != nil || !isExpired else { return false }
-            let until = machine.time.milliseconds + MessageEdit.reservationTime
-            return machine.backlog.reserve(message, for: destination, until: until)
+            return reserve(message, MoveOrder(destination: destination), wantsNumber: false, in: &machine)
+        case .beginMove(let order):
+            guard reserve(message, order, wantsNumber: true, in: &machine) else { return false }
+            if reservation == nil { machine.letterNumbers.countIfRecovered(message.run, in: &machine.traffic) }
         case .release(let destination):
-            guard let reservation, reservation.destination == destination else { return false }
+            guard let reservation, reservation.number == 0, reservation.order.destination == destination else {
+                return false
+            }
+            machine.backlog.release(reservation)
+        case .endMove(let number, let isStored):
+            guard let reservation, reservation.number == number else { return false }
+            if isStored { fallthrough }
             machine.backlog.release(reservation)
         case .finishMove:
             machine.backlog.delete(message)

@@ -23,6 +23,8 @@ public enum Outcome: Hashable, Sendable {
     case drained(through: UInt64, ready: UInt64)
     /// An edit has changed the messages whose bits are set, counted from the lowest. A cancellation has one bit.
     case edited(mask: UInt64)
+    /// A message is reserved for a move under this number. With 0, its destination needs a receipt instead.
+    case moving(number: UInt64)
 }
 
 /// The reason why a queue rejected a message.
@@ -56,7 +58,8 @@ public enum SessionRefusal: UInt8, Hashable, Sendable {
 extension Outcome {
     /// Writes a tag (u8) and the fields, with reasons as u8 and numbers as varints: 1 rejected(reason), 2
     /// purged(count), 3 getEmpty, 4 got(number, remaining), 5 consumerRefused(reason), 6 sealed(ready), 7 inUse(ready,
-    /// others, consumers), 8 shown(count, remaining), 9 drained(through, ready), 10 edited(mask).
+    /// others, consumers), 8 shown(count, remaining), 9 drained(through, ready), 10 edited(mask),
+    /// 11 moving(number).
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .rejected(let reason):
@@ -88,6 +91,9 @@ extension Outcome {
         case .edited(let mask):
             writer.write(UInt8(10))
             writer.writeVarint(mask)
+        case .moving(let number):
+            writer.write(UInt8(11))
+            writer.writeVarint(number)
         case .inUse(let ready, let others, let consumers):
             writer.write(UInt8(7))
             writer.writeVarint(ready)
@@ -120,6 +126,7 @@ extension Outcome {
             self = .shown(count: count, remaining: try reader.readVarint())
         case 9: self = .drained(through: try reader.readVarint(), ready: try reader.readVarint())
         case 10: self = .edited(mask: try reader.readVarint())
+        case 11: self = .moving(number: try reader.readVarint())
         default: throw .invalid("outcome")
         }
     }

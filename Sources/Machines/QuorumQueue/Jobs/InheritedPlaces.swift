@@ -12,6 +12,7 @@ struct InheritedPlaces: Sendable {
 
     /// By position.
     private(set) var all = SortedChunks<Heir>()
+    private(set) var byPlace = SortedChunks<Heir>()
 
     var isEmpty: Bool { all.isEmpty }
 
@@ -22,11 +23,38 @@ struct InheritedPlaces: Sendable {
 
     /// Gives the newest message the place of an older one.
     mutating func pass(from old: MessageRun, to position: Position) {
-        all.append(Heir(position: position, place: first(in: old)?.place ?? old.first))
+        append(Heir(position: position, place: first(in: old)?.place ?? old.first))
+    }
+
+    private mutating func append(_ heir: Heir) {
+        all.append(heir)
+        byPlace.insert(heir, at: placeIndex(of: heir))
+    }
+
+    private func placeIndex(of heir: Heir) -> SortedChunks<Heir>.Index {
+        byPlace.search { $0.place != heir.place ? $0.place > heir.place : $0.position >= heir.position }
+    }
+
+    /// Divides consecutive messages of an entry into single heirs, with their places, and the ranges between them.
+    func split(_ ordinals: Range<Int>, of index: LogIndex, _ visit: (Range<Int>, Position?) -> Void) {
+        var start = ordinals.lowerBound
+        let first = Position(index: index, ordinal: start)
+        all.scan(from: all.search { $0.position >= first }) { heir in
+            let ordinal = Int(heir.position.ordinal)
+            guard heir.position.index == index, ordinal < ordinals.upperBound else { return false }
+            if ordinal > start { visit(start..<ordinal, nil) }
+            visit(ordinal..<ordinal + 1, heir.place)
+            start = ordinal + 1
+            return true
+        }
+        if start < ordinals.upperBound { visit(start..<ordinals.upperBound, nil) }
     }
 
     mutating func remove(_ run: MessageRun) {
-        while first(in: run) != nil { all.remove(at: all.search { $0.position >= run.first }) }
+        while let heir = first(in: run) {
+            all.remove(at: all.search { $0.position >= run.first })
+            byPlace.remove(at: placeIndex(of: heir))
+        }
     }
 
     func encodeSection(into writer: inout ByteWriter) {
@@ -48,7 +76,7 @@ struct InheritedPlaces: Sendable {
             position = try decoder.position(after: position, &reader)
             let distance = try reader.readVarint()
             guard distance >= 1 && distance <= position.rawValue else { throw .invalid("message's place") }
-            all.append(Heir(position: position, place: Position(rawValue: position.rawValue - distance)))
+            append(Heir(position: position, place: Position(rawValue: position.rawValue - distance)))
         }
         guard !isEmpty else { throw .invalid("number of places") }
     }

@@ -5,6 +5,8 @@ public struct JobKey: Hashable, Comparable, Sendable {
     public var high: UInt64
     public var low: UInt64
 
+    public static let absent = JobKey(high: 0, low: 0)
+
     public init(high: UInt64, low: UInt64) { (self.high, self.low) = (high, low) }
 
     public static func < (a: JobKey, b: JobKey) -> Bool { a.high != b.high ? a.high < b.high : a.low < b.low }
@@ -32,8 +34,13 @@ public struct JobHeader: Hashable, Sendable {
         case cancel = 2
         /// Stores the message in any case and gives it the key, as a restore of a backup must.
         case adopt = 3
-        /// The key identifies a message that is being moved from another queue. A repeat is not stored again.
+        /// The key identifies a message that is being moved without a number. A repeat is not stored again.
         case receipt = 4
+        /// The message is being moved under its `PublishingID`. It takes its key if that is free and not `absent`.
+        /// This action and the next require the feature `queue_rules_7`.
+        case move = 5
+        /// Like `drop`, but the message does not take a free key.
+        case dropWithoutTaking = 6
     }
 
     /// The number of keys that a queue keeps unless it is told otherwise.

@@ -17,6 +17,7 @@ struct JobPublish {
     func apply(to machine: inout QueueMachine, into effects: inout [QueueEffect]) -> Bool {
         switch job.action {
         case .receipt: return receive(in: &machine, into: &effects)
+        case .move: return receiveMoved(in: &machine, into: &effects)
         case .replace: return replace(in: &machine, into: &effects)
         case .cancel:
             if let old = waiting(in: &machine) {
@@ -24,7 +25,9 @@ struct JobPublish {
                 machine.traffic.recordEnd { $0.cancelled += 1 }
             }
             machine.traffic.recordEnd { $0.cancellations += 1 }
-        case .drop where isDuplicate(in: &machine): machine.traffic.recordEnd { $0.duplicates += 1 }
+        case .drop where isDuplicate(in: &machine), .dropWithoutTaking where isDuplicate(in: &machine):
+            machine.traffic.recordEnd { $0.duplicates += 1 }
+        case .dropWithoutTaking: return store(in: &machine, into: &effects)
         case .drop, .adopt:
             guard store(in: &machine, into: &effects) else { return false }
             takeKey(in: &machine, limit: job.action == .drop ? job.cacheSize : JobHeader.cacheLimit)
@@ -58,6 +61,20 @@ struct JobPublish {
         guard machine.backlog.ready.expiringCount > 0, let old = waiting(in: &machine)
         else { return true }
         return old.run.state.expiry > machine.time.milliseconds
+    }
+
+    /// A refusal is final, because the source releases the message while another node may still be sending it.
+    private func receiveMoved(in machine: inout QueueMachine, into effects: inout [QueueEffect]) -> Bool {
+        let refusal = run.options.publishingID.map { PublishingID(publisher: ~$0.publisher, number: $0.number) }
+        guard let refusal, !machine.publishers.isDuplicate(refusal) else { return refuse(in: &machine, into: &effects) }
+        let isFree = job.key != .absent && !isDuplicate(in: &machine)
+        guard store(in: &machine, into: &effects) else {
+            machine.publishers.recordAccepted(
+                refusal, at: machine.appliedIndex, version: machine.version, isDeadLetter: true)
+            return false
+        }
+        if isFree && machine.backlog.jobs.count < job.cacheSize { takeKey(in: &machine, limit: job.cacheSize) }
+        return true
     }
 
     private func receive(in machine: inout QueueMachine, into effects: inout [QueueEffect]) -> Bool {

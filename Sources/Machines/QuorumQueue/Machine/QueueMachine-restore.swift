@@ -28,6 +28,7 @@ extension QueueMachine {
         try publishers.restore(&reader, version: version, appliedIndex: appliedIndex)
         if version >= 2 { isSealed = try reader.readFlags(below: 2) != 0 }
         if version >= 7 { letterNumbers.next = try reader.readVarint() }
+        try letterNumbers.restoreSection(&reader)
         try publishers.links.restore(&reader)
         try backlog.annotations.restore(&reader)
         try backlog.deadLetters.blocked.restoreSection(&reader)

@@ -60,6 +60,7 @@ extension QueueMachine.CommandContext {
                 || isLetter && machine.version >= 7
                     && machine.sessions[sessionIndex].outcomes.last?.outcome == .rejected(.deadLettered)
             {
+                if isLetter && machine.publishers.mayHaveForgotten(id) { machine.traffic.recordUnchecked(1) }
                 machine.publishers.recordAccepted(
                     id, at: machine.appliedIndex, version: machine.version, isDeadLetter: isLetter)
             } else {

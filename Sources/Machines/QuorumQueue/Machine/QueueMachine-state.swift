@@ -42,6 +42,7 @@ extension QueueMachine {
         publishers.encode(version: version, into: &writer)
         if version >= 2 { writer.write((isSealed ? 1 : 0) as UInt8) }
         if version >= 7 { writer.writeVarint(letterNumbers.next) }
+        letterNumbers.encodeSection(into: &writer)
         publishers.links.encode(into: &writer)
         backlog.annotations.encode(into: &writer)
         backlog.deadLetters.blocked.encodeSection(into: &writer)

@@ -17,6 +17,7 @@ extension QueueMachine {
     mutating func appendToStream(_ run: EnqueueRun, last count: Int, endingAt end: Int, of entry: Entry) {
         if let id = run.options.publishingID {
             guard !publishers.isDuplicate(id) else { return }
+            if run.options.isDeadLetter && publishers.mayHaveForgotten(id) { traffic.recordUnchecked(1) }
             publishers.recordAccepted(id, at: appliedIndex, version: version, isDeadLetter: run.options.isDeadLetter)
         }
         let added = stream?.publish(count: count, length: run.length, at: end - count * run.length, of: entry) ?? 0

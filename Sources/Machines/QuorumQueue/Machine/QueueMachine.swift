@@ -114,7 +114,7 @@ public struct QueueMachine: Sendable {
         time = max(time, min(entry.header.timestamp, QueueMachine.latestTime))
         stream?.begin(time: time, term: entry.term, version: version)
         guard entry.header.kind == .commands else {
-            if version >= 7 { letterNumbers.skip(term: entry.term, time: time) }
+            if version >= 7 { letterNumbers.skip(at: entry, time: time) }
             return
         }
         let formerlyActive = activeCreditConsumer
@@ -123,7 +123,7 @@ public struct QueueMachine: Sendable {
         for touch in scratch.touched { effects.append(.applied(touch.session, through: touch.through)) }
         scratch.touched.removeAll(keepingCapacity: scratch.touched.capacity <= 64)
         processArrivals(into: &effects)
-        if letterNumbers.next == 0 && version >= 7 { letterNumbers.skip(term: entry.term, time: time) }
+        if letterNumbers.next == 0 && version >= 7 { letterNumbers.skip(at: entry, time: time) }
         while serveDeadLetters(into: &effects) { processArrivals(into: &effects) }
         if isLimited || backlog.ready.hasGroups { scheduleWake() } else { service.throttle.wakeAt = MessageState.never }
         reportActivity(formerly: formerlyActive, into: &effects)

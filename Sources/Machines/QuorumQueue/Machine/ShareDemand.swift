@@ -41,12 +41,13 @@ struct ShareDemand {
     private mutating func add(_ new: Message, _ job: JobHeader, _ machine: inout QueueMachine) {
         let old = jobs[job.key] ?? ShareDemand.waiting(job.key, in: &machine)
         let isRemembered = machine.backlog.jobs[job.key]?.until ?? 0 > machine.time.milliseconds
-        if job.action == .drop && (old != nil || isRemembered) { return }
+        if (job.action == .drop || job.action == .dropWithoutTaking) && (old != nil || isRemembered) { return }
         if job.action == .replace { freeKeys = Int(job.cacheSize) - machine.backlog.jobs.waitingCount }
         let stored = job.action == .cancel ? nil : new
         if let old { change(by: -1, old) }
         if let stored { change(by: 1, stored) }
         if old == nil && stored?.isReady == false { delayed.insert(new.group) }
+        guard job.action != .dropWithoutTaking else { return }
         keyCount += (stored == nil ? 0 : 1) - (old == nil ? 0 : 1)
         jobs[job.key] = .some(stored)
     }

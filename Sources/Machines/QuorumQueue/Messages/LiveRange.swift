@@ -10,13 +10,17 @@ public struct LiveRange: Hashable, Sendable {
     public let count: UInt16
     /// The earliest time at which the messages may be delivered; zero if they are not delayed.
     public let due: WallTime
+    /// The place that a single message has inherited from the job that it replaced.
+    public var place: MessageID?
+
+    public var firstID: MessageID { MessageID(index: index, ordinal: firstOrdinal) }
 
     /// The numbers of the messages within their log entry, from 0.
     public var ordinals: Range<Int> { Int(firstOrdinal)..<Int(firstOrdinal) + Int(count) }
 }
 
 extension QueueMachine {
-    /// All messages that are still in the queue, including unsettled ones, in publish order. Takes time and memory in
+    /// All messages that are still in the queue, including unsettled ones, by their places. Takes time and memory in
     /// proportion to the number of log entries that contain them.
     public var liveRanges: [LiveRange] {
         var dues: [MessageID: UInt64] = [:]
@@ -48,7 +52,19 @@ extension QueueMachine {
                 start = end + 1
             }
         }
-        found.sort { ($0.index, $0.firstOrdinal) < ($1.index, $1.firstOrdinal) }
+        if backlog.hasHeirs {
+            let whole = found
+            found = []
+            for range in whole {
+                backlog.ready.places.split(range.ordinals, of: range.index) { ordinals, place in
+                    found.append(
+                        LiveRange(
+                            index: range.index, firstOrdinal: UInt16(ordinals.lowerBound),
+                            count: UInt16(ordinals.count), due: range.due, place: place?.messageID))
+                }
+            }
+        }
+        found.sort { $0.place ?? $0.firstID < $1.place ?? $1.firstID }
         return found
     }
 }

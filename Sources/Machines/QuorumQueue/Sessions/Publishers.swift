@@ -133,6 +133,13 @@ struct Publishers: Sendable {
             && !records[position].isMissing(message.number)
     }
 
+    /// Whether the record of a dead letter or a moved message may have been dropped at one of the bounds.
+    func mayHaveForgotten(_ message: PublishingID) -> Bool {
+        guard let position = find(message.publisher) else { return records.count == Publishers.limit }
+        // `forgetDistant` leaves this many gaps, and a repeat of a forgotten number opens one before them.
+        return records[position].missing.count >= 15 && message.number <= records[position].missing[0].upperBound
+    }
+
     /// Records that the queue accepted a new message. `version` is the machine version.
     mutating func recordAccepted(_ message: PublishingID, at index: LogIndex, version: UInt32, isDeadLetter: Bool) {
         let position = findOrInsert(for: message)

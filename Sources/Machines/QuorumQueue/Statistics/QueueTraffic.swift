@@ -28,10 +28,14 @@ public struct QueueTraffic: Hashable, Sendable {
     /// Messages delivered to consumers with manual acknowledgement.
     public var toConsumers: UInt64 { delivered &- toAutoAckConsumers &- gets &- autoAckGets }
 
+    /// Changes whenever `removals` does.
+    public var removalsRevision: UInt64 { ended &+ removals.unchecked }
     /// Messages that the queue stored.
     public var stored: UInt64 { published &- refused }
 
     public init() {}
+
+    mutating func recordUnchecked(_ count: Int) { removals.unchecked += UInt64(count) }
 
     /// Counts one message that has left without an acknowledgement.
     mutating func recordEnd(_ cause: (inout RemovalCounts) -> Void) {

@@ -47,6 +47,8 @@ public struct RemovalCounts: Hashable, Sendable {
     public var removed: UInt64 = 0
     /// Messages that an operator moved to another queue.
     public var moved: UInt64 = 0
+    /// Dead letters and moved messages that may be duplicates, at a bound of deduplication or after a forced recovery.
+    public var unchecked: UInt64 = 0
 
     public init() {}
 
@@ -66,5 +68,6 @@ public struct RemovalCounts: Hashable, Sendable {
         cancellations += more(later.cancellations, earlier.cancellations)
         removed += more(later.removed, earlier.removed)
         moved += more(later.moved, earlier.moved)
+        unchecked += more(later.unchecked, earlier.unchecked)
     }
 }

@@ -30,6 +30,7 @@ struct EntryEffects {
     var earlyLimit = Int.max
     /// The messages that each edit has changed, as a mask.
     var edits: [CommandName: UInt64] = [:]
+    var moveNumbers: [CommandName: UInt64] = [:]
     /// The deliveries at the end of the entry.
     var deliveries: [Delivery] = []
 
@@ -51,6 +52,9 @@ struct EntryEffects {
                 refused.insert(CommandName(session: session, sequence: sequence))
             case .outcome(let session, let sequence, .edited(let mask)):
                 edits[CommandName(session: session, sequence: sequence)] = mask
+            case .outcome(let session, let sequence, .moving(let number)):
+                edits[CommandName(session: session, sequence: sequence)] = 1
+                moveNumbers[CommandName(session: session, sequence: sequence)] = number
             case .outcome(let session, let sequence, .sealed):
                 sealed.insert(CommandName(session: session, sequence: sequence))
             case .outcome(let session, let sequence, .drained(let through, let ready)):

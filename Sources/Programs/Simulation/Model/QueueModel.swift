@@ -234,7 +234,7 @@ struct QueueModel {
                     let name = CommandName(session: session, sequence: turn.sequence - 1)
                     if reported.gets[name] != nil { reported.answersDone += 1 }
                     perform(command, session, get: reported.gets[name], isRefused: reported.refused.contains(name))
-                    perform(edit: command, mask: reported.edits[name] ?? 0)
+                    perform(edit: command, mask: reported.edits[name] ?? 0, number: reported.moveNumbers[name] ?? 0)
                     if reported.sealed.contains(name) { seal(command) }
                     if case .credit(let number, _, _) = command, let (through, ready) = reported.drains[name] {
                         replaceSuspendedActive()
@@ -349,8 +349,8 @@ struct QueueModel {
         if options.group != 0 { work.isUsed = true }
         if work.jobs.isUsed { work.jobs.notePublish(stamp, job?.header, at: position) }
         stamp.message = number
-        let isMoved = job?.header.action == .receipt
-        if isMoved && checkRepeat(ofMoved: number, at: position, isRefused: isRefused) { return }
+        let isMoved = job?.header.action == .receipt || job?.header.action == .move
+        if isMoved && checkRepeat(ofMoved: number, at: position, options, name, isRefused: isRefused) { return }
         // Moved messages keep their order like dead letters, except delayed ones, for which there is always room.
         let isBehindRefusal =
             !(isMoved && options.delay != nil)

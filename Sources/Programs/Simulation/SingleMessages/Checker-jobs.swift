@@ -27,6 +27,8 @@ extension Checker {
             case .displaced(let number): published[Int(number) - 1].line = nil
             case .reserved(let number, let destination): expectCopy(of: number, in: destination)
             case .moved(let number): checkMove(of: number)
+            case .returned(let number):
+                if storedCopy(of: number) != nil { fail("moves store once", "message \(number) is in both queues") }
             case .reached(let point): simulation.coverage.add(point)
             }
         }
@@ -37,6 +39,10 @@ extension Checker {
         guard header?.action != .receipt, let queue = topology.queue(group: group), let habits = jobHabits(of: queue)
         else { return }
         let key = stamp.job.flatMap { JobKey(text: $0, of: queue, in: topology) }
+        if let header, header.action == .move {
+            if header.key != .absent && header.key != key { fail("job keys", "a move to \(queue.name) changed a key") }
+            return
+        }
         let expected = key.map { JobHeader(key: $0, action: habits.action(for: stamp), cacheTTL: habits.cacheTTL) }
         if header != expected || (header == nil) != (stamp.job == nil) {
             fail("job keys", "\(queue.name) got \(String(describing: header)) for \(stamp.jobHeaders)")
@@ -53,11 +59,17 @@ extension Checker {
         published[Int(number) - 1].copy = stamp.message
     }
 
+    private func storedCopy(of number: UInt64) -> UInt64? {
+        published[Int(number) - 1].copy.flatMap {
+            models[published[Int($0) - 1].group]?.hasStored($0) == true ? $0 : nil
+        }
+    }
+
     /// Checks a message that has left its source. From now on, its destination has to account for it.
     private func checkMove(of number: UInt64) {
-        guard let copy = published[Int(number) - 1].copy,
-            models[published[Int(copy) - 1].group]?.hasStored(copy) ?? false
-        else { return fail("no loss", "message \(number) was moved, and is in neither queue") }
+        guard let copy = storedCopy(of: number) else {
+            return fail("no loss", "message \(number) was moved, and is in neither queue")
+        }
         published[Int(copy) - 1].isConfirmed = true
     }
 

@@ -9,7 +9,9 @@ struct JobHabits {
     let replaces: Bool
     let cacheTTL: UInt64
 
-    func action(for stamp: MessageStamp) -> JobHeader.Action { !replaces ? .drop : stamp.cancels ? .cancel : .replace }
+    func action(for stamp: MessageStamp) -> JobHeader.Action {
+        stamp.cancels ? (replaces ? .cancel : .dropWithoutTaking) : (replaces ? .replace : .drop)
+    }
 }
 
 extension MessageStamp {

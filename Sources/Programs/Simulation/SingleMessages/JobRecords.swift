@@ -17,6 +17,8 @@ struct JobRecords {
         case displaced(UInt64)
         case reserved(UInt64, destination: GroupID)
         case moved(UInt64)
+        /// A numbered move has ended with the message in its source.
+        case returned(UInt64)
         case reached(CoveragePoint)
     }
 
@@ -25,6 +27,7 @@ struct JobRecords {
     var removals = RemovalCounts()
     /// The messages that were deleted or purged, and not stored since. They have no receipt.
     var erased: Set<UInt64> = []
+    var refusedMoves: Set<PublishingID> = []
     /// The events of the current entry.
     var events: [Event] = []
     /// The positions of delayed messages that were released after their time. The next entry makes them ready.

@@ -16,8 +16,14 @@ struct MessageOperator {
     /// No queue has two sources, because a message may be in both.
     private static let destinations = ["q1": "q3", "q2": "q4"]
 
-    /// Only some runs wait for reservations to lapse, which takes a minute.
-    private var abandonsMoves: Bool { simulation.plant == .lapsedReservationLost || simulation.options.seed % 4 == 3 }
+    /// Some runs move as a cluster does that still has nodes of release 0.3.0.
+    private var usesReceipts: Bool {
+        [.lapsedReservationLost, .receiptsIgnored].contains(simulation.plant)
+            || [1, 3].contains(simulation.options.seed % 8)
+    }
+
+    /// The leader then finishes a numbered move. Any other lapses, which takes a minute.
+    private var abandonsMoves: Bool { simulation.plant == .lapsedReservationLost || simulation.options.seed % 4 >= 2 }
 
     func start() {
         simulation.scheduler.after(.milliseconds(10 + simulation.random.next(below: 100))) {
@@ -145,13 +151,22 @@ struct MessageOperator {
         return simulation.checker.topology.queue(name, vhost: "/")
     }
 
+    private func order(from queue: QueueRecord, to target: QueueRecord) -> MoveOrder {
+        MoveOrder(destination: target.id, address: .init(from: queue, to: target, in: simulation.checker.topology))
+    }
+
     private func beginMove(_ messages: [BrowsedMessage], from queue: QueueRecord, in status: MessageStatus) {
         guard let target = destination(of: queue), simulation.checker.models[target.group]?.live.count ?? 0 < 60 else {
             return
         }
         guard !simulation.random.oneIn(6) else {
             // This is all that remains of a move whose node dies after the first step.
-            return edit(.reserve(destination: target.group.rawValue), messages, of: queue, in: status)
+            let action: MessageEdit.Action =
+                usesReceipts ? .reserve(destination: target.id) : .beginMove(order(from: queue, to: target))
+            return request(about: queue) { process, isAwaited in
+                MessageEditor(process.broker.loop, queue: queue.group)
+                    .send(messages.map { MessageEdit(action, in: status, ids: [$0.id]) }, while: isAwaited) { _ in }
+            }
         }
         // A client may repeat its request while the first one still runs.
         for _ in 0...simulation.random.next(below: 2) { move(messages, from: queue, in: status) }
@@ -160,18 +175,20 @@ struct MessageOperator {
     private func move(_ messages: [BrowsedMessage], from queue: QueueRecord, in status: MessageStatus) {
         guard !messages.isEmpty, let target = destination(of: queue) else { return }
         request(about: queue, target) { process, isAwaited in
-            let key = MovedMessage.routingKey(for: target, in: process.broker.oldestTopology)
-            let moving = messages.compactMap { message -> MovingMessage? in
-                guard let moved = MovedMessage(message.envelope, routingKey: key) else { return nil }
-                return try? MovingMessage(
-                    moved.envelope, id: message.id, publishedAt: message.publishedAt, checksum: message.checksum,
-                    delay: message.delay, from: queue)
+            let order = order(from: queue, to: target)
+            let moving = messages.compactMap { message in
+                var moving = MovingMessage(
+                    message.envelope, id: message.id, delay: message.delay, to: target.name, order.address)
+                moving?.receipt = MoveReceipt(
+                    id: message.id, publishedAt: message.publishedAt, checksum: message.checksum, from: queue)
+                return moving
             }
             if moving.count < messages.count {
                 simulation.fail("listings", "a message of \(queue.name) cannot be moved")
             }
-            MessageMover(process.broker.loop, from: queue, in: status, to: target).move(moving, while: isAwaited) { _ in
-            }
+            var mover = MessageMover(process.broker.loop, from: queue, in: status, order)
+            mover.asksForNumbers = !usesReceipts
+            mover.move(moving, while: isAwaited) { _ in }
             if simulation.plan.leaderHunt > 0 && simulation.random.oneIn(16) { interrupt(process.node) }
         }
     }

@@ -8,6 +8,7 @@ extension QueueModel {
         let status: MessageStatus
         let destination: UInt64
         let until: UInt64
+        let number: UInt64
     }
 
     func status(of message: Message) -> MessageStatus {
@@ -26,8 +27,8 @@ extension QueueModel {
         }
     }
 
-    /// - Parameter mask: the machine's answer.
-    mutating func perform(edit command: Command, mask: UInt64) {
+    /// The mask and a move's number are the machine's answer.
+    mutating func perform(edit command: Command, mask: UInt64, number: UInt64) {
         if case .cancelJob(let key) = command {
             let job = waitingJob(key)
             return cancel(job?.message.reservation == nil ? job : nil, hasActed: mask != 0)
@@ -37,7 +38,7 @@ extension QueueModel {
             let hasActed = (mask >> UInt64(bit)) & 1 != 0
             let target = live[id.rawValue].flatMap { qualifies($0, for: edit) ? $0 : nil }
             checkChoice(hasActed, on: target, "edits", "\(edit.action) of \(edit.status) \(id)")
-            if hasActed, let target { change(target, at: id.rawValue, edit) }
+            if hasActed, let target { change(target, at: id.rawValue, edit, moveNumber: number) }
         }
     }
 
@@ -46,15 +47,33 @@ extension QueueModel {
         switch edit.action {
         case .delete: return message.reservation == nil
         case .makeReady: return message.reservation == nil && edit.status != .ready
-        case .reserve(let destination):
-            if let reservation = message.reservation { return reservation.destination == destination }
-            return edit.status != .ready || message.expiry > time
+        case .reserve(let destination): return mayReserve(message, for: destination)
+        case .beginMove(let order): return mayReserve(message, for: order.destination)
+        case .endMove(let number, _): return message.reservation?.number == number
         case .release(let destination): return message.reservation?.destination == destination
         case .finishMove: return true
         }
     }
 
-    private mutating func change(_ message: Message, at position: UInt64, _ edit: MessageEdit) {
+    private func mayReserve(_ message: Message, for destination: UInt64) -> Bool {
+        if let reservation = message.reservation { return reservation.destination == destination }
+        return status(of: message) != .ready || message.expiry > time
+    }
+
+    private mutating func reserve(_ message: Message, at position: UInt64, for destination: UInt64, number: UInt64) {
+        let name = message.stamp.message
+        if message.reservation?.number ?? number != number {
+            fail("moves store once", "message \(name) has two numbers")
+        }
+        let until = number == 0 ? time + MessageEdit.reservationTime : .max
+        let reservation = Reservation(
+            status: status(of: message), destination: destination, until: until, number: number)
+        live[position]?.reservation = reservation
+        live[position]?.isReturned = true
+        work.jobs.events += [.displaced(name), .reserved(name, destination: GroupID(destination))]
+    }
+
+    private mutating func change(_ message: Message, at position: UInt64, _ edit: MessageEdit, moveNumber: UInt64) {
         let (number, time) = (message.stamp.message, time)
         switch edit.action {
         case .delete:
@@ -66,19 +85,17 @@ extension QueueModel {
             if message.hasEnded { revive(message, at: position) } else { live[position]?.due = 0 }
             work.jobs.overdue.removeAll { $0 == position }
             work.jobs.events.append(.reached(.readiedMessage))
-        case .reserve(let destination):
-            let until = time + MessageEdit.reservationTime
-            live[position]?.reservation = Reservation(status: edit.status, destination: destination, until: until)
-            live[position]?.isReturned = true
-            work.jobs.events += [.displaced(number), .reserved(number, destination: GroupID(destination))]
-        case .release:
+        case .reserve(let destination): reserve(message, at: position, for: destination, number: 0)
+        case .beginMove(let order): reserve(message, at: position, for: order.destination, number: moveNumber)
+        case .release, .endMove(_, isStored: false):
+            if message.reservation?.number != 0 { work.jobs.events.append(.returned(number)) }
             live[position]?.reservation = nil
             work.jobs.events.append(.reached(.releasedReservation))
             guard edit.status == .delayed, message.due <= time else { return }
             live[position]?.due = time + 1
             work.jobs.overdue.append(position)
             if message.isBackedOff { retries.backOffEnd = max(retries.backOffEnd, time + 1) }
-        case .finishMove:
+        case .finishMove, .endMove(_, isStored: true):
             end(position, as: .removed)
             work.jobs.removals.moved += 1
             work.jobs.events += [.moved(number), .reached(.movedMessage)]
@@ -88,9 +105,17 @@ extension QueueModel {
     /// Whether the queue has ever accepted the message.
     func hasStored(_ number: UInt64) -> Bool { fates[number].map { $0 != .refused } ?? false }
 
-    /// Returns whether the queue already had a moved message. The model knows it by its body, not by its receipt.
-    mutating func checkRepeat(ofMoved number: UInt64, at position: UInt64, isRefused: Bool) -> Bool {
-        guard hasStored(number), !work.jobs.erased.contains(number) else { return false }
+    /// Returns whether the queue has answered for a moved message before. The model knows a stored one by its body.
+    mutating func checkRepeat(
+        ofMoved number: UInt64, at position: UInt64, _ options: PublishOptions, _ name: CommandName, isRefused: Bool
+    ) -> Bool {
+        if let id = options.publishingID, work.jobs.refusedMoves.contains(id) {
+            if !isRefused { fail("moves store once", "message \(number) was accepted after its refusal") }
+            _ = checkLetterOrder(options, name.session, name.sequence, isRefused: isRefused)
+            return true
+        }
+        if let id = options.publishingID, isRefused { work.jobs.refusedMoves.insert(id) }
+        guard hasStored(number), options.publishingID != nil || !work.jobs.erased.contains(number) else { return false }
         if isRefused || wait(of: position) != nil {
             fail("moves store once", "the repeat of message \(number) was \(isRefused ? "refused" : "stored")")
         }

@@ -50,6 +50,8 @@ extension QueueModel {
         switch job.header.action {
         case .receipt: return true
         case .adopt: break
+        case .move: if !isFree(key, forMoveTo: position) { return true }
+        case .dropWithoutTaking: return !checkDuplicate(number, job)
         case .drop: if checkDuplicate(number, job) { return false }
         case .cancel:
             if isRefused { fail("job keys", "cancellation \(number) was refused") }
@@ -76,10 +78,20 @@ extension QueueModel {
         return true
     }
 
+    private func isRemembered(_ key: JobKey) -> Bool {
+        work.jobs.owners[key].map { $0.wasDelivered && $0.rememberedUntil > time } ?? false
+    }
+
+    private func isFree(_ key: JobKey, forMoveTo position: UInt64) -> Bool {
+        guard key != .absent, !isRemembered(key) else { return false }
+        guard let owner = waitingJob(key)?.message, owner.expiry > time, owner.reservation == nil else { return true }
+        // The owner may have been dropped in this entry, which the model learns only afterwards.
+        return isStepwise && objection(to: .maxlen, of: owner) == nil && machine.waitingJob(key)?.rawValue == position
+    }
+
     /// Returns whether the message is dropped as a duplicate.
     private mutating func checkDuplicate(_ number: UInt64, _ job: JobStep) -> Bool {
-        let isRemembered =
-            work.jobs.owners[job.header.key].map { $0.wasDelivered && $0.rememberedUntil > time } ?? false
+        let isRemembered = isRemembered(job.header.key)
         if !isRemembered {
             let original = waitingJob(job.header.key).flatMap {
                 $0.message.expiry > time && $0.message.reservation == nil ? $0.message : nil

@@ -75,7 +75,7 @@ extension ChangeCommand {
             switch action {
             case .remove: ("remove", "Removed", "from '\(queue.name)'")
             case .requeue: ("requeue", "Requeued", "in '\(queue.name)'")
-            case .move(let destination): ("move", "Moved", "to '\(destination)'")
+            case .move(let destination, _): ("move", "Moved", "to '\(destination)'")
             case .redrive: ("return", "Returned", selection.origin.map { "to '\($0)'" } ?? "from '\(queue.name)'")
             }
         let start = dryRun.isOn ? "Would \(verb)" : change.query.isFinished ? past : "\(past) at least"

@@ -51,7 +51,10 @@ extension QueueCommand {
         @OptionGroup var output: MessageOutputOptions
         @OptionGroup var connection: NodeOptions
 
-        var action: MessageChange.Action { .move(destination: to) }
+        @Flag(help: "Keep each message's exchange and routing key, instead of addressing it to the destination.")
+        var keepAddress = false
+
+        var action: MessageChange.Action { .move(destination: to, keepsAddress: keepAddress) }
 
         func validate() throws { try selection.validateChange() }
     }

@@ -177,7 +177,8 @@ export async function exportMessages(target) {
   const { vhost, name, selection } = target, { ids } = selection, dialog = new Dialog("Export", target)
   const scans = Array.from({ length: ids ? Math.ceil(ids.length / idsInAddress) : 1 }, (_, part) =>
     new Scan("GET", `queues/${path(vhost, name)}/messages`,
-      { ...selection, ids: ids?.slice(part * idsInAddress, (part + 1) * idsInAddress), raw: true, count: 1000 }))
+      { ...selection, ids: ids?.slice(part * idsInAddress, (part + 1) * idsInAddress), raw: true, count: 1000,
+        order: "place" }))
   let file = new Blob(), count = 0
   const isComplete = await dialog.run(async () => {
     const lines = messagesOf(await scans[0].step()).map(message => visible(message.json) + "\n")

@@ -26,7 +26,7 @@ struct BrowseRoutes {
     struct Answer: ResponseEncodable {
         var messages: [ListedMessage]?
         var origins: [Origin]?
-        let next: String?
+        var next: String?
         let end: String
         let scanned: Int
         let total: Int

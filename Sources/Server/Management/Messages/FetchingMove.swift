@@ -53,7 +53,7 @@ struct FetchingMove {
     private func store(_ taken: TakenMessage, in queue: QueueRecord) async throws {
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
-            let message = MovedMessage(taken, to: queue, in: broker.topology)
+            let message = MovedMessage(taken, to: queue)
             let restored = try RestoredMessage(message.envelope, due: .zero, now: .now, id: nil)
             loop.restore([restored], into: queue.group) { done(.success($0)) }
         }

@@ -150,7 +150,8 @@ struct MessageImports {
             guard stored == messages.count else {
                 throw HTTPError(
                     .badRequest,
-                    message: "queue '\(queue.name)' is full; repeat the import with the same id to store the rest")
+                    message: "queue '\(queue.name)' is full; repeat the import with the same id to store the rest "
+                        + "(it has \(stored) of this request's \(messages.count) messages)")
             }
         } catch {
             context.logChange("imported", count: stored, failure: error)

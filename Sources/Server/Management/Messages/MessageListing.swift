@@ -21,7 +21,7 @@ struct MessageListing {
     private var selection: MessageSelection
     private let options: MessageRequest
     private let isRaw: Bool
-    private let isInDeliveryOrder: Bool
+    private let order: String
     private let count: Int
     private var messages: [ListedMessage] = []
     /// The consumers of `messages`, by position.
@@ -33,9 +33,10 @@ struct MessageListing {
         let selection = try MessageSelection(query)
         let order = query["order"]?.string ?? "id"
         let isWhole = !selection.examinesContents && ["ids", "after", "end"].allSatisfy { query[$0] == nil }
-        guard order == "id" || order == "delivery" && selection.state == .ready && isWhole else {
+        guard order == "id" || order == "place" || order == "delivery" && selection.state == .ready && isWhole else {
             throw HTTPError(
-                .badRequest, message: "'order' must be id, or delivery for ready messages without other criteria")
+                .badRequest, message: "'order' must be id, place, or delivery for ready messages without other criteria"
+            )
         }
         guard selection.count != 0 else { throw HTTPError(.badRequest, message: "'count' must be at least 1") }
         browser = MessageBrowser(view: view)
@@ -43,12 +44,13 @@ struct MessageListing {
         self.selection = selection
         options = try MessageRequest(showing: query)
         isRaw = try query.flag("raw") ?? false
-        isInDeliveryOrder = order == "delivery"
+        self.order = order
         count = min(selection.count ?? Self.defaultCount, Self.countLimit)
     }
 
     mutating func answer(until deadline: Instant) async throws -> BrowseRoutes.Answer {
-        var answer = isInDeliveryOrder ? try await listNextDeliveries() : try await listByID(until: deadline)
+        if order == "place" { try await selection.preferPlaces(browser.view) }
+        var answer = order == "delivery" ? try await listNextDeliveries() : try await listSelected(until: deadline)
         if !holders.isEmpty {
             let tags = try await browser.view.askAll(ConsumerTagsRequest(vhost: queue.vhost, queue: queue.name))
             for (position, holder) in holders {
@@ -59,14 +61,16 @@ struct MessageListing {
         return answer
     }
 
-    private mutating func listByID(until deadline: Instant) async throws -> BrowseRoutes.Answer {
-        var answer = BrowseRoutes.Answer(try await addPage(until: deadline))
-        while answer.next != nil, messages.count < count, size < Self.sizeLimit, Instant.now < deadline {
+    private mutating func listSelected(until deadline: Instant) async throws -> BrowseRoutes.Answer {
+        var last = try await addPage(until: deadline)
+        while last.next != nil, messages.count < count, size < Self.sizeLimit, Instant.now < deadline {
             // The request for the next page reports a failure that lasts.
             guard var page = try? await addPage(until: deadline) else { break }
-            page.scanned += answer.scanned
-            answer = BrowseRoutes.Answer(page)
+            page.scanned += last.scanned
+            last = page
         }
+        var answer = BrowseRoutes.Answer(last)
+        answer.next = selection.cursor(after: last)
         return answer
     }
 
@@ -89,7 +93,7 @@ struct MessageListing {
     private mutating func addPage(until deadline: Instant) async throws -> BrowsedPage {
         let page = try await browser.page(
             of: queue, selection, limit: count - messages.count, withBodies: true, deadline: deadline)
-        for message in page.messages {
+        for message in order == "place" ? page.messages.sortedByPlace() : page.messages {
             let listed = ListedMessage(message, in: selection.state, options, isRaw: isRaw)
             if selection.state == .unacknowledged { holders[messages.count] = message.consumer }
             messages.append(listed)

@@ -8,7 +8,8 @@ import Topology
 struct MessageMoves {
     let view: NodeView
 
-    private static let members = ChangeRequest.selecting + ["destination", "to_origin", "trust_headers"]
+    private static let members =
+        ChangeRequest.selecting + ["destination", "keep_address", "to_origin", "trust_headers"]
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.post("queues/:vhost/:name/messages/move") { request, context -> ChangeReport in
@@ -32,8 +33,8 @@ struct MessageMoves {
 
     private func goal(of asked: ChangeRequest, _ context: ManagementContext) throws -> SelectedMove.Goal {
         guard try asked.json.flag("to_origin") != true else {
-            guard asked.members["destination"] == nil else {
-                throw HTTPError(.badRequest, message: "'destination' and 'to_origin' exclude each other")
+            for name in ["destination", "keep_address"] where asked.members[name] != nil {
+                throw HTTPError(.badRequest, message: "'\(name)' and 'to_origin' exclude each other")
             }
             return .origins(trustsHeaders: try asked.json.flag("trust_headers") ?? false)
         }
@@ -41,13 +42,13 @@ struct MessageMoves {
         guard destination != (try context.part("name")) else {
             throw HTTPError(.badRequest, message: "the messages are already in queue '\(destination)'")
         }
-        return .queue(destination)
+        return .queue(destination, keepsAddress: try asked.json.flag("keep_address") ?? false)
     }
 
     private func move(_ asked: ChangeRequest, to goal: SelectedMove.Goal, _ context: ManagementContext) async throws
         -> ChangeReport
     {
-        guard case .queue(let destination) = goal else { return try await moveSelected(asked, to: goal, context) }
+        guard case .queue(let destination, _) = goal else { return try await moveSelected(asked, to: goal, context) }
         if asked.takesFromHead, !(try await view.canEditMessages()) {
             let count = Int(clamping: try asked.json.wholeNumber("count") ?? .max)
             return try await FetchingMove(view: view).move(count, from: context.part("name"), to: destination, context)
@@ -59,9 +60,11 @@ struct MessageMoves {
     private func moveSelected(
         _ asked: ChangeRequest, to goal: SelectedMove.Goal, isCompatible: Bool = false, _ context: ManagementContext
     ) async throws -> ChangeReport {
+        let queue = try await view.editableQueue(.read, context)
+        var selection = try MessageSelection(asked.json)
+        if selection.count == nil { try await selection.preferPlaces(view) }
         let change = SelectedChange(
-            view: view, queue: try await view.editableQueue(.read, context),
-            selection: try MessageSelection(asked.json), isDryRun: asked.isDryRun, context: context)
+            view: view, queue: queue, selection: selection, isDryRun: asked.isDryRun, context: context)
         let takesAll = isCompatible && asked.takesAll
         return try await view.lanes.moves.run {
             try await SelectedMove(change: change, goal: goal, mayDrop: isCompatible, takesAll: takesAll).run()

@@ -1,13 +1,18 @@
+import GatewayHost
 import Hummingbird
 import ManagementFormat
 import Messages
+import NodeRuntime
 import QueueHost
 import QuorumQueue
+import Topology
 
 extension MessageSelection {
     /// The members of a request that describe a selection.
     static let members = ["state", "ids", "filter", "text", "origin", "reason", "count", "after", "end"]
     private static let idLimit = 10_000
+    /// Marks a cursor that is a place, so that a request which continues another one keeps its order.
+    private static let placeMark: UInt64 = 1 << 62
 
     /// Reads a request's body or its `queryObject`. Other members are left to the caller.
     ///
@@ -27,18 +32,35 @@ extension MessageSelection {
         origin = try string("origin").map { _ in try json.name(of: "origin") }
         reason = try string("reason").map { _ in try json.name(of: "reason") }
         count = try json.wholeNumber("count").map { Int(clamping: $0) }
-        after = MessageID(rawValue: try json.wholeNumber("after") ?? 0)
+        let cursor = try json.wholeNumber("after") ?? 0
+        isByPlace = cursor >> 62 == 1 && ids == nil
+        after = MessageID(rawValue: isByPlace ? cursor - Self.placeMark : cursor)
         end = try json.wholeNumber("end").map { MessageID(rawValue: $0) }
         do { _ = try MessageSearch(filter: filter, text: text) } catch {
             throw HTTPError(.badRequest, message: error.reason)
         }
     }
 
+    /// Takes replacements at their inherited places, unless that would select other messages.
+    mutating func preferPlaces(_ view: NodeView) async throws {
+        guard after.rawValue == 0, ids == nil else { return }
+        isByPlace = try await view.read { $0.topology.isEnabled(.numberedDeadLetters) }
+    }
+
+    /// The `after` of the request that follows a page.
+    func cursor(after page: BrowsedPage) -> String? {
+        page.next.map { cursor($0, isPlace: isByPlace && page.hasHeirs) }
+    }
+
+    private func cursor(_ id: MessageID, isPlace: Bool) -> String {
+        String(id.rawValue | (isPlace ? Self.placeMark : 0))
+    }
+
     /// The selection as query parameters, without its count.
     var parameters: [String: String] {
         let all: [String: String?] = [
             "state": state.name, "ids": ids?.map(\.text).joined(separator: ","), "filter": filter, "text": text,
-            "origin": origin, "reason": reason, "after": after.text, "end": end?.text,
+            "origin": origin, "reason": reason, "after": cursor(after, isPlace: isByPlace), "end": end?.text,
         ]
         return all.compactMapValues { $0 }
     }

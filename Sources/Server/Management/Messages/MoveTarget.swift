@@ -3,6 +3,7 @@ import GatewayHost
 import Hummingbird
 import NodeRuntime
 import Primitives
+import QuorumQueue
 import Replication
 import Topology
 
@@ -14,8 +15,8 @@ struct MoveTarget: Sendable {
     }
 
     let queue: QueueRecord
-    /// See `MovedMessage.routingKey(for:in:)`.
-    let routingKey: Bytes?
+    /// The address that moved messages get.
+    var address = MoveOrder.Address.destination
     private let maxLength: Int
     private let maxBytes: Int
     private let dropsHead: Bool
@@ -26,7 +27,6 @@ struct MoveTarget: Sendable {
 
     init(_ queue: QueueRecord, in topology: Topology) {
         self.queue = queue
-        routingKey = MovedMessage.routingKey(for: queue, in: topology)
         let arguments = topology.effectiveArguments(of: queue)
         func limit(_ name: String) -> Int {
             guard queue.type != .stream, case .int(let value)? = arguments[name], value >= 0 else { return .max }

@@ -53,13 +53,13 @@ struct SelectedChange {
             } else if !chosen.isEmpty {
                 try await change(chosen, &report)
             }
-            let last = wanted == 0 ? chosen.last?.id ?? rest.after : nil
+            let last = wanted == 0 ? chosen.map(\.id).max() ?? rest.after : nil
             skipMissing(from: chosen, after: rest.after, through: last ?? page.next ?? selection.end, &report)
             report.scanned = (report.scanned ?? 0) + page.scanned
             report.total = max(page.total - (isDryRun ? 0 : report.messages - before), 0)
             report.end = (last ?? page.end).text
             guard last == nil, let next = page.next else { return report.next = nil }
-            report.next = next.text
+            report.next = rest.cursor(after: page)
             rest.after = next
             rest.end = page.end
         } while Instant.now < deadline

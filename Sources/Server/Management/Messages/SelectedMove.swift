@@ -1,4 +1,5 @@
 import Gateway
+import GatewayHost
 import Hummingbird
 import Logging
 import NodeRuntime
@@ -11,11 +12,11 @@ import Topology
 /// One request's share of a move or a redrive.
 struct SelectedMove {
     enum Goal {
-        case queue(String)
+        case queue(String, keepsAddress: Bool)
         case origins(trustsHeaders: Bool)
     }
 
-    private typealias Letter = (message: BrowsedMessage, moved: MovedMessage)
+    private typealias Letter = (message: BrowsedMessage, moving: MovingMessage)
 
     let change: SelectedChange
     let goal: Goal
@@ -43,21 +44,26 @@ struct SelectedMove {
             return try await change.run("returned to their origins", withBodies: true) { messages, report in
                 try await redrive(messages, trustsHeaders: trustsHeaders, &report)
             }
-        case .queue(let name):
-            guard let target = try await view.moveTarget(name, in: source.vhost) else {
+        case .queue(let name, let keepsAddress):
+            guard var target = try await view.moveTarget(name, in: source.vhost) else {
                 throw HTTPError(.badRequest, message: "there is no queue '\(name)'")
             }
             guard target.queue.group != source.group else {
                 throw HTTPError(.badRequest, message: "the messages are already in queue '\(name)'")
             }
+            target.address =
+                keepsAddress
+                ? .unchanged
+                : try await view.read { [source, queue = target.queue] in
+                    MoveOrder.Address(from: source, to: queue, in: $0.topology)
+                }
             var change = self.change
             // The time is checked between pages, and these messages may go one at a time.
             if target.isLimited { change.pageLimit = MessageEdit.idLimit }
             return try await change.run("moved", ["destination": "\(name)"], withBodies: true) { messages, report in
                 guard !takesAll else { return try await moveAll(messages, to: target, &report) }
-                let letters = encode(messages, orSkip: SelectedMove.unreadable, &report) {
-                    MovedMessage($0, routingKey: target.routingKey)
-                }
+                let letters = convert(
+                    messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadable, &report)
                 try await move(letters, to: target, &report)
             }
         }
@@ -68,19 +74,20 @@ struct SelectedMove {
         "Some messages name an origin that the broker did not record, because they were published or moved with their "
         + "x-death header. Move them to a named queue, or set 'trust_headers'."
 
-    private func encode(
-        _ messages: [BrowsedMessage], orSkip reason: String, _ report: inout ChangeReport,
-        _ convert: (Bytes) -> MovedMessage?
+    private func convert(
+        _ messages: [BrowsedMessage], for queue: String, _ address: MoveOrder.Address, orSkip reason: String,
+        _ report: inout ChangeReport
     ) -> [Letter] {
-        var letters: [Letter] = []
-        for message in messages {
-            if let moved = convert(message.envelope) {
-                letters.append((message, moved))
-            } else {
+        messages.sortedByPlace().compactMap { message in
+            guard var moving = MovingMessage(message.envelope, id: message.id, delay: message.delay, to: queue, address)
+            else {
                 report.skip([message.id], reason)
+                return nil
             }
+            moving.receipt = MoveReceipt(
+                id: message.id, publishedAt: message.publishedAt, checksum: message.checksum, from: source)
+            return (message, moving)
         }
-        return letters
     }
 
     private func redrive(_ messages: [BrowsedMessage], trustsHeaders: Bool, _ report: inout ChangeReport) async throws {
@@ -96,12 +103,13 @@ struct SelectedMove {
                 continue
             }
             let reason = trustsHeaders ? "Some messages have an incomplete x-death header." : SelectedMove.unverified
-            let letters = encode(group, orSkip: reason, &report) {
-                MovedMessage($0, returningTo: name, trustsHeaders: trustsHeaders)
-            }
+            let address: MoveOrder.Address = trustsHeaders ? .claimedOrigin : .origin
+            let letters = convert(group, for: name, address, orSkip: reason, &report)
             guard !letters.isEmpty else { continue }
             switch try await view.origin(name, in: source.vhost, for: change.context.principal) {
-            case .success(let target): try await move(letters, to: target, &report)
+            case .success(var target):
+                target.address = address
+                try await move(letters, to: target, &report)
             case .failure(let obstacle): report.skip(letters.map(\.message.id), obstacle.sentence)
             }
         }
@@ -119,16 +127,16 @@ struct SelectedMove {
     private func moveAll(_ messages: [BrowsedMessage], to target: MoveTarget, _ report: inout ChangeReport) async throws
     {
         var unfit = ChangeReport()
-        let letters = encode(messages, orSkip: SelectedMove.unreadable, &report) {
-            MovedMessage($0, routingKey: target.routingKey)
-        }
+        let letters = convert(
+            messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadable, &report)
         let batch = try await prepare(letters, for: target.queue, &unfit)
         let skipped = report.skipped
-        try await send(zip(batch, letters).prefix { $0.0.id == $0.1.message.id }.map { $0.0 }, to: target, &report)
+        try await send(
+            zip(batch, letters).prefix { $0.0.message.id == $0.1.message.id }.map { $0.0 }, to: target, &report)
         if let reason = unfit.notes?.first { throw HTTPError(.badRequest, message: reason) }
         guard report.skipped != skipped else { return }
         var selection = MessageSelection(state: .ready)
-        selection.ids = messages.map(\.id)
+        selection.ids = messages.map(\.id).sorted()
         let rest = try await MessageBrowser(view: view).page(
             of: source, selection, limit: messages.count, withBodies: false, deadline: .now + SelectedChange.timeLimit)
         let reserved = rest.messages.count { $0.isReserved }
@@ -146,10 +154,10 @@ struct SelectedMove {
         try await send(batch, to: target, &report)
     }
 
-    private func send(_ messages: [MovingMessage], to target: MoveTarget, _ report: inout ChangeReport) async throws {
+    private func send(_ messages: [Letter], to target: MoveTarget, _ report: inout ChangeReport) async throws {
         var rest = messages[...]
         while !rest.isEmpty {
-            let lengths = rest.lazy.map { $0.bodyLength }
+            let lengths = rest.lazy.map { $0.moving.bodyLength }
             var count = try await target.batchSize(of: lengths, mayDrop: mayDrop, patience: change.roomDeadline, view)
             if count == 0 {
                 guard mayDrop else { throw failure(.full, at: target.queue.name, moved: report.messages) }
@@ -161,45 +169,41 @@ struct SelectedMove {
         }
     }
 
-    private func send(batch: [MovingMessage], to target: MoveTarget, _ report: inout ChangeReport) async throws {
+    private func send(batch: [Letter], to target: MoveTarget, _ report: inout ChangeReport) async throws {
         let (source, status, deadline) = (source, change.selection.state, Instant.now + NodeView.changeTimeout)
-        let mustFit = !mayDrop
+        let order = MoveOrder(destination: target.queue.id, address: target.address, mustFit: !mayDrop)
         let outcome: MoveOutcome
         do {
             outcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
-                MessageMover(loop, from: source, in: status, to: target.queue, mustFit: mustFit).move(
-                    batch, while: { Instant.now < deadline }, { done(.success($0)) })
+                MessageMover(loop, from: source, in: status, order).move(
+                    batch.map(\.moving), while: { Instant.now < deadline }, { done(.success($0)) })
             }
         } catch is NodeView.Timeout {
             throw failure(.inDoubt, at: target.queue.name, moved: report.messages)
         }
-        guard let obstacle = outcome.obstacle else { return report.count(outcome.moved, of: batch.map(\.id)) }
+        guard let obstacle = outcome.obstacle else {
+            // A message that an earlier request has moved since it was listed has not been skipped.
+            let asked = batch.map(\.message).filter { !$0.isReserved || !outcome.gone.contains($0.id) }
+            return report.count(outcome.moved, of: asked.map(\.id))
+        }
         report.messages += outcome.moved.count
         // The request gives no cursor, because later messages would overtake those that stay behind.
         throw failure(obstacle, at: target.queue.name, moved: report.messages)
     }
 
     private func prepare(_ letters: [Letter], for queue: QueueRecord, _ report: inout ChangeReport) async throws
-        -> [MovingMessage]
+        -> [Letter]
     {
         guard queue.type != .stream || change.selection.state != .delayed else {
             report.skip(letters.map(\.message.id), "Stream '\(queue.name)' cannot delay messages.")
             return []
         }
         let sizeLimit = try await view.read { $0.loop?.configuration.maxMessageSize ?? .max }
-        var batch: [MovingMessage] = []
-        for (message, moved) in letters {
-            let moving = try? MovingMessage(
-                moved.envelope, id: message.id, publishedAt: message.publishedAt, checksum: message.checksum,
-                delay: message.delay, from: source)
-            switch moving {
-            case let moving? where moving.bodyLength <= sizeLimit: batch.append(moving)
-            case _?: report.skip([message.id], "Some messages are larger than max_message_size (\(sizeLimit) bytes).")
-            case nil: report.skip([message.id], SelectedMove.unreadable)
-            }
-        }
-        return batch
+        report.skip(
+            letters.filter { $0.moving.bodyLength > sizeLimit }.map(\.message.id),
+            "Some messages are larger than max_message_size (\(sizeLimit) bytes).")
+        return letters.filter { $0.moving.bodyLength <= sizeLimit }
     }
 
     private func failure(_ obstacle: MoveOutcome.Obstacle, at name: String, moved: Int) -> HTTPError {

@@ -180,6 +180,10 @@ extension Exposition {
             "Total number of messages that were purged, deleted with their queue, or dropped in a dead-letter cycle",
             others.map { ([("reason", $0)], Double($1)) })
         family(
+            .counter, "warren_messages_possibly_duplicated_total",
+            "Total number of dead-lettered or moved messages that could not be checked for a repetition",
+            Double(node.removals.reduce(0) { $0 + $1.counts.unchecked }))
+        family(
             .counter, "warren_messages_removed_total",
             "Total number of messages that were deduplicated, cancelled, or selected for deletion or a move",
             IntendedRemoval.allCases.map { kind in

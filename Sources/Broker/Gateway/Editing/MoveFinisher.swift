@@ -1,0 +1,45 @@
+import Primitives
+import QuorumQueue
+import Topology
+
+/// Finishes the overdue moves of the queues that this node leads. A queue reports a move again until it has ended.
+final class MoveFinisher {
+    private struct Path: Hashable {
+        let source: GroupID
+        let destination: UInt64
+    }
+
+    private static let batchesPerDestination = 4
+
+    /// Each has one batch under way, so that repeated reports do not pile up while one of its queues is unavailable.
+    private var busy: Set<Path> = []
+
+    func finish(_ move: OverdueMove, from source: GroupID, on broker: GatewayLoop) {
+        let target = move.order.destination
+        let path = Path(source: source, destination: target)
+        guard let record = broker.node.topology.queue(group: source),
+            busy.count(where: { $0.destination == target }) < MoveFinisher.batchesPerDestination,
+            busy.insert(path).inserted
+        else { return }
+        let mover = MessageMover(broker, from: record, in: move.status, move.order)
+        let done = { [self] in _ = busy.remove(path) }
+        guard let destination = broker.node.topology.queue(group: GroupID(target)) else {
+            let names = move.messages.map { (id: $0.id, number: $0.number) }
+            // The destination may only be too new for this node's metadata.
+            return broker.confirmMetadata { isCurrent in
+                guard isCurrent, broker.node.topology.queue(group: GroupID(target)) == nil else { return done() }
+                mover.end(names, areStored: names.map { _ in false }, nil) { _ in done() }
+            }
+        }
+        broker.counts(of: destination) { answer in
+            guard answer != .timeout else { return done() }
+            let messages = move.messages.compactMap { stored in
+                var message = MovingMessage(
+                    stored.envelope, id: stored.id, delay: stored.delay, to: destination.name, move.order.address)
+                message?.number = stored.number
+                return message
+            }
+            mover.forward(messages) { _ in done() }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+import LogStore
+import Primitives
+import QuorumQueue
+import Replication
+
+/// Hands the overdue moves of a queue that this node leads to the node's gateway, which finishes them.
+final class MoveWatch {
+    /// The time between two batches doubles within this range while no message leaves.
+    private static let intervals = Interval.milliseconds(500)...Interval.seconds(8)
+    /// It exceeds a request's batch, so that the destination refuses the whole rest of one.
+    private static let byteLimit = 8 << 20
+
+    private(set) var nextCheck: Instant
+    private var interval = MoveWatch.intervals.lowerBound
+    private var lastDestination: UInt64 = 0
+    private var lastCount = 0
+    private var isReading = false
+
+    init(now: Instant) { nextCheck = now + interval }
+
+    func check(_ queue: HostedQueue) {
+        guard queue.host.now >= nextCheck else { return }
+        let move = OverdueMove(in: queue.machine.backlog, at: queue.replica.time, after: lastDestination)
+        let count = move == nil ? 0 : queue.machine.backlog.reservedCount
+        let isStuck = count > 0 && count == lastCount
+        interval = isStuck ? min(interval + interval, MoveWatch.intervals.upperBound) : MoveWatch.intervals.lowerBound
+        nextCheck = queue.host.now + interval
+        lastCount = count
+        guard let move, !isReading else { return }
+        lastDestination = move.order.destination
+        isReading = true
+        let (service, group) = (queue.service, queue.replica.group)
+        queue.replica.readBodies(of: move.messages.map(\.id), byteLimit: MoveWatch.byteLimit) {
+            [self, unowned service] in
+            isReading = false
+            if let queue = service.queues[group] { handOver(move, $0, of: queue) }
+        }
+    }
+
+    private func handOver(_ move: OverdueMove, _ bodies: ScatteredBodies, of queue: HostedQueue) {
+        var batch = move
+        batch.messages = []
+        for var message in move.messages {
+            guard let body = bodies[message.id] else { break }
+            let annotations = queue.machine.backlog.annotations[Position(rawValue: message.id.rawValue)]
+            message.envelope = MessageScan.annotated(body.bytes, with: annotations)
+            batch.messages.append(message)
+        }
+        if batch.messages.isEmpty {
+            // Reading the whole entry starts its repair.
+            queue.replica.prefetch(from: move.messages[0].id.index)
+        } else {
+            queue.service.output.overdueMoves.append((queue.replica.group, batch))
+        }
+    }
+}

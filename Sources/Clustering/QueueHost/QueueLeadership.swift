@@ -1,0 +1,34 @@
+import Primitives
+import QueueClient
+import QuorumQueue
+import StreamLog
+
+/// The state of a queue that exists only while its replica leads.
+final class QueueLeadership {
+    /// The leader's side of the queue clients.
+    var port = LeaderPort()
+    /// Nil for a queue that is never deleted automatically.
+    var lease: QueueLease?
+    /// The rules and the machine version that this leader proposed last.
+    var proposedRules: QueueRules?
+    var proposedVersion: UInt32 = 0
+    var proposedStreamRole: StreamState.Role?
+    /// The traffic whose departures have been counted, by this leader or an earlier one.
+    var counted: QueueTraffic
+    /// `QueueTraffic.stored` when this leader began to serve; nil until then.
+    var storedAtStart: UInt64?
+    var hasConfirmed = false
+    /// For each silent node with consumers, the time from which other consumers may replace them.
+    var takeovers: [NodeID: Instant] = [:]
+    var waste = ReadAheadWaste()
+    var spoolReplay = SpoolReplay()
+    /// Nil until messages are moved.
+    var moveWatch: MoveWatch?
+    /// The newest entry with long command headers that was delivered from.
+    var newestDelivered = LogIndex.zero
+
+    init(term: Term, traffic: QueueTraffic) {
+        counted = traffic
+        port.lead(term: term)
+    }
+}

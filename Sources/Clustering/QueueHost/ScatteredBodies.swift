@@ -1,0 +1,34 @@
+import LogStore
+import Primitives
+import QuorumQueue
+import Replication
+
+/// The bodies of messages that are not in log order, for which reading whole entries would take far too long.
+typealias ScatteredBodies = [MessageID: BodyRun]
+
+extension ReplicaHandle {
+    /// Reads about `byteLimit` bytes from memory and as many from disk, and leaves out what is unreadable. `done` may
+    /// be called at once, or after the replica has been removed.
+    func readBodies(of ids: [MessageID], byteLimit: Int, done: @escaping (ScatteredBodies) -> Void) {
+        var found = ScatteredBodies()
+        var stored: [BodyRange] = []
+        var size = 0
+        for id in ids where size < byteLimit {
+            let ordinals = Int(id.ordinal)..<Int(id.ordinal) + 1
+            guard let entry = cachedEntry(at: id.index) else {
+                stored.append(BodyRange(index: id.index, ordinals: ordinals))
+                continue
+            }
+            let layout = layout(of: entry, parser: QueueBodies.layout)
+            guard let range = layout.range(of: ordinals), range.upperBound <= entry.bytes.count else { break }
+            found[id] = layout.run(ordinals, bytes: entry.bytes[range].compacted())
+            size += range.count
+        }
+        read(stored, byteLimit: byteLimit, parser: QueueBodies.layout) { bodies in
+            for (range, body) in bodies {
+                found[MessageID(index: range.index, ordinal: UInt16(range.ordinals.lowerBound))] = body
+            }
+            done(found)
+        }
+    }
+}
