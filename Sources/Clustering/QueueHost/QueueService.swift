@@ -155,8 +155,8 @@ package final class QueueService: MachineService {
     }
 
     func countDepartures(of replica: ReplicaHandle, _ change: (inout RemovalCounts) -> Void) {
-        // The history of an exchange holds only copies of messages that its queues received.
-        if host.topology.queue(group: replica.group)?.isHistory ?? false { return }
+        // These hold copies of messages, which are counted in the queues that receive them.
+        if let record = host.topology.queue(group: replica.group), record.isHistory || record.isDelayQueue { return }
         if replica.isVolatile { change(&departures.classic) } else { change(&departures.quorum) }
     }
 

@@ -61,8 +61,16 @@ extension PropertyScan {
     public func write(
         _ raw: UnsafeRawBufferPointer, settingHeaders table: FieldTable, intoDeadLetter writer: inout ByteWriter
     ) {
+        write(raw, settingHeaders: table, keepsExpiration: false, into: &writer)
+    }
+
+    /// Appends the scanned properties with these headers set.
+    package func write(
+        _ raw: UnsafeRawBufferPointer, settingHeaders table: FieldTable, keepsExpiration: Bool,
+        into writer: inout ByteWriter
+    ) {
         writer.reserve(raw.count + 512)
-        writer.writeBigEndian(flags.union(.headers).subtracting(.expiration).rawValue)
+        writer.writeBigEndian(flags.union(.headers).subtracting(keepsExpiration ? [] : .expiration).rawValue)
         writer.write(UnsafeRawBufferPointer(rebasing: raw[2..<headersPosition]))
         let start = writer.count
         writer.writeBigEndian(UInt32(0))
@@ -73,7 +81,7 @@ extension PropertyScan {
         writer.writeFields(table)
         writer.overwriteBigEndian(at: start, with: UInt32(writer.count - start - 4))
         let rest = flags.contains(.headers) ? headers.upperBound : headersPosition
-        guard flags.contains(.expiration) else {
+        guard flags.contains(.expiration), !keepsExpiration else {
             return writer.write(UnsafeRawBufferPointer(rebasing: raw[rest...]))
         }
         writer.write(UnsafeRawBufferPointer(rebasing: raw[rest..<expiration.lowerBound - 1]))

@@ -14,9 +14,15 @@ extension FieldValue {
     }
 
     /// Whether this is `true` or 1, also as text.
-    var isAffirmative: Bool {
+    package var isAffirmative: Bool {
         if case .bool(let flag) = self { return flag }
         return milliseconds == 1 || rawBytes.map { String(decoding: $0).lowercased() } == "true"
+    }
+
+    /// Whether this `x-opt-delivery-time` is meant as a time, but is a date in words, seconds or a duration.
+    package var isMistakenTime: Bool {
+        if case .timestamp = self { return false }
+        return self != .void && milliseconds.map { $0 > 0 && $0 < FieldValue.largestSeconds } ?? true
     }
 
     /// The milliseconds until this `x-opt-delivery-time`; nil unless it is a time in the future.

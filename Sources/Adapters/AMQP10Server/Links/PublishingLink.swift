@@ -63,6 +63,7 @@ final class PublishingLink: IncomingLink {
             var arrived = try decoding { () throws(DecodingFailure) in
                 try ArrivedMessage(message, now: session.broker.node.wallTime)
             }
+            if arrived.ignoresDelay { session.connection.gateway.noteIgnoredDelay() }
             // Another client that forwards a JMS message leaves the annotation of its former destination in it.
             if arrived.jmsDestination != nil && arrived.routingKey != nil && !isJMSClient {
                 arrived.jmsDestination = nil

@@ -24,7 +24,7 @@ final class DeadLetterPublisher {
     private static let timeout = Interval.milliseconds(500)
 
     /// A placeholder for the topic bridge among a letter's target queues.
-    private static let bridge = GroupID.topology
+    static let bridge = GroupID.topology
 
     unowned let broker: GatewayLoop
     let targets = PublishTargets()
@@ -128,87 +128,68 @@ final class DeadLetterPublisher {
     /// - Parameter isSynced: whether a metadata check has succeeded since the letter arrived.
     private func publish(_ id: DeadLetterID, isSynced: Bool) {
         let source = id.source
-        guard let known = id.unsettled, let reason = known.history.death else { return }
+        guard let known = id.unsettled else { return }
         // The local metadata may not contain the queue yet.
         guard let record = broker.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
-        let arguments = broker.node.topology.effectiveArguments(of: record)
-        // If the dead-letter exchange is no longer configured, the letters stay in the queue.
-        guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { return end(source) }
-        let override = arguments["dead-letter-routing-key"]?.key
-        let time = broker.node.wallTime.milliseconds / 1_000
-        let isMarked = broker.node.topology.isEnabled(.returningStores)
-        let hasFurtherKeys = broker.node.topology.isEnabled(.deadLettersBeforeDeletion)
-        known.message.withUnsafeBytes { buffer in
-            guard let envelope = try? MessageView(buffer),
-                let letter = try? DeadLetter(
-                    envelope, queue: record.name, reason: reason,
-                    history: record.hasClassicRules ? nil : known.history, time: time, isMarked: isMarked)
-            else { return keepUnreadable(id, in: record) }
-            let keys = letter.routingKeys(override: override)
-            // Stored arguments may predate the length check, and a message cannot carry longer names.
-            guard exchange.utf8.count <= 255, keys[0].count <= 255 else { return noteIncomplete(id) }
-            let routing = route(letter, of: envelope, keys, to: exchange, vhost: record.vhost)
-            let isUnsent = known.storedIn.isEmpty && known.pending.isEmpty
-            let needsTarget = arguments["dead-letter-strategy"] == .string("at-least-once")
-            let isFetched = source.backlog.numbers.contains(id.number)
-            if isFetched && bridgedBytes >= DeadLetterPublisher.byteLimit
-                && routing.queues.last == DeadLetterPublisher.bridge
-            {
-                return noteUnknownRoute(id)
+        let letter: OutgoingLetter
+        do throws(OutgoingLetter.Obstacle) {
+            letter = try OutgoingLetter(known, of: record, on: broker)
+        } catch {
+            switch error {
+            case .noExchange: return end(source)
+            case .unreadable: return keepUnreadable(id, in: record)
+            case .nameTooLong: return noteIncomplete(id)
             }
-            if isUnsent {
-                let knowsNames = !exchange.isEmpty || keys.count == 1 || routing.queues.count >= Set(keys).count
-                let knowsRoutes = record.isTransient || knowsNames && (exchange.isEmpty || broker.lease.isHeld)
-                guard isSynced || knowsRoutes && routing.hasKnownTarget && source.awaitingSync.isEmpty else {
-                    return publishAfterSync(id)
-                }
-                if routing.queues.isEmpty && needsTarget {
-                    noteIncomplete(id)
-                    source.backlog.noteUnroutable(id.number, keys: keys)
-                    return
-                }
+        }
+        let (routing, keys) = (letter.route, letter.keys)
+        let isUnsent = known.storedIn.isEmpty && known.pending.isEmpty
+        let isFetched = source.backlog.numbers.contains(id.number)
+        if isFetched && bridgedBytes >= DeadLetterPublisher.byteLimit
+            && routing.queues.last == DeadLetterPublisher.bridge
+        {
+            return noteUnknownRoute(id)
+        }
+        if isUnsent {
+            let knowsNames = !letter.usesDefaultExchange || keys.count == 1 || routing.queues.count >= Set(keys).count
+            let knowsRoutes = record.isTransient || knowsNames && (letter.usesDefaultExchange || broker.lease.isHeld)
+            guard isSynced || knowsRoutes && routing.hasKnownTarget && source.awaitingSync.isEmpty else {
+                return publishAfterSync(id)
             }
-            let isFirstRoute = isUnsent && source.backlog.targets(of: id.number).isEmpty
-            source.noteRouted(id.number, isIncomplete: false)
-            if routing.cycleQueue != nil { source.letters[id.number]?.hasCycle = true }
-            if let cycleQueue = routing.cycleQueue, isFirstRoute {
-                broker.statistics.deadLetters.circled += 1
-                logCycle(from: letter.queue, to: cycleQueue, vhost: record.vhost)
+            if routing.queues.isEmpty && letter.needsTarget {
+                noteIncomplete(id)
+                source.backlog.noteUnroutable(id.number, keys: keys)
+                return
             }
-            var head = EnvelopeHead()
-            Bytes(exchange).withUnsafeBytes { exchange in
-                keys[0].withUnsafeBytes { key in
-                    head.begin(
-                        exchange: exchange, routingKey: key, deaths: isMarked ? letter.ownDeaths : 0,
-                        furtherKeys: hasFurtherKeys ? letter.extraKeys(override: override) : nil,
-                        format: envelope.format)
-                }
+        }
+        let isFirstRoute = isUnsent && source.backlog.targets(of: id.number).isEmpty
+        source.noteRouted(id.number, isIncomplete: false)
+        if routing.isAccountedFor { source.letters[id.number]?.isAccountedFor = true }
+        if let cycleQueue = routing.cycleQueue, isFirstRoute {
+            broker.statistics.deadLetters.circled += 1
+            logCycle(from: record.name, to: cycleQueue, vhost: record.vhost)
+        }
+        let trace = letter.trace.flatMap { isFirstRoute && source.isNew($0, id.number) ? $0 : nil }
+        if let trace {
+            note(.deadLettered, of: trace, at: record)
+            if routing.queues.isEmpty { note(.unrouted, of: trace, at: record) }
+        }
+        source.letters[id.number]?.routed = letter.routed
+        for queue in routing.queues where !known.storedIn.contains(queue) && !known.pending.contains(queue) {
+            if queue == DeadLetterPublisher.bridge {
+                let message = letter.routed.withParts(of: known.message) { $0.message(body: $1) }
+                publishToBridge(
+                    id, message, in: record.vhost, isFetched: isFetched, keys: letter.needsTarget ? keys : nil)
+                continue
             }
-            letter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
-            let trace = envelope.trace.flatMap { isFirstRoute && source.isNew($0, id.number) ? $0 : nil }
-            if let trace {
-                note(.deadLettered, of: trace, at: record)
-                if routing.queues.isEmpty { note(.unrouted, of: trace, at: record) }
+            if broker.planted(.buriesEarly) {
+                letter.routed.withParts(of: known.message) { _ = targets.target(queue, broker).publish($0, $1) }
+                continue
             }
-            source.letters[id.number]?.routed = RoutedLetter(
-                head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
-                bodyLength: envelope.body.count, priority: letter.properties.priority, histories: routing.histories)
-            for queue in routing.queues where !known.storedIn.contains(queue) && !known.pending.contains(queue) {
-                if queue == DeadLetterPublisher.bridge {
-                    let message = head.message(body: envelope.body)
-                    publishToBridge(id, message, in: record.vhost, isFetched: isFetched, keys: needsTarget ? keys : nil)
-                    continue
-                }
-                if broker.planted(.buriesEarly) {
-                    targets.target(queue, broker).publish(head, envelope.body)
-                    continue
-                }
-                source.letters[id.number]?.expectAnswer(of: queue)
-                if isNext(id.number, of: source, for: queue) {
-                    outbox(for: queue).add(id, size: known.message.count, isFetched: isFetched, trace: trace)
-                } else {
-                    postpone(id, for: queue)
-                }
+            source.letters[id.number]?.expectAnswer(of: queue)
+            if isNext(id.number, of: source, for: queue) {
+                outbox(for: queue).add(id, size: known.message.count, isFetched: isFetched, trace: trace)
+            } else {
+                postpone(id, for: queue)
             }
         }
     }
@@ -298,28 +279,6 @@ final class DeadLetterPublisher {
         }
     }
 
-    private func route(
-        _ letter: DeadLetter, of envelope: MessageView, _ keys: [Bytes], to exchange: String, vhost: String
-    ) -> LetterRoute {
-        let routing = broker.routeInternally(to: exchange, in: vhost, key: keys[0], otherKeys: Array(keys[1...])) {
-            letter.routingProperties(of: envelope)
-        }
-        guard let routing else { return LetterRoute() }
-        var route = LetterRoute(hasKnownTarget: routing.bridgeSubscribers == .present, histories: routing.histories)
-        for group in routing.queues {
-            guard let name = broker.node.topology.queue(group: group)?.name else { continue }
-            if letter.isCycling(to: name) {
-                route.cycleQueue = name
-            } else {
-                route.queues.append(group)
-                route.hasKnownTarget = true
-            }
-        }
-        // The bridge may answer at once, and has to know by then whether the letter has other targets.
-        if routing.reachesBridge { route.queues.append(DeadLetterPublisher.bridge) }
-        return route
-    }
-
     /// Leaves an unreadable letter in its queue, because a node with a newer release may be able to read it.
     private func keepUnreadable(_ letter: DeadLetterID, in queue: QueueRecord) {
         noteIncomplete(letter)
@@ -359,8 +318,8 @@ final class DeadLetterPublisher {
             return source.block(letter.number)
         }
         if !known.storedIn.isEmpty {
-            broker.statistics.deadLetters.deadLettered += 1
-        } else if !known.hasCycle {
+            if known.routed?.isDeadLetter ?? true { broker.statistics.deadLetters.deadLettered += 1 }
+        } else if !known.isAccountedFor {
             broker.statistics.deadLetters.unroutableDeadLetters += 1
         }
         known.routed?.storeInHistories(known.message, broker.notices)
@@ -430,16 +389,5 @@ final class DeadLetterPublisher {
         source.removeAll()
         precondition(bytes >= 0 && (bytes == 0 || !sources.isEmpty), "the bytes are those of the sources")
         source.handle.close(source.session)
-    }
-}
-
-extension TopologyValue {
-    /// A routing key, which need not be text.
-    fileprivate var key: Bytes? {
-        switch self {
-        case .string(let text): Bytes(text)
-        case .bytes(let bytes): bytes
-        default: nil
-        }
     }
 }

@@ -13,8 +13,8 @@ struct UnsettledLetter {
     /// The number of outstanding answers from target queues, plus one while the letter is being routed.
     var open = 1
     var storedIn: [GroupID] = []
-    /// A queue was left out of its route because of a cycle.
-    var hasCycle = false
+    /// See `LetterRoute.isAccountedFor`.
+    var isAccountedFor = false
     /// Queues that it is being sent to.
     var pending: [GroupID] = []
     /// It has no route, or one of its queues cannot take it unless the topology changes.
@@ -46,7 +46,8 @@ struct LetterRoute {
     var queues: [GroupID] = []
     /// Whether there is a queue, or a subscriber that is known to match.
     var hasKnownTarget = false
-    var histories: [GroupID] = []
+    /// Whether the letter is not unroutable even if no queue stores it: it is in a cycle, or its targets have it.
+    var isAccountedFor = false
     /// A queue that is left out, because the letter would return to it in an endless cycle.
     var cycleQueue: String?
 }
@@ -61,15 +62,25 @@ struct RoutedLetter {
     /// The history queues of the recent-history exchanges on the route. They get the letter only when it is settled,
     /// because until then it may be routed again.
     let histories: [GroupID]
+    /// In milliseconds.
+    var expiration: UInt64?
+    /// The publisher's own ID, which takes the place of the letter's number.
+    var publishingID: PublishingID?
+    /// False for a message of the delay queue.
+    var isDeadLetter = true
 
+    /// Passes the head and the body.
+    ///
     /// - Parameter message: the message as the source queue stored it.
-    func storeInHistories(_ message: Bytes, _ notices: NoticePublisher) {
-        guard !histories.isEmpty else { return }
+    func withParts<Result>(of message: Bytes, _ use: (borrowing EnvelopeHead, UnsafeRawBufferPointer) -> Result)
+        -> Result
+    {
         var head = EnvelopeHead()
         head.restore(self.head, addressEnd: addressEnd)
-        message.withUnsafeBytes { buffer in
-            let body = UnsafeRawBufferPointer(rebasing: buffer[(buffer.count - bodyLength)...])
-            for group in histories { notices.store(head, body, in: group) }
-        }
+        return message.withUnsafeBytes { use(head, UnsafeRawBufferPointer(rebasing: $0[($0.count - bodyLength)...])) }
+    }
+
+    func storeInHistories(_ message: Bytes, _ notices: NoticePublisher) {
+        for group in histories { withParts(of: message) { notices.store($0, $1, in: group) } }
     }
 }

@@ -73,6 +73,10 @@ package struct Access {
     func decision(_ kind: PermissionKind, _ resource: PermissionRequest.ResourceKind, _ name: String) -> AccessDecision
     {
         let principal = principal
+        // It has messages of all delayed-message exchanges, whatever the user may read.
+        if resource == .queue, name == QueueRecord.delayQueueName, !principal.hasTag("administrator", topology) {
+            return AccessDecision(isAllowed: false)
+        }
         guard let authorization = principal.authorization else {
             return AccessDecision(isAllowed: principal.permissions(in: vhost, topology)?.allows(kind, name) ?? false)
         }

@@ -121,7 +121,7 @@ extension Publisher {
         distribution.numbered += 1
         if held.hasStaleRoutes { ledger.refuse(tag, .staleRoute) }
         message.body.withUnsafeBytes { body in
-            if message.targetCount == 0 { returnOrDrop(body) }
+            if message.targetCount == 0 || publish.isReturnedEarly { returnOrDrop(body) }
             if let requester = message.requester { reply(body, to: requester, tag: tag) }
             if message.reachesBridge { publishToBridge(body, tag: tag, isOnlyTarget: message.targetCount == 1) }
         }

@@ -1,7 +1,7 @@
 package import AMQP
 import AMQP10
 package import Primitives
-import Topology
+package import Topology
 
 /// Where the topology sends one message.
 package struct Routing {
@@ -12,6 +12,10 @@ package struct Routing {
     package let queues: [GroupID]
     /// The queues that keep the message for recent-history exchanges. They do not make the message routable.
     let histories: [GroupID]
+    /// See `RouteBuffer`.
+    let delayedExchanges: [String]
+    let decisions: [RouteDecision]
+    let hasUsedAlternate: Bool
     let bridgeSubscribers: BridgeSubscribers
     /// Whether every message with the same exchange and routing key has these targets until the topology changes.
     package let isCacheable: Bool
@@ -39,6 +43,7 @@ extension GatewayLoop {
     func route(
         to exchangeName: String, in vhost: String, key: UnsafeRawBufferPointer, otherKeys: [Bytes] = [],
         checking access: Access?, isBridged: Bool? = nil, amqp10: UnsafeRawBufferPointer? = nil,
+        keeping decisions: [RouteDecision] = [],
         headers: (String) -> FieldValue?, properties: () -> BasicProperties?
     ) throws(Refusal) -> Routing {
         let topology = node.topology
@@ -66,6 +71,7 @@ extension GatewayLoop {
         defer { flushing.spareRouteBuffer = buffer }
         buffer.reseed(randomNumber())
         buffer.otherKeys = otherKeys
+        buffer.earlierDecisions = decisions
         buffer.bridgedExchange = nil
         buffer.isBridged = isBridged ?? false
         if isBridged != nil || bridge?.isActive(in: vhost) == true {
@@ -100,6 +106,8 @@ extension GatewayLoop {
         let ignoresKey = isFanout && buffer.work == 0
         return Routing(
             exchange: exchange, exchangeName: name, queues: queues, histories: buffer.histories,
+            delayedExchanges: buffer.delayedExchanges, decisions: buffer.decisions,
+            hasUsedAlternate: buffer.hasUsedAlternate,
             bridgeSubscribers: subscribers,
             isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty && !asksBridge && !buffer.dependsOnBridge
                 && !isFiltered, ignoresKey: ignoresKey, work: work)
@@ -127,11 +135,13 @@ extension GatewayLoop {
     /// - Parameter properties: called only for selectors, and for exchanges that look at headers or properties.
     /// - Returns: nil when the exchange does not exist.
     package func routeInternally(
-        to exchange: String, in vhost: String, key: Bytes, otherKeys: [Bytes] = [], properties: () -> BasicProperties
+        to exchange: String, in vhost: String, key: Bytes, otherKeys: [Bytes] = [],
+        keeping decisions: [RouteDecision] = [],
+        properties: () -> BasicProperties
     ) -> Routing? {
         key.withUnsafeBytes { key in
             try? route(
-                to: exchange, in: vhost, key: key, otherKeys: otherKeys, checking: nil,
+                to: exchange, in: vhost, key: key, otherKeys: otherKeys, checking: nil, keeping: decisions,
                 headers: { properties().headers?[$0] }, properties: properties)
         }
     }

@@ -75,7 +75,8 @@ struct HeldPublishes {
             reachesBridge: reachesBridge)
         messages.append(message)
         byteCount += message.size
-        return message.size + HeldPublishes.messageOverhead + newRuns * MemoryLayout<Range<Int>>.stride
+        return message.size + HeldPublishes.messageOverhead + (state.delayedCopy?.route.count ?? 0) + newRuns
+            * MemoryLayout<Range<Int>>.stride
     }
 
     /// Forbids the queues to refuse the messages.

@@ -119,6 +119,11 @@ package final class PooledPublisher {
         let options = PublishOptions(
             expiration: properties.expiration.flatMap { UInt64($0) },
             delay: properties.headers?["x-opt-delivery-time"]?.delay(from: broker.node.wallTime), publishingID: id)
+        if options.delay == nil, let headers = properties.headers,
+            headers["x-opt-delivery-time"]?.isMistakenTime == true || headers["x-delay"]?.milliseconds ?? 0 > 0
+        {
+            connection?.noteIgnoredDelay()
+        }
         var open = route.queues.count + 1
         var outcome = PublishOutcome.unroutable
         func answer(_ result: PublishOutcome) {

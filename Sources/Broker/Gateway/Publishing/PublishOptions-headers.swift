@@ -16,9 +16,11 @@ extension PublishOptions {
     /// Reads the publish options from the headers.
     ///
     /// - Parameter trace: set to the name of the message's trace, if it has one.
+    /// - Parameter ignoresDelay: set if the headers ask for a delay in a form that has no effect.
     /// - Throws: if only one of the publisher name and ID is present, or if they are not a string and an integer.
     init(
         headers scan: PropertyScan, in properties: UnsafeRawBufferPointer, trace: inout String?,
+        ignoresDelay: inout Bool,
         now: @autoclosure () -> WallTime
     ) throws(Refusal) {
         self.init()
@@ -29,7 +31,12 @@ extension PublishOptions {
             // Comparing the name's length first skips most unrelated headers cheaply.
             switch header.count {
             case 7 where header.elementsEqual("x-delay".utf8):
-                if let delay = value.decoded?.milliseconds, delay > 0 { self.delay = UInt64(delay) }
+                let decoded = value.decoded
+                if let delay = decoded?.milliseconds {
+                    if delay > 0 { self.delay = UInt64(delay) }
+                } else if decoded?.text?.isEmpty == false {
+                    ignoresDelay = true
+                }
             case 7 where header.elementsEqual("x-trace".utf8): trace = value.traceName
             case 15 where header.elementsEqual("x-publishing-id".utf8): id = value.decoded
             case 16 where header.elementsEqual("x-publisher-name".utf8): name = value.decoded
@@ -38,7 +45,10 @@ extension PublishOptions {
             }
         }
         do { try scan.forEachHeader(in: properties, note) } catch { throw .malformed(error.text) }
-        if let time, delay == nil { delay = time.decoded?.delay(from: now()) }
+        if let time, delay == nil {
+            delay = time.decoded?.delay(from: now())
+            ignoresDelay = time.decoded?.isMistakenTime ?? true
+        }
         guard name != nil || id != nil else { return }
         // A negative ID is the stored form: the client is republishing a delivered message with its headers.
         if name?.text != nil, let number = id?.integer, number < 0 { return }

@@ -1,6 +1,7 @@
 import AMQP
 import Messages
 import Primitives
+import QuorumQueue
 import Topology
 
 // Routing of the messages that the route cache does not cover.
@@ -25,7 +26,7 @@ extension Publisher {
 
     /// Routes the present message through the topology, with the permissions of the channel's user.
     /// - Parameter isLast: the message is not routed again, even if it has no target.
-    /// - Returns: nil if the message has to wait for the end of an alarm, a majority or a metadata check.
+    /// - Returns: nil if the message has to wait for the end of an alarm, a majority or the metadata.
     func resolve(_ body: UnsafeRawBufferPointer, isLast: Bool) throws(Refusal) -> [RouteTarget]? {
         var address = head.withAddress { Array($0) }
         let access = channel.access
@@ -49,10 +50,21 @@ extension Publisher {
                 headers: { (isAMQP10 ? properties()?.headers : headers)?[$0] }, properties: properties)
         }
         broker.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
-        publish.awaitsMajority = mustAwaitMajority(for: routing.queues)
+        var queues = routing.queues
+        var isCacheable = routing.isCacheable
+        (publish.delayedCopy, publish.isReturnedEarly) = (nil, false)
+        if !routing.delayedExchanges.isEmpty, let route = delayedRoute(routing, extraKeys, properties) {
+            isCacheable = false
+            if publish.options.delay != nil {
+                guard addDelayQueue(for: route, to: &queues, isLast: isLast) else { return nil }
+                publish.isReturnedEarly =
+                    publish.mandatory && queues.count == 1 && routing.bridgeSubscribers != .present
+            }
+        }
+        publish.awaitsMajority = mustAwaitMajority(for: queues)
         if publish.awaitsMajority { return nil }
         let verdict = try checkAlarms(
-            of: routing.queues, reachesBridge: routing.reachesBridge, size: head.count + body.count)
+            of: queues, reachesBridge: routing.reachesBridge, size: head.count + body.count)
         publish.awaitsAlarm = verdict == .mustWait
         if publish.awaitsAlarm { return nil }
         // A new queue is no barrier, so one of several names may be unknown only to this node.
@@ -61,26 +73,52 @@ extension Publisher {
             if routing.queues.count < names.count { return nil }
         }
         // A message that will be routed again keeps its `BCC` header.
-        let isRouted = !routing.queues.isEmpty || routing.bridgeSubscribers == .present || isLast
+        let isRouted = !queues.isEmpty || routing.bridgeSubscribers == .present || isLast
         if isRouted, let copies = headers?["BCC"] {
             let hidden = topology.isEnabled(.deadLettersBeforeDeletion) ? copies.keys : []
             head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
         }
         if isRouted { for group in routing.histories { broker.notices.store(head, body, in: group) } }
-        var targets = routing.queues.map { RouteTarget.queue(channel.session(for: $0)) }
+        var targets = queues.map { RouteTarget.queue(channel.session(for: $0)) }
         if routing.exchangeName.isEmpty, let requester = requester() { targets.append(requester) }
         if routing.reachesBridge && isRouted { targets.append(.bridge) }
         let generation = broker.topologyGeneration
         publish.tally = broker.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)
         usedExchanges.insert(routing.exchangeName, tally: publish.tally, generation: generation)
-        if routing.isCacheable && verdict == .unaffected && !connection.isInMinority {
+        if isCacheable && verdict == .unaffected && !connection.isInMinority {
             if routing.ignoresKey { address.removeLast(head.withParts { _, key, _ in key.count + 1 }) }
             routes.insert(
                 Route(address: address, ignoresKey: routing.ignoresKey, targets: targets, tally: publish.tally),
                 generation: generation)
         }
         return targets
+    }
+
+    private func delayedRoute(_ routing: Routing, _ extraKeys: [Bytes], _ properties: () -> BasicProperties?)
+        -> DelayedRoute?
+    {
+        let id = publish.options.isLinked ? nil : publish.options.publishingID
+        return DelayedRoute(routing, id: id, in: broker.node.topology) { exchange in
+            let key = head.withParts { _, key, _ in Bytes(copying: key) }
+            return broker.routeInternally(
+                to: exchange, in: connection.vhost, key: key, otherKeys: extraKeys
+            ) {
+                properties() ?? BasicProperties()
+            }
+        }
+    }
+
+    /// Returns false if the message has to wait for the metadata.
+    private func addDelayQueue(for route: DelayedRoute, to queues: inout [GroupID], isLast: Bool) -> Bool {
+        let queue = broker.node.topology.queue(QueueRecord.delayQueueName, vhost: connection.vhost)
+        // A lagging replica may lack a binding, whose queue should have the message at once.
+        guard isLast || !queues.isEmpty else { return false }
+        publish.awaitsDelayQueue = queue == nil
+        guard let queue else { return false }
+        publish.delayedCopy = DelayedCopy(for: queue.group, route)
+        queues.append(queue.group)
+        return true
     }
 
     private func routingProperties(_ body: UnsafeRawBufferPointer) -> BasicProperties? {

@@ -66,7 +66,7 @@ extension Publisher {
         func commit(isOne: Bool) {
             if isOne && shares.isEmpty { settle() }
             if !(isOne && !settlements.isEmpty) && broker.node.topology.isEnabled(.numberedDeadLetters) {
-                held.announceShares { mayRefuse($0) || limitsKeys($0) }
+                held.announceShares { mayRefuse($0) || broker.node.topology.replacesJobs(in: $0) }
             }
             pace.distribution = Distribution(held, settle: isOne && !shares.isEmpty ? settle : nil)
             whenReady(done)
@@ -86,10 +86,6 @@ extension Publisher {
             if isOne { held.admitAll() }
             commit(isOne: isOne)
         }
-    }
-
-    private func limitsKeys(_ group: GroupID) -> Bool {
-        broker.node.topology.queue(group: group).map { broker.node.topology.deduplication(of: $0).replaces } ?? false
     }
 
     private func mayRefuse(_ group: GroupID) -> Bool {

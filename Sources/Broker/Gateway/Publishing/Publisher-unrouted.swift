@@ -1,5 +1,6 @@
 import Messages
 package import Primitives
+import Topology
 
 // The local metadata replica may lag and lack a recently added route. A message is therefore reported as unroutable
 // only after a metadata check.
@@ -36,6 +37,7 @@ extension Publisher {
         }
         let isBlocked = { [self] in
             awaitsAlarm(holding: body, retry) || awaitsMajority(holding: body, retry: retry) { done(nil) }
+                || awaitsDelayQueue(holding: body, retry: retry, done)
         }
         guard !isBlocked(), !channel.access.awaitDecisions(retry) else { return }
         broker.confirmMetadata { [self, channel] isCurrent in
@@ -51,6 +53,26 @@ extension Publisher {
             }
             if !isBlocked() { whenDistributed { done(nil) } }
         }
+    }
+
+    /// Creates the delay queue and calls `retry`. Returns false if routing has not stopped the message for that.
+    private func awaitsDelayQueue(
+        holding body: Bytes, retry: @escaping () -> Void, _ done: @escaping (Refusal?) -> Void
+    ) -> Bool {
+        guard publish.awaitsDelayQueue else { return false }
+        publish.awaitsDelayQueue = false
+        broker.node.propose(.declareQueue(QueueDeclaration(delayQueueOf: connection.vhost, on: broker))) {
+            [self, channel] result in
+            guard !channel.hasEnded else { return }
+            guard case .failure = result, mode != .unconfirmed else { return retry() }
+            do throws(Refusal) {
+                try body.withUnsafeBytes { bytes throws(Refusal) in try self.refuse(bytes) }
+                done(nil)
+            } catch {
+                done(error)
+            }
+        }
+        return true
     }
 
     func countUnroutable() {

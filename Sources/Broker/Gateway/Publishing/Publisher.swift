@@ -21,6 +21,12 @@ struct PublishState {
     var awaitsAlarm = false
     /// Set by routing if it has to be routed again when the node reaches a majority.
     var awaitsMajority = false
+    /// Set by routing if it has to be routed again when the delay queue has been created.
+    var awaitsDelayQueue = false
+    /// Set by routing if the delay queue is among the targets. No cached route leads there.
+    var delayedCopy: DelayedCopy?
+    /// Whether that is the only target of a mandatory message, which is then returned too, as by RabbitMQ's plugin.
+    var isReturnedEarly = false
 }
 
 /// Validates, annotates, routes and confirms a channel's messages, and applies back-pressure.
@@ -126,6 +132,7 @@ package final class Publisher {
     ) throws(Refusal) {
         if broker.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
         publish.mandatory = mandatory
+        publish.isReturnedEarly = false
         head.begin(exchange: exchange, routingKey: routingKey, format: format)
     }
 
@@ -152,8 +159,11 @@ package final class Publisher {
         publish.hasHeaders = scan.flags.contains(.headers)
         publish.trace = nil
         if publish.hasHeaders {
+            var ignoresDelay = false
             publish.options = try PublishOptions(
-                headers: scan, in: properties, trace: &publish.trace, now: broker.node.wallTime)
+                headers: scan, in: properties, trace: &publish.trace, ignoresDelay: &ignoresDelay,
+                now: broker.node.wallTime)
+            if ignoresDelay { connection.noteIgnoredDelay() }
         }
         if scan.flags.contains(.priority) { publish.options.priority = scan.priority }
         if scan.flags.contains(.expiration) { publish.options.expiration = try scan.checkedExpiration(in: properties) }
@@ -263,7 +273,7 @@ package final class Publisher {
     @inline(__always)
     func store(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
         let tag = nextTag(targets: targets.count)
-        if targets.isEmpty { returnOrDrop(body) }
+        if targets.isEmpty || publish.isReturnedEarly { returnOrDrop(body) }
         for index in targets.indices {
             switch targets[index] {
             case .queue(let session):

@@ -92,7 +92,12 @@ final class QueueSession: QueueSessionDelegate {
     @inline(__always)
     private func send(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
         if publisher.publish.options.isLinked && round != publisher.linkRound { beginRound(publisher.linkRound) }
-        let sequence = handle.publish(id, publisher.publish.options, publisher.head, body, checksKey: true)
+        let sequence =
+            if let copy = publisher.publish.delayedCopy, copy.queue == handle.group {
+                copy.publish(from: publisher, body, in: self)
+            } else {
+                handle.publish(id, publisher.publish.options, publisher.head, body, checksKey: true)
+            }
         handle.markDirty()
         if tag != 0 {
             if handle.isTransient { publisher.broker.lease.holdConfirmIfNeeded(tag, of: publisher) }

@@ -10,6 +10,8 @@ package struct Statistics {
     var endedTraffic = ByProtocol(repeating: MessageTraffic())
     /// The dead letters that this loop has published. They belong to no client.
     package internal(set) var deadLetters = MessageTraffic()
+    /// The messages that asked for a delay in a form that has no effect.
+    package internal(set) var ignoredDelays: UInt64 = 0
     var endedByVirtualHost: [Bytes: VirtualHostTraffic] = [:]
     var exchanges = ExchangeTallies()
     /// The body sizes of published messages in bytes, with RabbitMQ's histogram buckets.

@@ -2,6 +2,7 @@ import Foundation
 import ManagementFormat
 import NIOCore
 import Primitives
+import Topology
 
 /// How much a backup holds.
 package struct BackupSummary: Hashable, Sendable {
@@ -81,14 +82,18 @@ package struct ClusterBackup: Sendable {
         try file.append(.definitions(Bytes("\(definitions)")))
         let links = try await LinkBackup(client: client).read()
         // Server-named queues are not restored, because their clients declare new ones.
-        let queues = try await listed((definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) })
+        let hosts = (definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string }
+        let named = (definitions["queues"]?.array ?? []).compactMap { QualifiedQueue($0) }
+        let queues = try await listed(named + hosts.map { QualifiedQueue(vhost: $0, name: QueueRecord.delayQueueName) })
             .filter(\.isReplicatedQueue)
         var summary = BackupSummary()
         var nodes = NodeClients(client)
         var pauses = PauseBackup()
         let streams = Set(queues.filter(\.isStreamType).compactMap { QualifiedQueue($0) })
         let histories = Set(queues.filter(\.hasHistoryPolicy).compactMap { QualifiedQueue($0) })
-        for queue in DeadLetterOrder(definitions).sort(queues) {
+        // Delay queues are not in the definitions. They forward their messages, so they come first too.
+        let delayQueues = queues.compactMap { QualifiedQueue($0) }.filter(\.isDelayQueue)
+        for queue in delayQueues + DeadLetterOrder(definitions).sort(queues).filter({ !$0.isDelayQueue }) {
             let log = StreamBackup(queue, client: client)
             let count =
                 streams.contains(queue)
@@ -101,7 +106,7 @@ package struct ClusterBackup: Sendable {
             summary.messages += count
         }
         // A release without MQTT does not have the route.
-        let defined = Set((definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string })
+        let defined = Set(hosts)
         let stores = try await client.retrying { try await client.getIfThere(["warren", "mqtt"])?.array ?? [] }
         for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
             let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
@@ -348,7 +353,7 @@ package struct ClusterBackup: Sendable {
         var nodes = NodeClients(client)
         for listed in try await client.list(["queues"]) {
             guard let queue = QualifiedQueue(listed), let arguments = queues[queue] else { continue }
-            if listed["arguments"] != arguments { others.append(queue) }
+            if listed["arguments"] != arguments && !queue.isDelayQueue { others.append(queue) }
             // A node without a replica of the queue does not know its messages.
             guard let state = try await client.retrying({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
                 continue

@@ -17,6 +17,7 @@ package struct QualifiedQueue: Hashable, Sendable, CustomStringConvertible {
     }
 
     var path: [String] { ["queues", vhost, name] }
+    var isDelayQueue: Bool { name == QueueRecord.delayQueueName }
     package var description: String { "\(resource)" }
     fileprivate var resource: TopologyResource { .queue(name, vhost: vhost) }
 }

@@ -28,6 +28,8 @@ package struct ArrivedMessage {
     private var creationTime: Int64?
     private var userID: UnsafeRawBufferPointer?
     private var headers: FieldTable?
+    /// Whether the message has an `x-opt-delivery-time` in a form that has no effect.
+    package private(set) var ignoresDelay = false
     private var directiveCount = 0
 
     /// Checks the structure of the message, so that it can later be delivered section by section.
@@ -104,11 +106,14 @@ package struct ArrivedMessage {
         case "x-opt-delivery-delay" where isAnnotation, "x-opt-delivery-time" where isAnnotation:
             guard let number = value.integer else { throw .invalid("\(name): not a number") }
             let start = name == "x-opt-delivery-time" ? Int64(clamping: now().milliseconds) : 0
+            if start != 0 && FieldValue.int64(number).isMistakenTime { ignoresDelay = true }
             guard number > start else { return }
             header = FieldTable.Field("x-delay", .int64(number - start))
             replaces = false
         case "x-opt-delivery-time":
-            guard let delay = FieldValue(directive: value)?.delay(from: now()) else { return }
+            let time = FieldValue(directive: value)
+            if time?.isMistakenTime ?? true { ignoresDelay = true }
+            guard let delay = time?.delay(from: now()) else { return }
             header = FieldTable.Field("x-delay", .int64(Int64(clamping: delay)))
         default: return
         }

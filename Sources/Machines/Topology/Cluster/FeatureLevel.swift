@@ -213,7 +213,8 @@ extension TopologyCommand {
         case .putUser(let user): user.feature
         case .bootstrap(let bootstrap): bootstrap.user.feature
         case .declareExchange(let exchange): exchange.routingType.feature
-        case .declareQueue(let declaration): declaration.isMQTTStore ? .mqtt : nil
+        case .declareQueue(let declaration):
+            declaration.isMQTTStore ? .mqtt : declaration.isDelayQueue ? .numberedDeadLetters : nil
         case .putVirtualHost, .deleteVirtualHost, .deleteUser, .setPermissions, .clearPermissions,
             .setTopicPermissions, .clearTopicPermissions, .setLimit, .setParameter, .putPolicy, .deletePolicy,
             .deleteExchange, .deleteQueue, .bind, .unbind, .connectionClosed,

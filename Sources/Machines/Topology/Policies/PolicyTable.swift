@@ -52,7 +52,7 @@ struct PolicyTable: Sendable {
     ///   - prefersClassic: if such a queue matches one policy for each type, it takes the one for classic queues.
     func policy(_ kind: PolicyKind, of queue: QueueRecord, includesClassic: Bool, prefersClassic: Bool) -> PolicyRecord?
     {
-        guard !queue.isHistory, !queue.isMQTTStore else { return nil }
+        guard !queue.isHistory, queue.isRoutable else { return nil }
         func first(_ isMeant: (PolicyRecord) -> Bool) -> PolicyRecord? {
             rows.first { $0.record.kind == kind && isMeant($0.record) && $0.pattern.matches(queue.name) }?.record
         }

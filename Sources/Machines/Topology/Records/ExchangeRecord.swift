@@ -18,7 +18,7 @@ package enum ExchangeType: String, Hashable, Sendable, CaseIterable {
     /// Routes to all bindings, and replays the latest messages to new bindings.
     case recentHistory = "x-recent-history"
     /// Routes like the type in its argument `x-delayed-type`. The queues delay each message by its `x-delay` header, as
-    /// they do for every exchange type.
+    /// they do for every exchange type. The delay queue keeps a copy for queues that are bound later.
     case delayedMessage = "x-delayed-message"
     /// Routes to all bindings, unless `FederationFilter` stops the message. Federation links declare it upstream.
     case federationUpstream = "x-federation-upstream"

@@ -14,6 +14,22 @@ package struct ExchangeRef: Hashable, Sendable {
     let serial: UInt32
 }
 
+/// An exchange has preferred one destination to others: by a hash, at random, or instead of its alternate.
+package struct RouteDecision: Sendable {
+    package enum Destination: Sendable {
+        case queue(GroupID)
+        case exchange(String)
+    }
+
+    package let exchange: String
+    package var destination: Destination
+
+    package init(exchange: String, destination: Destination) {
+        self.exchange = exchange
+        self.destination = destination
+    }
+}
+
 /// The result of routing and its scratch memory: keep one and reuse it, so that routing allocates nothing.
 package struct RouteBuffer: Sendable {
     /// The queues reached: each once, oldest first.
@@ -21,6 +37,13 @@ package struct RouteBuffer: Sendable {
     /// The history queues of the recent-history exchanges visited. A message that reaches only these still counts as
     /// unroutable.
     package internal(set) var histories: [GroupID] = []
+    /// The delayed-message exchanges visited, nearest first.
+    package internal(set) var delayedExchanges: [String] = []
+    /// From the first of those on: what the exchanges have decided, and whether one has used its alternate.
+    package internal(set) var decisions: [RouteDecision] = []
+    package internal(set) var hasUsedAlternate = false
+    /// The decisions that an earlier routing of the message has made, and that are not made again.
+    package var earlierDecisions: [RouteDecision] = []
     /// Whether a visited exchange routes by headers, by properties or at random. If so, another message with the same
     /// exchange and key may be routed differently.
     package internal(set) var dependsOnHeaders = false
@@ -66,6 +89,7 @@ package struct RouteBuffer: Sendable {
         targets.removeAll(keepingCapacity: true)
         histories.removeAll(keepingCapacity: true)
         pending.removeAll(keepingCapacity: true)
+        if !delayedExchanges.isEmpty { (delayedExchanges, decisions, hasUsedAlternate) = ([], [], false) }
         dependsOnHeaders = false
         reachedBridgedExchange = false
         dependsOnBridge = false

@@ -22,6 +22,8 @@ final class Router: @unchecked Sendable {
         var serial: UInt32
         var table: Table
         var alternate: Bytes?
+        var name = ""
+        var isDelayed = false
     }
 
     /// Distinguishes this router from all others of the same `Routing`, including deleted ones.
@@ -67,7 +69,9 @@ extension Router {
             case .federationUpstream: .federation(DestinationSet(), FederationFilter(record.arguments))
             }
         nextSerial &+= 1
-        let exchange = Exchange(serial: nextSerial, table: table, alternate: alternate.map { Bytes($0) })
+        let exchange = Exchange(
+            serial: nextSerial, table: table, alternate: alternate.map { Bytes($0) },
+            name: record.name, isDelayed: record.type == .delayedMessage)
         let slot: UInt32
         if let reused = free.popLast() {
             slot = reused
@@ -221,6 +225,7 @@ extension Router {
         let targets = buffer.targets.count
         let pending = buffer.pending.count
         var isUnique = true
+        if exchange.isDelayed { buffer.delayedExchanges.append(exchange.name) }
         switch exchange.table {
         case .implicit:
             if let target = queues[key] { buffer.targets.append(target) }
@@ -245,9 +250,17 @@ extension Router {
             isUnique = buffer.targets.count - targets < 2
         case .choosing(let table):
             buffer.work += table.work
+            if let earlier = buffer.earlierDecision(of: exchange.name) {
+                if case .exchange(let name) = earlier, let slot = slot(of: name) { buffer.pending.append(UInt32(slot)) }
+                break
+            }
             switch table.choose(buffer.hash(for: table.rule, key, headers, properties), isLocal) {
-            case .queue(let target)?: buffer.targets.append(target)
-            case .exchange(let slot)?: buffer.pending.append(slot)
+            case .queue(let target)?:
+                buffer.targets.append(target)
+                buffer.noteDecision(of: exchange.name, for: .queue(target))
+            case .exchange(let slot)?:
+                buffer.pending.append(slot)
+                buffer.noteDecision(of: exchange.name, for: .exchange(exchanges[Int(slot)].name))
             case nil: break
             }
         }
@@ -258,11 +271,15 @@ extension Router {
         }
         let isBridged = buffer.bridgedExchange?.serial == exchange.serial
         if isBridged { buffer.reachedBridgedExchange = true }
-        if let alternate = exchange.alternate, buffer.targets.count == targets, buffer.pending.count == pending,
+        guard let alternate = exchange.alternate else { return isUnique }
+        if buffer.targets.count > targets {
+            buffer.noteDecision(of: exchange.name, for: .queue(buffer.targets[targets]))
+        } else if buffer.pending.count == pending, buffer.earlierDecision(of: exchange.name) == nil,
             let ref = alternate.withUnsafeBytes({ refs[$0] })
         {
             if isBridged { buffer.dependsOnBridge = true }
             if !(isBridged && buffer.isBridged) { buffer.pending.append(ref.slot) }
+            buffer.hasUsedAlternate = !buffer.delayedExchanges.isEmpty
         }
         return isUnique
     }
@@ -272,6 +289,14 @@ extension RouteBuffer {
     fileprivate mutating func append(_ set: DestinationSet) {
         if set.queues.count == 1 { targets.append(set.queues[0]) } else { targets.append(contentsOf: set.queues) }
         if !set.exchanges.isEmpty { pending.append(contentsOf: set.exchanges) }
+    }
+
+    fileprivate mutating func noteDecision(of exchange: String, for destination: RouteDecision.Destination) {
+        if !delayedExchanges.isEmpty { decisions.append(RouteDecision(exchange: exchange, destination: destination)) }
+    }
+
+    fileprivate func earlierDecision(of exchange: String) -> RouteDecision.Destination? {
+        earlierDecisions.first { $0.exchange.hasSameBytes(as: exchange) }?.destination
     }
 
     /// The hash or random number that selects a binding for the message.

@@ -16,7 +16,7 @@ struct Routing: Sendable {
             for exchange in host.sortedExchanges {
                 router.addExchange(exchange.record, alternate: host.alternate(of: exchange.record))
             }
-            for (name, queue) in host.queues where !queue.record.isMQTTStore {
+            for (name, queue) in host.queues where queue.record.isRoutable {
                 router.addQueue(name, queue.record.group)
             }
             for binding in host.sortedBindings { router.bind(binding) }
@@ -93,8 +93,8 @@ struct Routing: Sendable {
             let alternate = state.hosts[Bytes(record.vhost)]?.alternate(of: record)
             update(record.vhost) { $0.addExchange(record, alternate: alternate) }
         case .exchangeDeleted(let record): update(record.vhost) { $0.removeExchange(Bytes(record.name)) }
-        case .queueCreated(let record) where record.isMQTTStore: break
-        case .queueDeleted(let record) where record.isMQTTStore: break
+        case .queueCreated(let record) where !record.isRoutable: break
+        case .queueDeleted(let record) where !record.isRoutable: break
         case .queueCreated(let record):
             // The key is missing if the same entry has deleted the queue again.
             let name = state.queueKeys[record.id]?.name ?? Bytes(record.name)

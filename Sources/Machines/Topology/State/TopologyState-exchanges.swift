@@ -61,6 +61,9 @@ extension VirtualHost {
             return .notFound(.exchange(binding.source, vhost: binding.vhost))
         }
         if let missing = missing(binding.destination) { return .notFound(missing) }
+        if case .queue(QueueRecord.delayQueueName) = binding.destination {
+            return .invalid("the delay queue cannot be bound to")
+        }
         if case .exchange("") = binding.destination { return .invalid("the default exchange cannot be bound to") }
         if let problem = source.record.routingType.problem(binding) ?? localProblem(binding, source.record) {
             return .invalid(problem)

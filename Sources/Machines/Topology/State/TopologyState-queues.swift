@@ -19,7 +19,10 @@ extension TopologyState {
             if let difference = current.difference(from: declaration) { return .inequivalent(difference) }
             return .queue(redeclare(current, as: declaration, &changes), created: false)
         }
-        if let most = hosts[vhost]?.limits.maximum(.queues), Int64(hosts[vhost]?.queues.count ?? 0) >= most {
+        let exempt = hosts[vhost]?.queues[Bytes(QueueRecord.delayQueueName)] == nil ? 0 : 1
+        if let most = hosts[vhost]?.limits.maximum(.queues), !declaration.isDelayQueue,
+            Int64((hosts[vhost]?.queues.count ?? 0) - exempt) >= most
+        {
             return .invalid(
                 "cannot declare queue '\(declaration.name)': queue limit in vhost '\(declaration.vhost)' "
                     + "(\(most)) is reached")

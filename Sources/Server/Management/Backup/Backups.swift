@@ -51,7 +51,7 @@ struct Backups {
             return try await read(id, from: position, of: try await queue(context))
         }
         group.post("queues/:vhost/:name/restore") { request, context in
-            let queue = try await queue(context)
+            let queue = try await restoredQueue(context)
             let parameters = request.query
             guard let publisher = parameters["publisher"].flatMap({ UInt64($0) }),
                 let first = parameters["first"].flatMap({ UInt64($0) }), first <= CounterBound.stored
@@ -65,7 +65,7 @@ struct Backups {
                 into: queue)
         }
         group.post("queues/:vhost/:name/restore/pause") { request, context in
-            let queue = try await queue(context)
+            let queue = try await restoredQueue(context)
             let end = try QueuePauses.end(in: try await request.json(context))
             return try await pause(queue, until: end, user: context.principal.name)
         }
@@ -88,6 +88,23 @@ struct Backups {
         let vhost = try context.part("vhost")
         let name = try context.part("name")
         return try await view.read { try Membership.queue(name, vhost: vhost, $0) }
+    }
+
+    /// Creates the delay queue if it is meant, because no definitions do.
+    private func restoredQueue(_ context: ManagementContext) async throws -> QueueRecord {
+        try context.principal.checkAdministrator()
+        guard try context.part("name") == QueueRecord.delayQueueName else { return try await queue(context) }
+        let vhost = try context.part("vhost")
+        return try await view.ask(within: NodeView.changeLimit) { broker, done in
+            guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
+            broker.propose(.declareQueue(QueueDeclaration(delayQueueOf: vhost, on: loop))) { result in
+                switch result {
+                case .success(.queue(let record, _)): done(.success(record))
+                case .success(.invalid(let reason)): done(.failure(HTTPError(.badRequest, message: reason)))
+                default: done(.failure(HTTPError(.serviceUnavailable, message: "the delay queue was not created")))
+                }
+            }
+        }
     }
 
     private func open(_ queue: QueueRecord) async throws -> Image {
@@ -124,6 +141,10 @@ struct Backups {
         }
         var messages = BackupMessages()
         messages.messages = part.messages.map { ($0.body, $0.due) }
+        if queue.isDelayQueue {
+            let topology = try await view.read { $0.topology }
+            messages.messages = part.messages.map { (DelayedRoute.saved($0.body, in: topology), $0.due) }
+        }
         var writer = ByteWriter()
         writer.write(UInt64(part.next ?? 0))
         messages.encode(into: &writer)

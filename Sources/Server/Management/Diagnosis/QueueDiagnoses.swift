@@ -288,6 +288,7 @@ extension QueueFacts {
         maxLength = limit("max-length")
         maxLengthBytes = limit("max-length-bytes")
         messageTTL = limit("message-ttl")
+        work.isDelayQueue = queue.isDelayQueue
         work.jobs.setRule(topology.deduplication(of: queue))
         if case .string(let text)? = arguments["group-by"] { work.groupBy = text }
         work.groupSettings = ["group-concurrency", "group-max-length", "group-delivery-rate"].filter {

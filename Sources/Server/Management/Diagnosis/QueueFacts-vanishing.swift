@@ -62,7 +62,7 @@ extension QueueFacts {
             report(.poisonMessage, failures) { "The queue \($0) that \(tooOften)" }
         }
         if let returns { current.append(returns) }
-        report(.expired, outflow(.expired)) { does in
+        report(.expired, work.isDelayQueue ? nil : outflow(.expired)) { does in
             guard let messageTTL else { return "The queue \(does) whose per-message TTL expired" }
             return "\(author(of: messageTTL)) \(does) that expired "
                 + "(message-ttl \(Words.number(messageTTL.value)) ms, or a per-message TTL)"

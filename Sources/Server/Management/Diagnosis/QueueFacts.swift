@@ -68,6 +68,8 @@ package struct QueueFacts: Sendable {
         /// The longest and the held groups; empty if the leader was not asked or did not answer.
         package var groups: [MessageGroupFacts] = []
         package var jobs = JobFacts()
+        /// Its messages are forwarded by expiring.
+        var isDelayQueue = false
     }
 
     package var now: Int

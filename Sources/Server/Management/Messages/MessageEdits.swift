@@ -55,6 +55,10 @@ struct MessageEdits {
         _ action: MessageEdit.Action, to messages: [BrowsedMessage], of change: SelectedChange,
         _ report: inout ChangeReport
     ) async throws {
+        // A ready copy would not be forwarded, and would hold up those behind it.
+        guard action != .makeReady || !change.queue.isDelayQueue else {
+            throw HTTPError(.badRequest, message: "the messages of '\(change.queue.name)' cannot be requeued")
+        }
         let (ids, group, status) = (messages.map(\.id), change.queue.group, change.selection.state)
         guard !change.isDryRun else { return report.count(messages.filter { !$0.isReserved }.map(\.id), of: ids) }
         let drops = try await view.read { MoveTarget(change.queue, in: $0.topology).drops }
@@ -110,7 +114,7 @@ struct MessageEdits {
             broker.topology.isEnabled(.fittingInsertions)
                 && broker.topology.queue(name, vhost: vhost).map { MoveTarget($0, in: broker.topology).drops } ?? false
         }
-        guard isLimited else { return false }
+        guard isLimited || name == QueueRecord.delayQueueName else { return false }
         let queue = try await view.editableQueue(.read, context)
         var selection = MessageSelection(state: .parked)
         repeat {

@@ -28,6 +28,9 @@ struct MessageLine {
         notes = given.keys.filter { !MessageLine.members.contains($0) }.sorted().map {
             "The unknown field '\($0.prefix(100))' was ignored."
         }
+        if FieldValue.int64(Int64(clamping: due.milliseconds)).isMistakenTime {
+            notes.append("Some messages are not delayed: 'due' takes milliseconds since 1970, but looks like seconds.")
+        }
         guard (line["stored"] ?? .null) != .null else {
             envelope = try MessageLine.envelope(of: line, queue: queue)
             return

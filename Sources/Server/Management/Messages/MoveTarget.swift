@@ -84,7 +84,9 @@ extension NodeView {
     /// Looks a queue up, and confirms that the metadata is current before it reports the queue as missing.
     func moveTarget(_ name: String, in vhost: String) async throws -> MoveTarget? {
         let find: @Sendable (NodeBroker) -> MoveTarget? = { broker in
-            broker.topology.queue(name, vhost: vhost).map { MoveTarget($0, in: broker.topology) }
+            broker.topology.queue(name, vhost: vhost).flatMap {
+                $0.isDelayQueue ? nil : MoveTarget($0, in: broker.topology)
+            }
         }
         if let target = try await read(find) { return target }
         try await refresh()

@@ -22,6 +22,7 @@ struct NodeFigures: Sendable {
     var churn = Churn()
     var protocols: [ProtocolFigures] = []
     var deadLetters = MessageTraffic()
+    var ignoredDelays: UInt64 = 0
     var confirms: BucketHistogram?
     var times: ShardTimes
     var syncs: BucketHistogram
@@ -44,6 +45,7 @@ struct NodeFigures: Sendable {
         var churn: Churn
         var traffic: ByProtocol<MessageTraffic>
         var deadLetters: MessageTraffic
+        var ignoredDelays: UInt64
         var messageSizes: ByProtocol<BucketHistogram>
         var confirms: BucketHistogram
 
@@ -52,6 +54,7 @@ struct NodeFigures: Sendable {
             churn = loop.statistics.churn
             traffic = loop.trafficByProtocol
             deadLetters = loop.statistics.deadLetters
+            ignoredDelays = loop.statistics.ignoredDelays
             messageSizes = loop.statistics.messageSizes
             confirms = loop.statistics.confirmTimes
         }
@@ -101,6 +104,7 @@ struct NodeFigures: Sendable {
             clients = part.clients.values.reduce(clients, +)
             churn += part.churn
             deadLetters += part.deadLetters
+            ignoredDelays += part.ignoredDelays
             confirms = confirms.map { $0 + part.confirms } ?? part.confirms
         }
     }

@@ -184,6 +184,9 @@ extension Exposition {
             "Total number of dead-lettered or moved messages that could not be checked for a repetition",
             Double(node.removals.reduce(0) { $0 + $1.counts.unchecked }))
         family(
+            .counter, "warren_message_delays_ignored_total",
+            "Total number of messages that asked for a delay in a form that has no effect", Double(node.ignoredDelays))
+        family(
             .counter, "warren_messages_removed_total",
             "Total number of messages that were deduplicated, cancelled, or selected for deletion or a move",
             IntendedRemoval.allCases.map { kind in

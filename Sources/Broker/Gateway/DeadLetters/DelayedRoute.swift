@@ -1,0 +1,173 @@
+import AMQP
+import Messages
+package import Primitives
+import QuorumQueue
+package import Topology
+
+/// What a copy in the delay queue needs to be routed again when it is due. It is stored in a header of that copy.
+///
+/// The queues that are bound at the publish get the message at once, and delay it themselves, so that it can be listed,
+/// replaced and purged there. The copy is for the others.
+package struct DelayedRoute {
+
+    private static let header: StaticString = "x-warren-delayed-route"
+    /// Stands for MQTT's subscribers among the `receivers`.
+    private static let bridge: UInt64 = 0
+
+    /// The delayed-message exchanges on the message's route.
+    let exchanges: [String]
+    /// The marks of the queues that have the message.
+    private var receivers: Set<UInt64> = []
+    /// The IDs of those among them that can go away by themselves.
+    private var temporary: Set<UInt64> = []
+    /// Deciding again would duplicate the message, unless the chosen queue has gone by itself.
+    private var decisions: [RouteDecision] = []
+    /// Lets a later target recognize the message if its publisher has sent it there again.
+    private(set) var publishingID: PublishingID?
+
+    /// Nil if every delayed-message exchange on the route leads to queues that will stay, and to no others.
+    ///
+    /// - Parameter route: routes the message from an exchange.
+    init?(_ routing: Routing, id: PublishingID?, in topology: Topology, route: (String) -> Routing?) {
+        guard topology.isEnabled(.numberedDeadLetters) else { return nil }
+        exchanges = routing.delayedExchanges
+        publishingID = id
+        for queue in routing.queues.compactMap({ topology.queue(group: $0) }) {
+            let isTemporary =
+                queue.isTransient
+                || topology.maySet("x-expires", of: queue) && topology.effectiveArguments(of: queue)["expires"] != nil
+            receivers.insert(DelayedRoute.mark(of: queue, isTemporary: isTemporary))
+            if isTemporary { temporary.insert(queue.id) }
+        }
+        if routing.bridgeSubscribers == .present { receivers.insert(DelayedRoute.bridge) }
+        let onward = exchanges.filter { !$0.hasSameBytes(as: routing.exchangeName) }
+        guard
+            receivers.isEmpty || !temporary.isEmpty
+                || routing.hasUsedAlternate || onward.contains(where: { route($0)?.queues.isEmpty == true })
+        else { return nil }
+        decisions = routing.decisions
+    }
+
+    /// A lasting queue is known by its name, which a restore keeps. The successor of a temporary one has another mark.
+    private static func mark(of queue: QueueRecord, isTemporary: Bool) -> UInt64 {
+        let seed = isTemporary ? queue.createdAt.milliseconds << 20 ^ queue.id : 0
+        return Bytes(queue.name).withUnsafeBytes { JobKey(hashing: $0, seed: seed).low }
+    }
+
+    private func hasReceived(_ group: GroupID, in topology: Topology) -> Bool {
+        guard let queue = topology.queue(group: group) else { return false }
+        return [false, true].contains { receivers.contains(DelayedRoute.mark(of: queue, isTemporary: $0)) }
+    }
+
+    /// The targets that the exchanges have now, and that lack the message.
+    func remainder(in topology: Topology, route: (String, [RouteDecision]) -> Routing?) -> LetterRoute {
+        var rest = LetterRoute()
+        var (visited, queues, reachesBridge) = (Set<Bytes>(), Set<GroupID>(), false)
+        let kept = decisions.filter {
+            guard case .queue(let group) = $0.destination, temporary.contains(group.rawValue) else { return true }
+            return hasReceived(group, in: topology)
+        }
+        for exchange in exchanges where !visited.contains(Bytes(exchange)) {
+            guard let routing = route(exchange, kept) else { continue }
+            visited.formUnion(routing.delayedExchanges.map { Bytes($0) })
+            if !routing.queues.isEmpty || routing.bridgeSubscribers == .present { rest.hasKnownTarget = true }
+            queues.formUnion(routing.queues.filter { !hasReceived($0, in: topology) })
+            if routing.reachesBridge && !receivers.contains(DelayedRoute.bridge) { reachesBridge = true }
+        }
+        rest.queues = queues.sorted() + (reachesBridge ? [DeadLetterPublisher.bridge] : [])
+        rest.isAccountedFor = rest.hasKnownTarget || !kept.isEmpty
+        return rest
+    }
+
+    /// Converts a copy for a backup. The queues with `x-expires` that have the message are restored with it, and can
+    /// then be recognized only by their names.
+    package static func saved(_ copy: Bytes, in topology: Topology) -> Bytes {
+        copy.withUnsafeBytes { buffer in
+            guard let view = try? MessageView(buffer), let scan = try? PropertyScan(view.properties),
+                var route = view.decodedProperties.flatMap(DelayedRoute.init(in:))
+            else { return copy }
+            for queue in route.temporary.compactMap({ topology.queue(group: GroupID($0)) })
+            where !queue.isTransient && route.hasReceived(queue.group, in: topology) {
+                route.receivers.insert(mark(of: queue, isTemporary: false))
+                route.temporary.remove(queue.id)
+            }
+            return head(of: view, scan, with: route.encoded()).message(body: view.body)
+        }
+    }
+}
+
+// The header has a version (u8, 1) and four lists with varint counts: the exchanges' names with their lengths, the
+// marks (u64), the temporary queues (varint), and the decisions. Each of those has the exchange's name, and a queue
+// (varint) or 0 and another name. A publishing ID may follow (u64, varint).
+extension DelayedRoute {
+    func encoded() -> Bytes {
+        var writer = ByteWriter()
+        writer.write(1 as UInt8)
+        writer.writeVarint(UInt64(exchanges.count))
+        for name in exchanges { writer.writeLengthPrefixed(name) }
+        writer.writeVarint(UInt64(receivers.count))
+        for mark in receivers.sorted() { writer.write(mark) }
+        writer.writeVarint(UInt64(temporary.count))
+        for id in temporary.sorted() { writer.writeVarint(id) }
+        writer.writeVarint(UInt64(decisions.count))
+        for decision in decisions {
+            writer.writeLengthPrefixed(decision.exchange)
+            switch decision.destination {
+            case .queue(let group): writer.writeVarint(group.rawValue)
+            case .exchange(let name):
+                writer.writeVarint(0)
+                writer.writeLengthPrefixed(name)
+            }
+        }
+        if let publishingID {
+            writer.write(publishingID.publisher)
+            writer.writeVarint(publishingID.number)
+        }
+        return writer.take()
+    }
+
+    private init(decoding bytes: UnsafeRawBufferPointer) throws(DecodingFailure) {
+        var reader = ByteReader(bytes)
+        guard try reader.read(UInt8.self) == 1 else { throw .invalid("version of a delayed route") }
+        var names: [String] = []
+        for _ in 0..<(try reader.readVarint()) { names.append(try reader.readString()) }
+        exchanges = names
+        for _ in 0..<(try reader.readVarint()) { receivers.insert(try reader.read()) }
+        for _ in 0..<(try reader.readVarint()) { temporary.insert(try reader.readVarint()) }
+        for _ in 0..<(try reader.readVarint()) {
+            let (exchange, queue) = (try reader.readString(), try reader.readVarint())
+            decisions.append(
+                RouteDecision(
+                    exchange: exchange,
+                    destination: queue == 0 ? .exchange(try reader.readString()) : .queue(GroupID(queue))))
+        }
+        if !reader.isAtEnd {
+            publishingID = PublishingID(publisher: try reader.read(), number: try reader.readVarint())
+        }
+    }
+
+    /// Nil if the header is missing or unreadable.
+    init?(in properties: BasicProperties) {
+        guard case .bytes(let bytes)? = properties.headers?[DelayedRoute.header.description],
+            let route = bytes.withUnsafeBytes({ try? DelayedRoute(decoding: $0) })
+        else { return nil }
+        self = route
+    }
+
+    /// Returns a message's head with an encoded route, or without its route.
+    static func head(of view: MessageView, _ scan: PropertyScan, with route: Bytes?) -> EnvelopeHead {
+        var properties = ByteWriter()
+        if let route {
+            var table = FieldTable()
+            table[header.description] = .bytes(route)
+            scan.write(view.properties, settingHeaders: table, keepsExpiration: true, into: &properties)
+        } else {
+            scan.write(view.properties, removingHeaders: CollectionOfOne(header), into: &properties)
+        }
+        var head = EnvelopeHead()
+        head.begin(
+            exchange: view.exchange, routingKey: view.routingKey, furtherKeys: view.furtherKeys, format: view.format)
+        properties.withUnsafeBytes { head.finish(properties: $0) }
+        return head
+    }
+}

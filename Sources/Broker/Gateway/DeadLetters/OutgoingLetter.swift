@@ -1,0 +1,124 @@
+import AMQP
+import Messages
+import Primitives
+import QuorumQueue
+import Topology
+
+/// A dead letter, or a message of the delay queue that is due, converted and routed by the present topology.
+struct OutgoingLetter {
+    enum Obstacle: Error {
+        /// The queue no longer has a dead-letter exchange.
+        case noExchange
+        case unreadable
+        /// Stored arguments may predate the length check, and a message cannot carry longer names.
+        case nameTooLong
+    }
+
+    let keys: [Bytes]
+    private(set) var route = LetterRoute()
+    let routed: RoutedLetter
+    private(set) var usesDefaultExchange = false
+    /// Whether the letter stays in its queue while it has no target.
+    private(set) var needsTarget = false
+    private(set) var trace: String?
+
+    init(_ letter: UnsettledLetter, of queue: QueueRecord, on broker: GatewayLoop) throws(Obstacle) {
+        self = try letter.message.withUnsafeBytes { buffer throws(Obstacle) in
+            guard let envelope = try? MessageView(buffer) else { throw .unreadable }
+            if queue.isDelayQueue { return try OutgoingLetter(due: envelope, in: queue.vhost, broker) }
+            return try OutgoingLetter(dead: envelope, letter.history, in: queue, broker)
+        }
+    }
+
+    private init(dead envelope: MessageView, _ history: MessageHistory, in queue: QueueRecord, _ broker: GatewayLoop)
+        throws(Obstacle)
+    {
+        let topology = broker.node.topology
+        let arguments = topology.effectiveArguments(of: queue)
+        guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { throw .noExchange }
+        let override = arguments["dead-letter-routing-key"]?.key
+        let isMarked = topology.isEnabled(.returningStores)
+        guard let reason = history.death,
+            let letter = try? DeadLetter(
+                envelope, queue: queue.name, reason: reason, history: queue.hasClassicRules ? nil : history,
+                time: broker.node.wallTime.milliseconds / 1_000, isMarked: isMarked)
+        else { throw .unreadable }
+        let keys = letter.routingKeys(override: override)
+        guard exchange.utf8.count <= 255, keys[0].count <= 255 else { throw .nameTooLong }
+        let routing = broker.routeInternally(to: exchange, in: queue.vhost, key: keys[0], otherKeys: Array(keys[1...]))
+        {
+            letter.routingProperties(of: envelope)
+        }
+        let furtherKeys = topology.isEnabled(.deadLettersBeforeDeletion) ? letter.extraKeys(override: override) : nil
+        var head = EnvelopeHead()
+        Bytes(exchange).withUnsafeBytes { exchange in
+            keys[0].withUnsafeBytes { key in
+                head.begin(
+                    exchange: exchange, routingKey: key, deaths: isMarked ? letter.ownDeaths : 0,
+                    furtherKeys: furtherKeys, format: envelope.format)
+            }
+        }
+        letter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
+        self.keys = keys
+        routed = RoutedLetter(
+            head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
+            bodyLength: envelope.body.count, priority: letter.properties.priority, histories: routing?.histories ?? [])
+        if let routing { route = LetterRoute(routing, of: letter, in: topology) }
+        usesDefaultExchange = exchange.isEmpty
+        needsTarget = arguments["dead-letter-strategy"] == .string("at-least-once")
+        trace = envelope.trace
+    }
+
+    private init(due envelope: MessageView, in vhost: String, _ broker: GatewayLoop) throws(Obstacle) {
+        guard let scan = try? PropertyScan(envelope.properties), let properties = envelope.decodedProperties,
+            let delayed = DelayedRoute(in: properties)
+        else { throw .unreadable }
+        let key = Bytes(copying: envelope.routingKey)
+        let otherKeys = (properties.headers?["CC"]?.keys ?? []) + (envelope.furtherKeys?.hidden ?? [])
+        keys = [key] + otherKeys
+        route = delayed.remainder(in: broker.node.topology) { exchange, decisions in
+            broker.routeInternally(to: exchange, in: vhost, key: key, otherKeys: otherKeys, keeping: decisions) {
+                envelope.routingProperties ?? properties
+            }
+        }
+        // A cancellation was meant for the jobs of its time, and is no message for a queue that understands it.
+        if envelope.routingProperties?.headers?["x-cancel"]?.isAffirmative == true {
+            route.queues.removeAll { broker.node.topology.replacesJobs(in: $0) }
+        }
+        let head = DelayedRoute.head(of: envelope, scan, with: nil)
+        routed = RoutedLetter(
+            head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
+            bodyLength: envelope.body.count, priority: properties.priority, histories: [],
+            expiration: try? scan.expirationMilliseconds(in: envelope.properties), publishingID: delayed.publishingID,
+            isDeadLetter: false)
+    }
+}
+
+extension LetterRoute {
+    fileprivate init(_ routing: Routing, of letter: DeadLetter, in topology: Topology) {
+        self.init(hasKnownTarget: routing.bridgeSubscribers == .present)
+        for group in routing.queues {
+            guard let name = topology.queue(group: group)?.name else { continue }
+            if letter.isCycling(to: name) {
+                cycleQueue = name
+                isAccountedFor = true
+            } else {
+                queues.append(group)
+                hasKnownTarget = true
+            }
+        }
+        // The bridge may answer at once, and has to know by then whether the letter has other targets.
+        if routing.reachesBridge { queues.append(DeadLetterPublisher.bridge) }
+    }
+}
+
+extension TopologyValue {
+    /// A routing key, which need not be text.
+    fileprivate var key: Bytes? {
+        switch self {
+        case .string(let text): Bytes(text)
+        case .bytes(let bytes): bytes
+        default: nil
+        }
+    }
+}

@@ -1,0 +1,39 @@
+import AMQP
+import Messages
+import Primitives
+import QuorumQueue
+package import Topology
+
+/// The copy of a client's message that goes to the delay queue.
+final class DelayedCopy {
+    let queue: GroupID
+    /// An encoded `DelayedRoute`.
+    let route: Bytes
+
+    init(for queue: GroupID, _ route: DelayedRoute) {
+        self.queue = queue
+        self.route = route.encoded()
+    }
+
+    /// - Returns: the sequence number; 0 when the session is gone.
+    @inline(never)
+    func publish(from publisher: Publisher, _ body: UnsafeRawBufferPointer, in session: QueueSession) -> UInt64 {
+        var options = publisher.publish.options
+        // The targets check the ID, because a publisher may number the messages for each of them separately.
+        if !options.isLinked { options.publishingID = nil }
+        return publisher.head.withUnsafeBytes { bytes in
+            guard let view = try? MessageView(bytes), let scan = try? PropertyScan(view.properties) else {
+                preconditionFailure("the publisher has checked its head")
+            }
+            let head = DelayedRoute.head(of: view, scan, with: route)
+            return session.handle.publish(session.id, options, head, body, checksKey: false)
+        }
+    }
+}
+
+extension QueueDeclaration {
+    package init(delayQueueOf vhost: String, on broker: GatewayLoop) {
+        let size = broker.configuration.queueDefaults.groupSize
+        self.init(delayQueueOf: vhost, placement: broker.placeQuorumQueue(size: size, isBalanced: false))
+    }
+}

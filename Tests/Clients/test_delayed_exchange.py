@@ -1,0 +1,173 @@
+"""A delayed-message exchange also gives a message to the queues that are bound while it waits."""
+import subprocess
+
+import pika
+import pytest
+from channels import bodies, confirming
+from peers import WarrenCluster
+from single import BINARY
+from waiting import wait_for
+
+pytest_plugins = ["mqtt_clients"]
+
+DELAY_QUEUE = "amq.delayed-messages"
+DELAY = 3_000
+HOUR = 3_600_000
+
+
+@pytest.fixture
+def channel(site):
+    with site.cluster[0].connect(site.vhost) as connection:
+        channel = confirming(connection)
+        declare(channel, "later")
+        yield channel
+
+
+def declare(channel, exchange, kind="direct", **options):
+    channel.exchange_declare(exchange, "x-delayed-message", durable=True, arguments={"x-delayed-type": kind}, **options)
+
+
+def bind(channel, queue, exchange="later", **options):
+    channel.queue_declare(queue, **(options or {"durable": True}))
+    channel.queue_bind(queue, exchange, "k")
+
+
+def schedule(channel, body, exchange="later", delay=DELAY, mandatory=False, headers=None, **properties):
+    properties = pika.BasicProperties(headers={"x-delay": delay, **(headers or {})}, **properties)
+    channel.basic_publish(exchange, "k", body, properties, mandatory)
+
+
+def await_forwarding(node, vhost):
+    def is_empty(state):
+        return node.get(f"queues/{vhost}/{DELAY_QUEUE}/messages?state={state}")["total"] == 0
+    wait_for(lambda: is_empty("delayed") and is_empty("parked"), 60)
+
+
+def test_a_subscriber_that_restarts_gets_its_message_and_no_other_gets_it_twice(site, channel):
+    temporary = {
+        "exclusive": {"exclusive": True}, "auto-delete": {"auto_delete": True, "durable": True},
+        "expiring": {"durable": True, "arguments": {"x-expires": HOUR}}}
+    for name, options in temporary.items():
+        declare(channel, name, auto_delete=True)
+        bind(channel, name, name, **options)
+    channel.exchange_declare("events", "fanout")
+    channel.exchange_bind("events", "later", "k")
+    bind(channel, "durable")
+    for name in "stays", "restarts":
+        bind(channel, name, "events", exclusive=True)
+    for name, options in temporary.items():
+        schedule(channel, name, name)
+        channel.queue_delete(name)
+        declare(channel, name, auto_delete=True)
+        bind(channel, name, name, **options)
+    schedule(channel, "event", expiration="60000", priority=3)
+    channel.queue_delete("restarts")
+    bind(channel, "restarts", "events", exclusive=True)
+    method, properties, body = wait_for(lambda: (got := channel.basic_get("restarts", auto_ack=True))[0] and got)
+    assert (method.exchange, method.routing_key, body) == ("later", "k", b"event")
+    assert (properties.headers, properties.expiration, properties.priority) == ({"x-delay": -DELAY}, "60000", 3)
+    await_forwarding(site.cluster[0], site.vhost)
+    for name in [*temporary, "durable", "stays"]:
+        assert wait_for(lambda name=name: bodies(channel, name)) == [name.encode() if name in temporary else b"event"]
+
+
+def test_a_message_without_a_target_waits_for_one(site, channel):
+    site.put(f"vhost-limits/{site.vhost}/max-queues", {"value": 2})
+    site.put(f"policies/{site.vhost}/all", {"pattern": "^amq", "definition": {"max-length": 0}})
+    bind(channel, "other", "amq.direct")
+    channel.exchange_bind("later", "amq.direct", "k")
+    schedule(channel, "at once", delay=0)
+    schedule(channel, "confirmed")
+    schedule(channel, "onward", "amq.direct")
+    with pytest.raises(pika.exceptions.UnroutableError):
+        schedule(channel, "returned", mandatory=True)
+    transaction = channel.connection.channel()
+    transaction.tx_select()
+    schedule(transaction, "committed")
+    transaction.tx_commit()
+    bind(channel, "q")
+    await_forwarding(site.cluster[0], site.vhost)
+    assert bodies(channel, "q") == [b"confirmed", b"onward", b"returned", b"committed"]
+    assert bodies(channel, "other") == [b"onward"]
+
+
+@pytest.mark.parametrize("options", [{"exclusive": True}, {}])
+def test_a_random_choice_is_not_made_twice(site, channel, options):
+    channel.exchange_declare("random", "x-random")
+    channel.exchange_bind("random", "later", "k")
+    for name in "ab":
+        bind(channel, name, "random", **options)
+    channel.exchange_declare("second", "x-random")
+    channel.exchange_bind("second", "later", "k")
+    bind(channel, "monitor", "second", exclusive=True)
+    for _ in range(20):
+        schedule(channel, "m", delay=1_000)
+    channel.queue_delete("monitor")
+    await_forwarding(site.cluster[0], site.vhost)
+    assert sum(channel.queue_purge(name).method.message_count for name in "ab") == 20
+
+
+def test_a_copy_neither_replaces_a_newer_job_nor_repeats_a_numbered_message(site, channel):
+    job, numbered = {"x-deduplication-header": "a"}, {"x-publisher-name": "p", "x-publishing-id": 7}
+    for body, headers in ("old", job), ("cancel", {**job, "x-cancel": True}), ("numbered", numbered):
+        schedule(channel, body, headers=headers)
+    bind(channel, "q", durable=True, arguments={"x-message-deduplication": True, "x-deduplication-action": "replace"})
+    for body, headers in ("new", job), ("numbered", numbered):
+        schedule(channel, body, delay=0, headers=headers)
+    await_forwarding(site.cluster[0], site.vhost)
+    assert bodies(channel, "q") == [b"new", b"numbered", b"old"]
+
+
+def test_an_alternate_exchange_neither_prevents_nor_repeats_a_delivery(site, channel):
+    site.put(f"policies/{site.vhost}/p", {"pattern": "^later$", "definition": {"alternate-exchange": "amq.fanout"}})
+    bind(channel, "unrouted", "amq.fanout")
+    bind(channel, "q", exclusive=True)
+    schedule(channel, "bound", delay=500)
+    channel.queue_unbind("q", "later", "k")
+    await_forwarding(site.cluster[0], site.vhost)
+    schedule(channel, "away")
+    channel.queue_bind("q", "later", "k")
+    await_forwarding(site.cluster[0], site.vhost)
+    assert bodies(channel, "q") == [b"bound", b"away"]
+    assert wait_for(lambda: bodies(channel, "unrouted")) == [b"away"]
+
+
+def test_durable_queues_need_no_copy(site, channel):
+    bind(channel, "q")
+    schedule(channel, "m", delay=HOUR)
+    assert [queue["name"] for queue in site.cluster[0].get(f"queues/{site.vhost}")] == ["q"]
+    assert channel.queue_purge("q").method.message_count == 1
+
+
+def test_the_delay_queue_is_closed_to_clients(site, channel):
+    schedule(channel, "m", delay=HOUR)
+    with pytest.raises(pika.exceptions.UnroutableError):
+        channel.basic_publish("", DELAY_QUEUE, "forged", mandatory=True)
+    bind(channel, "q")
+    assert site.cluster[0].ask("POST", f"queues/{site.vhost}/q/move", {"destination": DELAY_QUEUE})[0] == 400
+    requeue = f"queues/{site.vhost}/{DELAY_QUEUE}/messages/requeue"
+    assert site.cluster[0].ask("POST", requeue, {"state": "delayed", "all": True})[0] == 400
+    site.add_user("ordinary")
+    with pika.BlockingConnection(pika.URLParameters(site.cluster[0].uri(site.vhost, login="ordinary:guest"))) as other:
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="403"):
+            other.channel().queue_purge(DELAY_QUEUE)
+
+
+@pytest.mark.long
+def test_scheduled_messages_survive_a_kill_and_a_restore(tmp_path):
+    with WarrenCluster(tmp_path, 3, name="old") as old, WarrenCluster(tmp_path, name="new") as new:
+        with old[0].connect() as connection:
+            channel = confirming(connection)
+            declare(channel, "later")
+            bind(channel, "durable", durable=True, arguments={"x-expires": HOUR})
+            bind(channel, "gone", exclusive=True)
+            schedule(channel, "m", delay=15_000)
+        for verb, node in ("backup", old[0]), ("restore", new[0]):
+            subprocess.run([BINARY, verb, tmp_path / "file", "--node", f"127.0.0.1:{node.http}"], timeout=60, check=True)
+        old[0].kill()
+        with old[1].channel() as first, new[0].channel() as second:
+            for channel in first, second:
+                bind(channel, "new", exclusive=True)
+            for channel, node in (first, old[1]), (second, new[0]):
+                await_forwarding(node, "%2F")
+                assert bodies(channel, "new") == wait_for(lambda channel=channel: bodies(channel, "durable")) == [b"m"]
