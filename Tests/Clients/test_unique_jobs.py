@@ -9,6 +9,7 @@ import pika
 import pytest
 from amqp10 import data
 from channels import bodies, confirming, count, numbered
+from http_requests import http_request
 from machine import peak_memory
 from peers import WarrenCluster
 from scraping import scrape_port, total
@@ -22,6 +23,7 @@ KEY = "x-deduplication-header"
 UNIQUE = {"x-message-deduplication": True}
 REPLACING = {**UNIQUE, "x-deduplication-action": "replace"}
 HOUR = 3_600_000
+OCTETS = {"Content-Type": "application/octet-stream"}
 
 
 @pytest.fixture
@@ -198,6 +200,74 @@ def test_of_the_ways_from_another_queue_only_a_shovel_is_checked(site, channel, 
             "value": {"src-uri": uri, "src-queue": "source", "dest-uri": uri, "dest-queue": "q"}})
     wait_for(lambda: count(channel, "q") == len(stored.split()))
     assert drain(channel) == stored
+
+
+def command(site, *arguments):
+    address = ["--vhost", site.vhost, "--node", f"127.0.0.1:{site.cluster[1].http}"]
+    subprocess.run([BINARY, "queue", *arguments, *address], timeout=120, check=True)
+
+
+@pytest.mark.parametrize("way", ["move", "export", "backup"])
+def test_a_copy_has_each_replacement_at_its_place(site, channel, tmp_path, way):
+    """The jobs fill more than one page, and every third is replaced, from the last to the first."""
+    for queue in "q", "copy":
+        declare(channel, REPLACING, queue)
+    node, keys = site.cluster[0], range(1_201)
+    with node.channel(site.vhost) as transaction:
+        transaction.tx_select()
+        for key in [*keys, *keys[::-3]]:
+            transaction.basic_publish("", "q", b"job %d." % key, pika.BasicProperties(headers={KEY: key}))
+        transaction.tx_commit()
+    if way == "move":
+        command(site, "move", "q", "--to", "copy", "--all")
+    elif way == "export":
+        command(site, "export", "q", tmp_path / "file")
+        command(site, "import", "copy", tmp_path / "file")
+    else:
+        queues = f"http://127.0.0.1:{node.http}/api/queues/{site.vhost}"
+        image = node.require("POST", f"queues/{site.vhost}/q/image")["image"]
+        part = http_request("GET", f"{queues}/q/image/{image}")[1]
+        assert http_request("POST", f"{queues}/copy/restore?publisher=1&first=0", part[8:], headers=OCTETS)[0] == 200
+    assert [body for _, _, body in node.take("copy", len(keys), site.vhost)] == [b"job %d." % key for key in keys]
+
+
+@pytest.mark.parametrize("grouping, options", [({"x-group-by": "routing-key"}, []), ({}, ["--keep-address"])])
+def test_a_job_that_is_moved_away_and_back_keeps_its_address_and_key(site, channel, grouping, options):
+    subscribe(site, channel, q={**REPLACING, **grouping})
+    declare(channel, {}, "hold")
+    channel.basic_publish("amq.topic", "t", "a1", pika.BasicProperties(headers={KEY: "a", "x-delay": HOUR}))
+    for source, destination in ("q", "hold"), ("hold", "q"):
+        command(site, "move", source, "--to", destination, "--state", "delayed", "--all", *options)
+    listing = f"queues/{site.vhost}/q/messages?state=delayed"
+    [job] = site.cluster[0].get(listing)["messages"]
+    assert (job["exchange"], job["routing_key"]) == ("amq.topic", "t")
+    publish(channel, "a", cancel=True)
+    assert site.cluster[0].get(listing)["messages"] == []
+
+
+def test_a_cancellation_takes_no_key_in_a_queue_that_drops(channel):
+    declare(channel, UNIQUE)
+    publish(channel, "a1", cancel=True)
+    publish(channel, "a2")
+    publish(channel, "a3", cancel=True)
+    assert drain(channel) == "a1 a2"
+
+
+def test_a_delay_without_effect_is_counted(site, channel, senders):
+    subscribe(site, channel, q={})
+    before, seconds = metric(site, "warren_message_delays_ignored_total"), int(time.time()) + 3_600
+    for send in senders.values():
+        send(b"m", {"x-opt-delivery-time": seconds})
+        send(b"m", {"x-opt-delivery-time": (seconds - 7_200) * 1_000})
+    senders["amqp"](b"m", {"x-opt-delivery-time": "2040-01-01T00:00:00Z"})
+    senders["stomp"](b"m", {"x-delay": "5s"})
+    senders["mqtt"](b"m", {"x-delay": HOUR})
+    assert count(channel, "q") == 2 * len(senders) + 3
+    wait_for(lambda: metric(site, "warren_message_delays_ignored_total") == before + len(senders) + 3)
+    assert "a message is not delayed" in site.cluster.log()
+    answer = site.cluster[0].require(
+        "POST", f"queues/{site.vhost}/q/messages/import", {"messages": [{"payload": "m", "due": seconds}]})
+    assert "looks like seconds" in answer["notes"][0]
 
 
 def test_a_policy_applies_to_later_publishes(site, channel):
