@@ -72,6 +72,7 @@ kind: Service
 metadata:
   name: warren-nodes
   labels: {app: "warren"}
+  annotations: {warren/values: "."}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -116,6 +117,7 @@ spec:
     spec:
       # Service variables such as WARREN_PORT would mix with the variables that configure Warren.
       enableServiceLinks: false
+      automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 999
@@ -143,7 +145,7 @@ spec:
                   matchLabels: {app: "warren"}
       containers:
         - name: warren
-          image: "warren:latest"
+          image: "warren:0.3.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

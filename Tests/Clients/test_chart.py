@@ -1,12 +1,13 @@
-"""What the Helm chart renders. test_pods.py runs it."""
+"""What the Helm chart renders. test_pods.py runs it, and test_chart_upgrades.py installs it."""
 import json
+import re
 import subprocess
 
 import kubernetes_validate
 import pytest
 import yaml
 
-from chart import needs_helm, render, template
+from chart import make_parent, needs_helm, render, template
 from kubelet import PACKAGING, Manifest
 from single import ROOT
 
@@ -16,7 +17,11 @@ VALUES = {
     "replicas": 31, "secretName": "login", "tls": {"secretName": "certificate"}, "settings": "heartbeat = 30",
     "storage": {"className": "fast"}, "zones": {"required": True}, "serviceMonitor": {"enabled": True},
     "imagePullSecrets": [{"name": "registry"}], "nodeSelector": {"disk": "ssd"},
-    "tolerations": [{"operator": "Exists"}], "selfHealing": {"enabled": True}}
+    "tolerations": [{"operator": "Exists"}], "selfHealing": {"enabled": True}, "image": {"tag": "latest"},
+    "extraEnv": [{"name": "LDAP_PASSWORD", "valueFrom": {"secretKeyRef": {"name": "ldap", "key": "password"}}}],
+    "extraEnvFrom": [{"secretRef": {"name": "variables"}}],
+    "extraVolumes": [{"name": "definitions", "secret": {"secretName": "definitions"}}],
+    "extraVolumeMounts": [{"name": "definitions", "mountPath": "/etc/warren/definitions"}]}
 
 
 @pytest.fixture(scope="module")
@@ -69,8 +74,9 @@ def test_the_service_monitor_has_the_jobs_that_the_alerts_need(custom):
         (job["job_name"], job.get("metrics_path", "/metrics"), job.get("params")) for job in jobs]
 
 
-@pytest.mark.parametrize(
-    "key, value", [("replicas", 2), ("replicas", 32), ("replicaCount", 5), ("tls", {"enabled": True})])
+@pytest.mark.parametrize("key, value", [
+    ("replicas", 2), ("replicas", 32), ("replicaCount", 5), ("tls", {"enabled": True}), ("fullnameOverride", "a.b"),
+    ("extraVolumes", [{"name": "data"}])])
 def test_the_schema_refuses(key, value):
     done = template(**{key: value})
     assert done.returncode != 0 and "schema" in done.stderr and key in done.stderr
@@ -97,6 +103,78 @@ def test_the_job_looks_for_as_many_pods_as_the_schema_allows():
 
 def test_a_release_name_must_suit_a_service():
     assert "the release name must" in template("my.broker").stderr
+
+
+def test_the_default_image_is_that_of_this_release(custom):
+    version = re.search(r'release\[\d+] = "(.*)"', (ROOT / "Sources/Base/CRelease/release.c").read_text())[1]
+    assert Manifest().container["image"] == f"warren:{version}", "change appVersion in Chart.yaml"
+    assert custom.container["image"] == "warren:latest"
+
+
+def test_the_nodes_take_further_variables_and_volumes(custom):
+    assert custom.container["env"][-1:] == VALUES["extraEnv"]
+    assert custom.container["envFrom"] == VALUES["extraEnvFrom"]
+    assert custom.container["volumeMounts"][3:] == VALUES["extraVolumeMounts"]
+    assert custom.pod["volumes"][2:] == VALUES["extraVolumes"]
+
+
+def test_no_pod_has_an_api_token(custom):
+    assert custom.pod["automountServiceAccountToken"] is custom.for_job().pod["automountServiceAccountToken"] is False
+
+
+def test_the_override_replaces_the_release_name_everywhere(custom):
+    assert render("other", fullnameOverride="broker", **VALUES).objects == custom.objects
+
+
+def test_a_dependency_leaves_the_release_name_to_its_parent(tmp_path):
+    parent = make_parent(tmp_path, aliases=["warren", "events", "unused"])
+    manifest = render("shop", parent, warren={"enabled": True}, unused={"enabled": False}, **{"global": {"a": 1}})
+    assert {name for _, name in manifest.objects} == {
+        f"shop-{alias}{suffix}" for alias in ("warren", "events") for suffix in ("", "-nodes", "-scale-down")}
+    assert manifest.objects["Service", "shop-warren"]["spec"]["selector"] == {"app": "shop-warren"}
+
+
+def test_growing_requires_that_the_permission_to_shrink_is_withdrawn():
+    assert "--set scaleDownTo=0" in template(replicas=5, scaleDownTo=3).stderr
+
+
+# Stand-ins for the commands of the Job. Each file in the working directory is a member.
+COMMANDS = """
+getent() { [[ $2 == "$RUNNING"-nodes.shop.svc.cluster.local. ]]; }
+warren() {
+    case "$1 $2" in
+    "cluster status") printf '%s up\\n' * ;;
+    "cluster forget") rm "$3" ;;
+    "check alive") false ;;
+    esac
+}
+"""
+
+
+def run_job(manifest, directory, name):
+    """Runs the Job's script on five members called `name`. Returns its status, its errors and how many remain."""
+    directory.mkdir(exist_ok=True)
+    for ordinal in range(5):
+        (directory / f"{name}-{ordinal}").touch()
+    job = manifest.for_job()
+    done = subprocess.run(
+        ["bash", "-c", COMMANDS + job.container["command"][-1]], env=job.variables("job") | {"RUNNING": name},
+        cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=60)
+    return done.returncode, done.stderr, len(list(directory.iterdir()))
+
+
+def test_the_job_removes_nodes_only_on_request(tmp_path):
+    status, errors, remaining = run_job(render(), tmp_path, "warren")
+    assert (status, remaining) == (1, 5)
+    assert "--set replicas=5" in errors and "--set replicas=3,scaleDownTo=3" in errors
+    assert run_job(render(scaleDownTo=3), tmp_path, "warren") == (0, "", 3)
+
+
+def test_the_job_refuses_to_rename_a_dependency(tmp_path):
+    manifest = render("shop", make_parent(tmp_path), warren={"replicas": 5})
+    status, errors, _ = run_job(manifest, tmp_path / "old", "shop")
+    assert status == 1 and "--set warren.fullnameOverride=shop." in errors
+    assert run_job(manifest, tmp_path / "new", "shop-warren") == (0, "", 5)
 
 
 @pytest.mark.long

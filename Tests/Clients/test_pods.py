@@ -209,7 +209,7 @@ def test_the_chart_scales_from_seven_pods_to_three_and_up_again(pods):
     with ThreadPoolExecutor() as pool, connect(pods[0]) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        claims = pool.submit(scale_down, pods, render())
+        claims = pool.submit(scale_down, pods, render(scaleDownTo=3))
         while not claims.done():
             confirmed.append(str(len(confirmed)).encode())
             channel.basic_publish("", "single", confirmed[-1], mandatory=True)
@@ -237,12 +237,13 @@ def test_the_chart_scales_from_seven_pods_to_three_and_up_again(pods):
 @pytest.mark.long
 @needs_helm
 def test_the_chart_refuses_a_scale_down_that_is_not_safe(pods):
-    pods.manifest, smaller = render(replicas=5), render()
+    pods.manifest, smaller = render(replicas=5), render(scaleDownTo=3)
     assert_is_refused(pods, smaller, "DNS does not answer")
     pods.publish()
     assert pods.run_job(pods.manifest)[0] == 0
     deploy(pods)
     fill_only(pods[3], "single")
+    assert_is_refused(pods, render(), "this would shrink the cluster to 3 nodes")
 
     pods.crash(1)
     pods.await_ready()
@@ -254,7 +255,7 @@ def test_the_chart_refuses_a_scale_down_that_is_not_safe(pods):
     # The failed pod goes first, but has the only replica of a queue.
     pods.crash(3)
     pods.await_ready()
-    assert_is_refused(pods, render(timeouts={"scaleDown": 2}), "warren-3 could not be removed")
+    assert_is_refused(pods, render(scaleDownTo=3, timeouts={"scaleDown": 2}), "warren-3 could not be removed")
     pods.create(3)
     await_one_cluster(pods)
     assert scale_down(pods, smaller) == ["data-warren-4", "data-warren-3"]
@@ -292,10 +293,10 @@ def test_the_chart_with_tls(pods, tmp_path):
     certificate, key = Authority(tmp_path).sign("node", "/CN=warren", f"DNS:warren,DNS:*.{pods.manifest.domain}")
     files = {"tls.crt": certificate, "tls.key": key, "ca.crt": tmp_path / "ca.pem"}
 
-    def with_tls(replicas):
+    def with_tls(replicas, **values):
         manifest = render(
             replicas=replicas, tls={"secretName": "certificate"}, serviceMonitor={"enabled": True},
-            settings="disk_free_limit.absolute = 60MB\nmqtt.listeners.ssl.1 = 8883")
+            settings="disk_free_limit.absolute = 60MB\nmqtt.listeners.ssl.1 = 8883", **values)
         manifest.objects["Secret", "certificate"] = {"stringData": {name: files[name].read_text() for name in files}}
         return manifest
 
@@ -312,7 +313,7 @@ def test_the_chart_with_tls(pods, tmp_path):
     # A rollout that turns TLS off would split the cluster.
     assert_is_refused(pods, render(), "no node lists")
     assert "giving up" not in pods.delete(3)
-    assert scale_down(pods, with_tls(3)) == ["data-warren-3", "data-warren-4"]
+    assert scale_down(pods, with_tls(3, scaleDownTo=3)) == ["data-warren-3", "data-warren-4"]
     assert_is_whole(pods[2])
 
 

@@ -65,7 +65,7 @@ class Manifest:
     def for_job(self):
         """A copy whose pod is that of the chart's Job."""
         job = copy.copy(self)
-        job.pod = self.objects["Job", "warren-scale-down"]["spec"]["template"]["spec"]
+        job.pod = next(each for each in self.objects.values() if each["kind"] == "Job")["spec"]["template"]["spec"]
         job.container = job.pod["containers"][0]
         return job
 

@@ -2,4 +2,6 @@ apiVersion: v2
 name: warren
 description: A cluster of Warren, a RabbitMQ-compatible message broker
 type: application
-version: 0.1.0
+version: 0.2.0
+# The default tag of the image. It equals the version in Sources/Base/CRelease/release.c.
+appVersion: "0.3.0"

@@ -58,6 +58,12 @@ check_repair() {
     done
 }
 
+# As a dependency, chart 0.1.0 named its objects after the release. Under Argo CD, the templates cannot look that up.
+if [ -n "${FORMER_NAME:-}" ] && resolves "$FORMER_NAME-nodes.${DOMAIN#*.}" && ! resolves "$DOMAIN"; then
+    refuse "an empty cluster would replace $FORMER_NAME. To keep it, use" \
+        "--set ${VALUES_PREFIX}fullnameOverride=$FORMER_NAME. To add a second cluster, set that value to $NAME."
+fi
+
 while true; do
     if ! members=$(list_members); then
         check_repair
@@ -75,6 +81,10 @@ while true; do
         fi
     done
     [ -n "$next" ] || break
+    ((SCALE_DOWN_TO == REPLICAS)) || refuse "this would shrink the cluster to $REPLICAS nodes." \
+        "To keep the nodes, upgrade with --set ${VALUES_PREFIX}replicas=$((${members%%[!0-9]*} + 1))." \
+        "To remove them for good, upgrade with" \
+        "--set ${VALUES_PREFIX}replicas=$REPLICAS,${VALUES_PREFIX}scaleDownTo=$REPLICAS"
     ((${#staying[@]} >= 3)) || refuse "fewer than three members would remain."
     for ordinal in "${staying[@]}"; do
         is_ready "$ordinal" || refuse "$NAME-$ordinal must be ready before a node is removed."

@@ -1,21 +1,35 @@
-# The number of nodes, from 3 to 31. Before an upgrade or a rollback lowers it, a Job removes the surplus nodes.
+# The number of nodes, from 3 to 31.
 replicas: 3
+# To lower `replicas`, set this to the same number. A Job then removes the surplus nodes for good. 0 allows no removal.
+scaleDownTo: 0
+
+# The name of the objects. By default it is RELEASE, or RELEASE-warren in a dependency. It cannot be changed later.
+fullnameOverride: ""
+# The chart also accepts `enabled`, for a parent chart's `condition`, and `global`. It reads neither.
 
 # Build the image from Cluster/packaging/Dockerfile.
 image:
   repository: warren
-  tag: latest
+  # By default, the appVersion of Chart.yaml.
+  tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# An existing Secret with the keys `user`, `password` and `cluster-secret`; by default it has the release's name. The
+# An existing Secret with the keys `user`, `password` and `cluster-secret`; by default it has the objects' name. The
 # chart generates no secrets, so that no upgrade can change them. The hooks log in as this user, who must remain an
 # administrator with this password.
 secretName: ""
 
 # Lines of warren.conf. A change restarts the pods one at a time. Keep the management ports, which the hooks use.
-# The lines go into a ConfigMap, so they should contain no passwords.
+# The lines go into a ConfigMap, so write a password as $(VARIABLE), and take that from a Secret with `extraEnv`.
 settings: ""
+
+# Further entries for the nodes' `env`, `envFrom`, `volumes` and `volumeMounts`, in Kubernetes' format. The volume names
+# `data`, `configuration` and `tls` are taken.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # The ports of the Service and the NetworkPolicy besides AMQP and HTTP. Turn their listeners on in `settings`.
 ports:
@@ -29,7 +43,7 @@ ports:
 tls:
   # An existing Secret with `tls.crt`, `tls.key` and `ca.crt`. It turns on TLS between the nodes, and replaces the ports
   # 5672 and 15672 with 5671 and 15671. The certificate must allow server and client authentication, and list
-  # *.RELEASE-nodes.NAMESPACE.svc.CLUSTER_DOMAIN and the names that clients use.
+  # *.NAME-nodes.NAMESPACE.svc.CLUSTER_DOMAIN and the names that clients use.
   secretName: ""
   # With TLS, these replace `ports`.
   ports:

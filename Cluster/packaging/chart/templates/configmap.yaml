@@ -1,13 +1,13 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "warren.fullname" . | quote }}
   labels: {{ include "warren.labels" . }}
 data:
   # Read as /etc/warren/conf.d/10-settings.conf; any key is allowed. The probes below use http://127.0.0.1:15672. With
   # another management port, or only HTTPS, pass them that address with `--node`.
   10-settings.conf: |
-    cluster_name = {{ .Release.Name }}
+    cluster_name = {{ include "warren.fullname" . }}
     disk_free_limit.absolute = 1GB
     log.console.formatter = json
     {{- if .Values.tls.secretName }}

@@ -2,7 +2,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "warren.fullname" . | quote }}
   labels: {{ include "warren.labels" . }}
 spec:
   maxUnavailable: 1

@@ -2,7 +2,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "warren.fullname" . | quote }}
   labels: {{ include "warren.labels" . }}
 spec:
   podSelector:

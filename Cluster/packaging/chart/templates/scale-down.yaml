@@ -2,7 +2,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-scale-down
+  name: {{ include "warren.fullname" . }}-scale-down
   labels: {{ include "warren.labels" . }}
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -12,7 +12,7 @@ spec:
   template:
     metadata:
       # With the nodes' label, this pod would join their services and their disruption budget.
-      labels: {app: {{ .Release.Name }}-scale-down}
+      labels: {app: {{ include "warren.fullname" . }}-scale-down}
     spec:
       restartPolicy: Never
       {{- include "warren.pod" . | nindent 6 }}
@@ -30,8 +30,13 @@ spec:
           env:
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - {name: NAME, value: {{ quote .Release.Name }}}
+            - {name: NAME, value: {{ include "warren.fullname" . | quote }}}
             - {name: REPLICAS, value: {{ quote .Values.replicas }}}
+            - {name: SCALE_DOWN_TO, value: {{ int .Values.scaleDownTo | quote }}}
+            - {name: VALUES_PREFIX, value: {{ include "warren.valuesPrefix" . | quote }}}
+            {{- if and (not .Values.fullnameOverride) (ne (include "warren.fullname" .) .Release.Name) }}
+            - {name: FORMER_NAME, value: {{ quote .Release.Name }}}
+            {{- end }}
             {{- /* The maximum of values.schema.json, which templates cannot read. */}}
             - {name: MAX_REPLICAS, value: "31"}
             - {name: TIMEOUT, value: {{ int .Values.timeouts.scaleDown | quote }}}

@@ -2,7 +2,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "warren.fullname" . | quote }}
   labels: {{ merge (dict) .Values.serviceMonitor.labels (include "warren.labels" . | fromYaml) | toJson }}
 spec:
   selector:
@@ -27,7 +27,7 @@ spec:
       tlsConfig:
         ca: {secret: {name: {{ quote . }}, key: ca.crt}}
         # Prometheus connects to the pods' addresses, and all pods have the same certificate.
-        serverName: {{ $.Release.Name }}-0.{{ include "warren.domain" $ | replace "$(NAMESPACE)" $.Release.Namespace }}
+        serverName: {{ include "warren.fullname" $ }}-0.{{ include "warren.domain" $ | replace "$(NAMESPACE)" $.Release.Namespace }}
       {{- end }}
     {{- end }}
 {{- end }}

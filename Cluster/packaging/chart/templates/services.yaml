@@ -1,5 +1,5 @@
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" .Release.Name) }}
-{{- fail "the release name must begin with a letter, and have at most 52 letters, digits and hyphens" }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" (include "warren.fullname" .)) }}
+{{- fail "the release name must begin with a letter, and have at most 52 letters, digits and hyphens, including a dependency's suffix; or set fullnameOverride" }}
 {{- end }}
 {{- $numbers := include "warren.ports" . | fromYaml | values }}
 {{- if ne (len $numbers) (len (uniq $numbers)) }}
@@ -9,8 +9,10 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ include "warren.fullname" . }}-nodes
   labels: {{ include "warren.labels" . }}
+  {{- /* Tells the clusters of one release apart (see warren.chooseName). */}}
+  annotations: {warren/values: {{ print "." (include "warren.valuesPrefix" .) | quote }}}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -22,7 +24,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "warren.fullname" . | quote }}
   labels: {{ include "warren.labels" . }}
 spec:
   selector: {{ include "warren.labels" . }}

@@ -1,10 +1,14 @@
+{{- include "warren.checkScaleDown" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "warren.fullname" . | quote }}
   labels: {{ include "warren.labels" . }}
+  {{- with .Values.scaleDownTo }}
+  annotations: {warren/scaled-down-to: {{ quote . }}}
+  {{- end }}
 spec:
-  serviceName: {{ .Release.Name }}-nodes
+  serviceName: {{ include "warren.fullname" . }}-nodes
   # From 3 to 31. Without Helm, run `warren cluster forget` before a pod goes (see docs/installation.md).
   replicas: {{ .Values.replicas }}
   # A node is ready only when a majority is running, so the pods must start in parallel.
@@ -75,6 +79,12 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . }}, key: user}}
             - name: WARREN_DEFAULT_PASS
               valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . }}, key: password}}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{ toJson . }}
+          {{- end }}
           ports:
             {{- range $name, $port := include "warren.ports" . | fromYaml }}
             - {name: {{ quote $name }}, containerPort: {{ $port }}}
@@ -120,12 +130,18 @@ spec:
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/warren/tls, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: configuration
-          configMap: {name: {{ quote .Release.Name }}}
+          configMap: {name: {{ include "warren.fullname" . | quote }}}
         {{- with .Values.tls.secretName }}
         - name: tls
           secret: {secretName: {{ quote . }}}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   # The claims outlive their pods, so that a scale-down that skips `warren cluster forget` deletes no data.
   volumeClaimTemplates:

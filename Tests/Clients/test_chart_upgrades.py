@@ -1,0 +1,105 @@
+"""Upgrades of the Helm chart on a real API server. test_pods.py runs the Job against real nodes."""
+import subprocess
+
+import pytest
+
+from api_server import SETS, APIServer, needs_api_server
+from chart import CHART, make_parent, needs_helm
+from kubelet import Manifest
+from single import ROOT
+
+pytestmark = [pytest.mark.long, needs_helm, needs_api_server]
+
+# Chart 0.1.0, as released with Warren 0.3.0.
+RELEASED = "619b314f:Cluster/packaging/chart"
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory):
+    with APIServer(tmp_path_factory.mktemp("kubernetes")) as server:
+        server.start()
+        yield server
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    archive = subprocess.run(["git", "archive", RELEASED], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode != 0:
+        pytest.skip("needs the repository's history")
+    directory = tmp_path_factory.mktemp("released")
+    subprocess.run(["tar", "-xC", directory], input=archive.stdout, check=True)
+    return directory
+
+
+def apply(api, *arguments):
+    status, output = api.helm("upgrade", "--install", *arguments)
+    assert status == 0, output
+
+
+def refusal(api, *arguments):
+    """Returns the output of an upgrade that must fail before it runs the Job or changes a StatefulSet."""
+    before = api.completed_jobs, api.request("GET", SETS)["items"]
+    status, output = api.helm("upgrade", *arguments)
+    assert status != 0 and before == (api.completed_jobs, api.request("GET", SETS)["items"]), output
+    return output
+
+
+def identities(api):
+    paths = [SETS, "/api/v1/services", "/api/v1/namespaces/default/configmaps", "/apis/policy/v1/poddisruptionbudgets",
+             "/apis/networking.k8s.io/v1/networkpolicies"]
+    return [(each["metadata"]["uid"], each.get("spec", {}).get("selector"))
+            for path in paths for each in api.request("GET", path)["items"]]
+
+
+def replicas(api, name):
+    return api.request("GET", f"{SETS}/{name}")["spec"]["replicas"]
+
+
+def test_a_released_cluster_shrinks_only_on_request(api, released):
+    apply(api, "broker", released, "--set=replicas=5,storage.size=50Gi")
+    before = identities(api)
+    output = refusal(api, "broker", CHART, "--set=image.tag=0.3.1")
+    assert "--set replicas=5" in output and "--set scaleDownTo=3" in output
+    # This takes even the defaults from the released chart, so the newer values are absent.
+    apply(api, "broker", CHART, "--reuse-values")
+    assert (identities(api), replicas(api, "broker")) == (before, 5)
+
+    assert "--set scaleDownTo=3" in refusal(api, "broker", CHART, "--set=storage.size=50Gi", "--no-hooks")
+    assert "--set storage.size=50Gi" in refusal(api, "broker", CHART, "--set=scaleDownTo=3")
+    jobs = api.completed_jobs
+    apply(api, "broker", CHART, "--reuse-values", "--set=replicas=4,scaleDownTo=4")
+    assert (api.completed_jobs, replicas(api, "broker")) == (jobs + 1, 4)
+    apply(api, "broker", CHART, "--reuse-values", "--set=image.tag=")
+    pod = api.request("GET", f"{SETS}/broker")["spec"]["template"]["spec"]
+    assert pod["containers"][0]["image"] == Manifest().container["image"]
+
+    # As `kubectl scale` does.
+    api.request("PATCH", f"{SETS}/broker/scale", {"spec": {"replicas": 6}})
+    assert "--set replicas=6,scaleDownTo=0" in refusal(api, "broker", CHART, "--reuse-values")
+    apply(api, "broker", CHART, "--reuse-values", "--set=replicas=6,scaleDownTo=0")
+    assert (identities(api), replicas(api, "broker")) == (before, 6)
+    force = ["--force-conflicts"] if "--force-conflicts" in api.helm("upgrade", "--help")[1] else []
+    apply(api, "broker", CHART, "--reuse-values", "--set=replicas=4,scaleDownTo=4", *force)
+    assert replicas(api, "broker") == 4
+
+
+def test_a_released_dependency_keeps_its_names(api, released, tmp_path):
+    apply(api, "shop", make_parent(tmp_path / "old", released), "--set=warren.replicas=5")
+    before, parent = identities(api), make_parent(tmp_path / "new")
+    assert "--set warren.replicas=5" in refusal(api, "shop", parent, "--set=warren.enabled=true")
+    apply(api, "shop", parent, "--set=warren.enabled=true,warren.replicas=5")
+    assert identities(api) == before
+
+    # As for a change of TLS.
+    api.request("DELETE", f"{SETS}/shop")
+    both = make_parent(tmp_path / "both", aliases=["warren", "events"])
+    apply(api, "shop", both, "--set=warren.replicas=5,events.fullnameOverride=events")
+    assert (replicas(api, "shop"), replicas(api, "events")) == (5, 3)
+
+
+def test_an_upgrade_cannot_rename_a_cluster(api):
+    apply(api, "named", CHART, "--set=fullnameOverride=queues")
+    before = identities(api)
+    assert "--set fullnameOverride=queues" in refusal(api, "named", CHART, "--set=fullnameOverride=other")
+    apply(api, "named", CHART, "--set=image.tag=0.3.1")
+    assert identities(api) == before
