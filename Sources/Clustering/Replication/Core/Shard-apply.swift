@@ -136,7 +136,9 @@ extension Shard {
                 entryLoader.read(replica, from: index, for: .apply)
                 break
             }
-            budget -= 1
+            // The work is in the commands, of which one entry can have tens of thousands.
+            let cost = replica.group == .topology ? 1 : max(entry.header.headersLength / 256, 1)
+            budget -= min(cost, budget)
             apply(entry, to: replica)
         }
         if replica.applied == replica.raft.commit { replica.readBuffers[.apply] = nil }
