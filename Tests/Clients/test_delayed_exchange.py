@@ -163,7 +163,7 @@ def test_scheduled_messages_survive_a_kill_and_a_restore(tmp_path):
             bind(channel, "gone", exclusive=True)
             schedule(channel, "m", delay=15_000)
         for verb, node in ("backup", old[0]), ("restore", new[0]):
-            subprocess.run([BINARY, verb, tmp_path / "file", "--node", f"127.0.0.1:{node.http}"], timeout=60, check=True)
+            subprocess.run([BINARY, verb, tmp_path / "file", f"--node=127.0.0.1:{node.http}"], timeout=60, check=True)
         old[0].kill()
         with old[1].channel() as first, new[0].channel() as second:
             for channel in first, second:
