@@ -129,8 +129,10 @@ extension GatewayLoop {
     package var clientsByProtocol: ByProtocol<ClientTotals> {
         var totals = ByProtocol(repeating: ClientTotals())
         if let bridge { totals[.mqtt] = bridge.clientTotals }
-        for connection in connections.values { totals[connection.clientProtocol].connections += 1 }
-        for channel in channels.values {
+        for connection in connections.values where connection.isListed {
+            totals[connection.clientProtocol].connections += 1
+        }
+        for channel in channels.values where channel.connection.isListed {
             let clientProtocol = channel.connection.clientProtocol
             totals[clientProtocol].channels += 1
             totals[clientProtocol].consumers += channel.consumerCount
@@ -142,9 +144,9 @@ extension GatewayLoop {
 
     package var clientTotals: ClientTotals { clientsByProtocol.values.reduce(ClientTotals(), +) }
 
-    /// The matching connections, in the order of their IDs.
-    package func connectionSnapshots(_ filter: ClientFilter = ClientFilter()) -> [ConnectionSnapshot] {
-        connections.values.filter { filter.matches($0) }.sorted { $0.id < $1.id }.map(\.snapshot)
+    /// The matching connections, in the order of their IDs. Without a filter, those that are not listed are included.
+    package func connectionSnapshots(_ filter: ClientFilter? = nil) -> [ConnectionSnapshot] {
+        connections.values.filter { filter?.matches($0) ?? true }.sorted { $0.id < $1.id }.map(\.snapshot)
     }
 
     package func connectionBytes() -> [ConnectionBytes] {
@@ -154,12 +156,12 @@ extension GatewayLoop {
         }
     }
 
-    func channelsInOrder(_ filter: ClientFilter) -> [GatewayChannel] {
-        channels.values.filter { filter.matches($0.connection) }.sorted { $0.serial < $1.serial }
+    func channelsInOrder(_ filter: ClientFilter?) -> [GatewayChannel] {
+        channels.values.filter { filter?.matches($0.connection) ?? true }.sorted { $0.serial < $1.serial }
     }
 
     /// The channels of the matching connections, in the order in which they were opened.
-    package func channelSnapshots(_ filter: ClientFilter = ClientFilter()) -> [ChannelSnapshot] {
+    package func channelSnapshots(_ filter: ClientFilter? = nil) -> [ChannelSnapshot] {
         channelsInOrder(filter).map(\.snapshot)
     }
 
