@@ -5,6 +5,13 @@ import NodeRuntime
 import Primitives
 import Topology
 
+/// The queues that a route lists.
+struct QueueScope {
+    /// The user who declared them; nil for any.
+    let user: String?
+    let includesVirtualHost: (String, Topology) -> Bool
+}
+
 /// The queues that a list query selects, in its order. It reads only what the order depends on.
 struct QueueSelection {
     /// The fields that need no statistics.
@@ -16,13 +23,17 @@ struct QueueSelection {
     private(set) var items: [QueueIndex.Item]
     let total: Int
 
-    /// - Parameter isIncluded: selects virtual hosts.
-    init(_ view: NodeView, _ query: ListQuery, _ isIncluded: (String, Topology) -> Bool) async throws {
+    init(_ view: NodeView, _ query: ListQuery, _ scope: QueueScope) async throws {
         let topology = try await view.read { $0.topology }
         let isPageOfNames = query.page != nil && query.isInOrderOfNames
         var order: QueueIndex.Order = query.most.isEmpty ? .id : .nameThenID
         if isPageOfNames { order = query.sort == nil ? .virtualHostThenName : .nameThenVirtualHost }
-        let all = await view.queueIndex.value(for: topology).items(by: order) { isIncluded($0, topology) }
+        var all = await view.queueIndex.value(for: topology).items(by: order) {
+            scope.includesVirtualHost($0, topology)
+        }
+        if let user = scope.user {
+            all.removeAll { topology.queue(group: $0.group)?.declaration.user.hasSameBytes(as: user) != true }
+        }
         self.view = view
         self.topology = topology
         total = all.count

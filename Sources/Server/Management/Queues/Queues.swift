@@ -17,12 +17,18 @@ struct Queues {
         for path in ["queues", "queues/detailed"] {
             group.get(RouterPath(path)) { request, context in
                 let principal = context.principal
-                return try await respond(to: request, context) { principal.sees(vhost: $0, in: $1) }
+                return try await respond(
+                    to: request, context, QueueScope(user: nil) { principal.sees(vhost: $0, in: $1) })
             }
+        }
+        group.get("users/:user/queues") { request, context in
+            let scope = QueueScope(user: try context.part("user")) { context.principal.sees(vhost: $0, in: $1) }
+            return try await respond(to: request, context, scope)
         }
         group.get("queues/:vhost") { request, context in
             let vhost = try await view.virtualHost(context).name
-            return try await respond(to: request, context) { name, _ in name.hasSameBytes(as: vhost) }
+            return try await respond(
+                to: request, context, QueueScope(user: nil) { name, _ in name.hasSameBytes(as: vhost) })
         }
         group.get("queues/:vhost/:name") { request, context in
             let principal = context.principal
@@ -65,15 +71,14 @@ struct Queues {
         }
     }
 
-    /// - Parameter isIncluded: selects virtual hosts.
     private func respond(
-        to request: Request, _ context: ManagementContext, _ isIncluded: (String, Topology) -> Bool
+        to request: Request, _ context: ManagementContext, _ scope: QueueScope
     ) async throws -> Response {
         let query = try ListQuery(request)
         let hasExtras = request.query.contains { $0.key == "diagnosis" || $0.key.hasSuffix("_age") }
         guard query.page == nil, !hasExtras, try await view.read({ $0.topology.groupCount }) >= ScanLanes.leastQueues
-        else { return try await list(request, context.principal, isIncluded).response(from: request, context: context) }
-        return try await longList(of: try await QueueSelection(view, query, isIncluded), columns: query.columns)
+        else { return try await list(request, context.principal, scope).response(from: request, context: context) }
+        return try await longList(of: try await QueueSelection(view, query, scope), columns: query.columns)
     }
 
     /// Encodes a batch of queues at a time, because encoding takes many times the memory of the resulting text.
@@ -96,10 +101,10 @@ struct Queues {
     }
 
     private func list(
-        _ request: Request, _ principal: Principal, _ isIncluded: (String, Topology) -> Bool
+        _ request: Request, _ principal: Principal, _ scope: QueueScope
     ) async throws -> SampledAnswer<QueueList> {
         try await view.sampled(.queue, for: request) { query in
-            guard request.query["diagnosis"] == "true" else { return try await list(by: query, isIncluded) }
+            guard request.query["diagnosis"] == "true" else { return try await list(by: query, scope) }
             guard let size = query.page?.size, size <= QueueDiagnoses.largestPage else {
                 throw HTTPError(
                     .badRequest,
@@ -108,19 +113,19 @@ struct Queues {
             // The diagnosis needs the names, so the columns are selected afterwards.
             var whole = query
             whole.columns = []
-            let page = try JSON(of: try await list(by: whole, isIncluded))
+            let page = try JSON(of: try await list(by: whole, scope))
             let items = try await QueueDiagnoses(view: view).add(to: page["items"]?.array ?? [], for: principal)
             return .chosen(page.setting("items", to: .array(items.map { $0.narrowed(to: query.columns) })))
         }
     }
 
-    private func list(by query: ListQuery, _ isIncluded: (String, Topology) -> Bool) async throws -> QueueList {
+    private func list(by query: ListQuery, _ scope: QueueScope) async throws -> QueueList {
         guard let page = query.page else {
             // The caller applies the query.
-            let all = try await QueueSelection(view, ListQuery { _ in nil }, isIncluded)
+            let all = try await QueueSelection(view, ListQuery { _ in nil }, scope)
             return .all(try await view.describe(all.records(of: all.items[...])))
         }
-        let selection = try await QueueSelection(view, query, isIncluded)
+        let selection = try await QueueSelection(view, query, scope)
         let found = selection.items.count
         let records = selection.records(of: selection.items[try page.range(of: found)])
         var items = try await view.describe(query.isInOrderOfNames ? records : records.sorted { $0.id < $1.id })
