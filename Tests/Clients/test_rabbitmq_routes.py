@@ -231,8 +231,7 @@ def test_the_old_name_of_the_definitions_works(broker):
 
 
 def test_requests_that_only_rabbitmq_refuses(broker):
-    broker.put("users/kept", {"password": "secret", "tags": "protected"})
-    broker.put("users/kept", {"password": "other", "tags": ["protected", *map(str, range(40))]})
+    broker.put("users/kept", {"password": "other", "tags": list(map(str, range(41)))})
     assert len(broker.get("users/kept")["tags"]) == 41
     assert broker.ask("DELETE", "users/kept")[0] == 204
     assert broker.ask("POST", "vhosts/shop/start/missing")[0] == 204

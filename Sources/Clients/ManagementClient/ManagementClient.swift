@@ -154,8 +154,8 @@ package actor ManagementClient {
     /// The API's maximum.
     private static let pageSize = 500
 
-    package func put(_ path: [String], _ body: JSON) async throws(ManagementFailure) {
-        _ = try await ask(.PUT, path, body: "\(body)", .change)
+    package func put(_ path: [String], _ body: JSON, query: String = "") async throws(ManagementFailure) {
+        _ = try await ask(.PUT, path, query: query, body: "\(body)", .change)
     }
 
     /// - Parameter isOnce: do not retry on another node if the request may have been executed.

@@ -1,3 +1,5 @@
+package import Topology
+
 package struct LoginOptions: Sendable {
     /// The backends that check credentials, in the order in which they are asked.
     package var backends: [any Authenticator] = [InternalAuthenticator()]
@@ -9,13 +11,30 @@ package struct LoginOptions: Sendable {
     package var certificateName = CertificateLogin.distinguishedName
     /// The users that may connect only from this machine.
     package var loopbackUsers: Set<String> = ["guest"]
+    /// `default_user`, if it is set.
+    package var configuredUser: String?
+    /// Whether `guest` gets `loopbackTag`, however it is created.
+    package var limitsNewGuest = false
+    /// Limits a stored user to loopback, unless it is the `configuredUser`. It marks a `guest` whom nobody asked for.
+    package static let loopbackTag = "warren-loopback-only"
     /// The frame size that protocols must accept before a login, if a backend's credentials can be large.
     package var frameSize: UInt32 = 0
 
-    /// A directory ignores the letter case of a name, so another spelling must not lift the restriction.
-    func isLoopbackOnly(_ principal: Principal) -> Bool {
-        guard principal.authorization != nil else { return loopbackUsers.contains(principal.name) }
-        return loopbackUsers.contains { $0.lowercased() == principal.name.lowercased() }
+    /// Why the user cannot connect from another machine; nil if it can.
+    func refusal(ofRemote principal: Principal, in topology: Topology) -> LoginRefusal? {
+        let name = principal.name
+        // A directory ignores the letter case of a name, so another spelling must not lift the restriction.
+        let isListed =
+            principal.authorization != nil && loopbackUsers.contains { $0.lowercased() == name.lowercased() }
+        return isListed ? .notLoopback : refusal(ofRemote: name, in: topology)
+    }
+
+    package func refusal(ofRemote name: String, in topology: Topology) -> LoginRefusal? {
+        if loopbackUsers.contains(name) { return .notLoopback }
+        guard name != configuredUser, topology.user(name)?.tags.contains(LoginOptions.loopbackTag) == true else {
+            return nil
+        }
+        return .refused("user may only connect via loopback; to admit it, set default_user = \(name)")
     }
 }
 

@@ -18,7 +18,10 @@ extension GatewayLoop {
         let chain = BackendChain(backends: backends, request: request, broker: self, observer: observer)
         let conclude: LoginAnswer = { [self] result in
             let verdict: Result<Principal, LoginRefusal> = result.flatMap {
-                request.client.isLoopback || !logins.isLoopbackOnly($0) ? .success($0) : .failure(.notLoopback)
+                guard !request.client.isLoopback, let refusal = logins.refusal(ofRemote: $0, in: node.topology) else {
+                    return .success($0)
+                }
+                return .failure(refusal)
             }
             let isAccepted = (try? verdict.get()) != nil
             if isAccepted { statistics.churn.loginsSucceeded += 1 } else { statistics.churn.loginsFailed += 1 }

@@ -24,9 +24,9 @@ extension ListingCommand {
 extension NodeCommand {
     /// Deletes the object at an API path. If it does not exist, the error names it as `thing`.
     func delete(
-        _ thing: String, at path: [String], by client: ManagementClient
+        _ thing: String, at path: [String], query: String = "", by client: ManagementClient
     ) async throws(ManagementFailure) -> Bool {
-        try await finding(thing) { () throws(ManagementFailure) in try await client.delete(path) }
+        _ = try await finding(thing) { () throws(ManagementFailure) in try await client.delete(path, query: query) }
         return true
     }
 

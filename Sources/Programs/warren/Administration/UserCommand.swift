@@ -8,6 +8,9 @@ struct UserCommand: AsyncParsableCommand {
         commandName: "user", abstract: "Lists, adds, changes, tests and deletes users.",
         subcommands: [List.self, Add.self, ChangePassword.self, SetTags.self, Test.self, Delete.self])
 
+    /// Lets a request change a user that has the tag `protected`.
+    private static let force = "force=true"
+
     struct Name: ParsableArguments {
         @Argument(help: "The user's name.")
         var name: String
@@ -101,7 +104,7 @@ struct UserCommand: AsyncParsableCommand {
                 complain("a password must not be empty")
                 return false
             }
-            try await client.put(subject.path, ["tags": user["tags"] ?? [], "password": .string(secret)])
+            try await client.put(subject.path, ["tags": user["tags"] ?? [], "password": .string(secret)], query: force)
             return true
         }
     }
@@ -126,7 +129,7 @@ struct UserCommand: AsyncParsableCommand {
             }
             try await client.put(
                 subject.path,
-                ["tags": .array(tags.map { .string($0) }), "password_hash": user["password_hash"] ?? ""])
+                ["tags": .array(tags.map { .string($0) }), "password_hash": user["password_hash"] ?? ""], query: force)
             return true
         }
     }
@@ -140,7 +143,8 @@ struct UserCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await delete(subject.description, at: subject.path, by: client)
+            try await delete(subject.description, at: subject.path, query: force, by: client)
+
         }
     }
 }

@@ -3,6 +3,7 @@ import Gateway
 import GatewayHost
 import Hummingbird
 package import ManagementFormat
+import NodeRuntime
 package import Topology
 
 /// `/api/users`.
@@ -28,7 +29,10 @@ struct Users {
             guard let names = try await request.json(context)["users"]?.array?.compactMap(\.string) else {
                 throw HTTPError(.badRequest, message: "'users' is missing")
             }
-            for name in names { try await view.propose { _ in .deleteUser(name) }.check() }
+            let unprotected = try await view.read { broker in
+                names.filter { !Users.isProtected($0, in: broker.topology) }
+            }
+            for name in unprotected { try await view.propose { _ in .deleteUser(name) }.check() }
             return Response(status: .noContent)
         }
         group.get("auth/hash_password/:password") { _, context in
@@ -48,19 +52,45 @@ struct Users {
             let name = try context.part("user")
             try context.principal.checkAdministrator()
             let user = try UserRecord(name: name, try await request.json(context), rule: passwordRule)
+            try await checkProtection(of: name, request)
             let isNew = try await view.read { $0.topology.user(name) == nil }
-            try await view.propose { _ in .putUser(user) }.check()
+            try await view.propose { Users.put(user, on: $0) }.check()
             return Response.changed(isNew: isNew)
         }
-        group.delete("users/:user") { _, context in
+        group.delete("users/:user") { request, context in
             let name = try context.part("user")
             try context.principal.checkAdministrator()
+            try await checkProtection(of: name, request)
             try await view.propose { broker in
                 guard broker.topology.user(name) != nil else { throw HTTPError(.notFound) }
                 return .deleteUser(name)
             }.check()
             return Response.changed(isNew: false)
         }
+    }
+
+    /// A user that is limited to loopback stays so, because a request that sets tags does not mean to lift that.
+    static func put(_ user: UserRecord, on broker: NodeBroker) -> TopologyCommand {
+        var user = user
+        let tag = LoginOptions.loopbackTag
+        let limitsNew = user.name == "guest" && broker.loop?.configuration.logins.limitsNewGuest == true
+        if broker.topology.user(user.name)?.tags.contains(tag) ?? limitsNew, !user.tags.contains(tag) {
+            // A record has at most 64 tags.
+            user.tags = user.tags.prefix(63) + [tag]
+        }
+        return .putUser(user)
+    }
+
+    private static func isProtected(_ name: String, in topology: Topology) -> Bool {
+        topology.user(name)?.tags.contains("protected") ?? false
+    }
+
+    /// `warren user` sets `force`, because it stands in for `rabbitmqctl`, which can change such a user.
+    private func checkProtection(of name: String, _ request: Request) async throws {
+        guard request.query["force"] != "true", try await view.read({ Users.isProtected(name, in: $0.topology) }) else {
+            return
+        }
+        throw HTTPError(.badRequest, message: "user '\(name)' has the tag 'protected'; use 'warren user' or force=true")
     }
 }
 

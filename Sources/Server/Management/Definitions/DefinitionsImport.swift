@@ -147,10 +147,11 @@ extension DefinitionStep {
         _ broker: NodeBroker, number: Int, _ refusals: inout [DefinitionsRefusal]
     ) throws -> TopologyCommand? {
         switch change {
+        case .put(.putUser(let user)): return Users.put(user, on: broker)
         case .put(let fixed): return fixed
         case .user(var user):
             user.passwordHash = broker.topology.user(user.name)?.passwordHash
-            return .putUser(user)
+            return Users.put(user, on: broker)
         case .virtualHost(let name, let definition):
             return .putVirtualHost(
                 try VirtualHostRecord(name, definition: definition, broker.topology.virtualHost(name)))

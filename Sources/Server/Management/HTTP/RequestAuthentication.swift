@@ -105,8 +105,10 @@ struct RequestAuthentication: RouterMiddleware {
         return try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             // Otherwise the throttle would tell a remote client that it has guessed a loopback user's password.
-            guard isLoopback || !loop.configuration.logins.loopbackUsers.contains(credentials.user) else {
-                throw LoginRefusal.notLoopback
+            if !isLoopback,
+                let refusal = loop.configuration.logins.refusal(ofRemote: credentials.user, in: broker.topology)
+            {
+                throw refusal
             }
             let client = LoginClient(.http, address: host, isLoopback: isLoopback)
             loop.authenticate(LoginRequest(credentials, from: client)) { result in
