@@ -60,6 +60,8 @@ package enum ConfigurationFile {
     package static func environment(_ variables: [String: String], keys: [String]) -> [Setting] {
         let others = ["USER", "PASS", "VHOST"].compactMap { part -> Setting? in
             let name = "RABBITMQ_DEFAULT_\(part)"
+            // Compose makes an empty value of an unset variable. An empty password must not turn into `guest`.
+            if part != "PASS", variables[name] == "" { return nil }
             return variables[name].map { Setting(key: "default_\(part.lowercased())", value: $0, origin: name) }
         }
         return others

@@ -4,18 +4,25 @@ package enum EnabledPlugins {
     static let trustStore = "rabbitmq_trust_store"
 
     /// The plugins whose features Warren provides, whether they are always on or have to be enabled.
-    private static let served = [
+    package static let served = [
         "amqp1_0", "auth_backend_cache", "auth_backend_http", "auth_backend_ldap", "auth_backend_oauth2",
         "auth_mechanism_ssl", "consistent_hash_exchange", "delayed_message_exchange", "event_exchange",
         "exchange_federation", "federation", "federation_common", "federation_management", "federation_prometheus",
-        "management", "management_agent", "mqtt", "peer_discovery_common", "prometheus", "queue_federation",
+        "management", "management_agent", "mqtt", "peer_discovery_common", "peer_discovery_k8s", "prometheus",
+        "queue_federation",
         "random_exchange", "recent_history_exchange", "shovel", "shovel_management", "shovel_prometheus", "stomp",
         "stream", "stream_common", "stream_management", "trust_store", "web_amqp", "web_dispatch", "web_mqtt",
         "web_mqtt_examples", "web_stomp", "web_stomp_examples",
     ].map { "rabbitmq_" + $0 }
 
+    /// The plugins that have an effect only once they are enabled.
+    package static let optional = [
+        "mqtt", "stomp", "stream", "stream_management", "trust_store", "web_amqp", "web_mqtt", "web_mqtt_examples",
+        "web_stomp", "web_stomp_examples",
+    ].map { "rabbitmq_" + $0 }
+
     /// Returns a warning for a plugin that Warren lacks.
-    static func warning(for name: String) -> String? {
+    package static func warning(for name: String) -> String? {
         guard !served.contains(name) else { return nil }
         if name == "rabbitmq_message_deduplication" {
             return "the plugin \(name) has no effect: queues deduplicate without it, and Warren lacks its exchange type"
@@ -30,7 +37,7 @@ package enum EnabledPlugins {
     }
 
     /// Returns the names in an Erlang list, or in a list with only commas or spaces.
-    static func names(in text: String) -> [String] {
+    package static func names(in text: String) -> [String] {
         text.split(whereSeparator: \.isNewline).flatMap { line in
             line.prefix { $0 != "%" }.split { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "-" }
         }.map { String($0) }

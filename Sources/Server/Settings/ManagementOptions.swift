@@ -15,6 +15,8 @@ package struct ManagementOptions: Hashable, Sendable {
     package var passwordRule = PasswordRule.any
     package var consoleLogin = ConsoleLoginOptions()
     package var metricsHosts = MetricsHosts()
+    /// `prometheus.return_per_object_metrics`: whether `/metrics` has the series of `/metrics/per-object`.
+    package var hasPerObjectMetrics = false
     /// What the health checks report about the configuration.
     package var faults = SettingFaults()
     /// The settings in effect, for `warren diagnose`.

@@ -52,7 +52,8 @@ package struct ReportedSetting: Hashable, Sendable {
         mqtt.max_session_expiry_interval_seconds mqtt.max_subscriptions mqtt.max_total_queued_messages mqtt.prefetch
         mqtt.proxy_protocol mqtt.receive_maximum mqtt.retained_message_store mqtt.retained_message_store.max_messages
         mqtt.retained_message_store.max_size_bytes mqtt.session_overflow mqtt.ssl_cert_client_id_from
-        mqtt.ssl_cert_login mqtt.topic_alias_maximum mqtt.vhost node.name node_tags.az prometheus.ssl.cacertfile
+        mqtt.ssl_cert_login mqtt.topic_alias_maximum mqtt.vhost node.name node_tags.az
+        prometheus.return_per_object_metrics prometheus.ssl.cacertfile
         prometheus.ssl.fail_if_no_peer_cert prometheus.ssl.ip prometheus.tcp.ip prometheus.tcp.listener proxy_protocol
         quorum_queue.initial_cluster_size scrub_interval scrub_rate segment_size session_max_per_connection shards
         ssl_cert_login_from ssl_options.cacertfile ssl_options.certfile ssl_options.ciphers.N ssl_options.depth

@@ -51,7 +51,7 @@ extension ServerConfiguration {
         return configuration.withoutContradictions(last(of: settings.withoutOldNames.map(read))).filter(hasEffect)
     }
 
-    private static func last(of settings: [Setting]) -> [Setting] {
+    static func last(of settings: [Setting]) -> [Setting] {
         var seen: Set<String> = []
         return settings.reversed().filter { seen.insert($0.key).inserted }.reversed()
     }

@@ -48,6 +48,12 @@ extension ServerConfiguration {
             configuration.managementOptions.sessionMinutes = UInt32(value).flatMap { $0 > 0 ? $0 : nil }
             return nil
         },
+        "prometheus.return_per_object_metrics": { configuration, value in
+            // Released versions start with any value.
+            if flag(value) == nil { configuration.warnings.append("expected true or false, so it has no effect") }
+            configuration.managementOptions.hasPerObjectMetrics = flag(value) == true
+            return nil
+        },
         "management.history_memory": { configuration, value in
             guard case .absolute(let bytes) = ResourceLimit.absolute(value), bytes == 0 || 1 << 20...1 << 40 ~= bytes
             else { return "a size of at least 1MiB, or 0 to disable the history" }

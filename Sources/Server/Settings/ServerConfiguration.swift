@@ -132,6 +132,7 @@ package struct FirstUser: Hashable, Sendable {
     package var read = ".*"
     /// Whether the user gets no password, because the setting that was to replace it could not be applied.
     package var isLocked = false
+    package var guestLimit: GuestLimit?
     /// `default_user_tags` were given.
     var hasTags = false
 

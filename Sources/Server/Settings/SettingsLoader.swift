@@ -33,8 +33,10 @@ package struct SettingsLoader {
         loader.readFiles(config: config)
         loader.readErlangArguments()
         loader.readFirstUserFiles()
+        loader.readMembership()
         return RabbitMQVariables.apply(
-            loader.environment, to: loader.merged, precedence: loader.variablePrecedence, file: reader.file)
+            loader.environment, to: loader.merged, precedence: loader.variablePrecedence, file: reader.file,
+            home: reader.variables["HOME"])
     }
 
     /// Reads only the file of `--config` and the `conf.d` beside it.
@@ -44,6 +46,12 @@ package struct SettingsLoader {
         let fragments = reader.files(ConfigurationReader.directory(of: config) + "conf.d/*.conf", beside: "")
         own.base = reader.settings(of: [config] + fragments, problems: &own.problems)
         return own
+    }
+
+    /// The file that `rabbitmq-plugins` changes.
+    package static func pluginsFile(variables: [String: String]) -> String {
+        let named = RabbitMQEnvironment(variables).value(of: "ENABLED_PLUGINS_FILE")
+        return named ?? withSlash(variables[directoryVariable] ?? "/etc/rabbitmq") + EnabledPlugins.fileName
     }
 
     private static func withSlash(_ directory: String) -> String {
@@ -136,6 +144,46 @@ package struct SettingsLoader {
             let arguments = ErlangArguments(text, origin: RabbitMQEnvironment.prefix + name)
             arguments.read(into: &merged, precedence: variablePrecedence)
             for path in arguments.files { readTerms(path, precedence: variablePrecedence) }
+        }
+    }
+
+    private mutating func readMembership() {
+
+        renumberNodes()
+        merged.nodeName = environment.value(of: "NODE_NAME") ?? environment.value(of: "NODENAME")
+        guard rabbitMQDirectory != nil else { return }
+        for name in NamedPeers.variables where environment.has(name) {
+            let list =
+                environment.value(of: name)
+                ?? environment.value(of: name + "_FILE").flatMap(reader.file).flatMap(PasswordText.value)
+            merged.namedPeers.append(NamedPeers(list ?? "", origin: RabbitMQEnvironment.prefix + name))
+        }
+        for name in NamedPeers.unprefixedVariables {
+            if let list = reader.variables[name] ?? environment.value(of: name), !list.isEmpty {
+                merged.namedPeers.append(NamedPeers(list, origin: name))
+            }
+        }
+        if reader.variables["AUTOCLUSTER_TYPE"]?.isEmpty == false {
+            merged.namedPeers.append(NamedPeers(origin: "AUTOCLUSTER_TYPE"))
+        }
+    }
+
+    /// RabbitMQ takes any label after `nodes.`. Numbers from 0 rise by one, and words are numbered as they appear.
+    private mutating func renumberNodes() {
+        let prefix = ServerConfiguration.nodePrefix
+        // RabbitMQ's files must not change the numbers in Warren's own.
+        guard Set(merged.settings.filter { $0.key.hasPrefix(prefix) }.map(merged.isOwn)).count == 1 else { return }
+        var labels: [Substring] = []
+        for label in merged.base.filter({ $0.key.hasPrefix(prefix) }).map({ $0.key.dropFirst(prefix.count) })
+        where !labels.contains(label) {
+            labels.append(label)
+        }
+        let numbers = labels.compactMap { UInt16($0) }
+        // A word among numbers is more likely a mistake, which must not give a node another's number.
+        guard numbers.isEmpty || numbers.count == labels.count && numbers.contains(0) else { return }
+        for (index, setting) in merged.base.enumerated() where setting.key.hasPrefix(prefix) {
+            guard let position = labels.firstIndex(of: setting.key.dropFirst(prefix.count)) else { continue }
+            merged.base[index].key = "\(prefix)\((numbers.isEmpty ? position : Int(numbers[position])) + 1)"
         }
     }
 

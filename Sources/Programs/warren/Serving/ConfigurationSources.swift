@@ -60,14 +60,15 @@ struct ConfigurationSources: ParsableArguments {
                 configuration.log.directory = configuration.log.directory ?? variables["LOGS_DIRECTORY"]
                 configuration.closeListenersWithoutCertificates()
                 configuration.resolveStaticShovels(problem: StaticShovel.problem)
+                merged.limitGuest(in: &configuration)
+                let alone = MembershipCheck(merged, on: .this).problem(
+                    of: &configuration, hasData: configuration.hasData)
                 guard configuration.hasData else {
                     return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions)
+                        + [alone].compactMap(\.self)
                 }
                 // `UpgradeFallback` needs every problem now, including those that would only fail the startup later.
-                let source = settings.last {
-                    $0.key.contains("definitions") && $0.value == configuration.definitions.path
-                }
-                let isImported = source.map { !merged.isOwn($0) } ?? false
+                let isImported = merged.importsDefinitions(of: configuration)
                 return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions || isImported)
                     + UpgradeFallback.foreignAddresses(of: configuration, in: merged, on: .this)
             }

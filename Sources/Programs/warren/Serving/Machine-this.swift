@@ -7,7 +7,8 @@ extension Machine {
     /// The machine that this process runs on.
     static var this: Machine {
         Machine(
-            hostName: ownName(), nodeName: ProcessInfo.processInfo.environment["RABBITMQ_NODENAME"],
+            hostName: ownName(),
+            nodeName: ProcessInfo.processInfo.environment["RABBITMQ_NODENAME"].flatMap { $0.isEmpty ? nil : $0 },
             isHere: { host in isOwnAddress(of: host) })
     }
 

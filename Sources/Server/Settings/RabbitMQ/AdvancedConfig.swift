@@ -41,7 +41,9 @@ struct AdvancedConfig {
         if text.split(whereSeparator: \.isNewline).allSatisfy({ $0.trimmed.first ?? "%" == "%" }) { return }
         do throws(ErlangSyntaxError) {
             guard let applications = try ErlangTerm(parsing: bytes).properties else {
-                return merged.reject(text, because: "\(origin): expected [{application, [{name, Value}, ...]}, ...]")
+                return merged.reject(
+                    text, because: "\(origin): expected [{application, [{name, Value}, ...]}, ...]",
+                    precedence: precedence)
             }
             var imports: [ImportedSetting] = []
             for (application, term) in applications {
@@ -49,13 +51,15 @@ struct AdvancedConfig {
                     if let pair = element.pair {
                         imports += settings(application: application, name: pair.name, pair.value)
                     } else {
-                        merged.reject(element.source, because: "\(origin): \(application): expected {name, Value}")
+                        merged.reject(
+                            element.source, because: "\(origin): \(application): expected {name, Value}",
+                            precedence: precedence)
                     }
                 }
             }
             merged.add(imports, precedence: precedence)
         } catch {
-            merged.reject(text, because: "\(origin):\(error.line): expected \(error.expected)")
+            merged.reject(text, because: "\(origin):\(error.line): expected \(error.expected)", precedence: precedence)
         }
     }
 
@@ -124,7 +128,7 @@ struct AdvancedConfig {
         }
     }
 
-    /// Translates listeners and resource limits. Returns nil for all other settings.
+    /// Translates nodes, listeners and resource limits. Returns nil for all other settings.
     private func nodeSettings(_ key: String, _ term: ErlangTerm) -> [ImportedSetting]? {
         switch key {
         case _ where key.hasSuffix("listeners.tcp") || key.hasSuffix("listeners.ssl"):
@@ -134,6 +138,14 @@ struct AdvancedConfig {
             if addresses.isEmpty { return [list(key, [("", "none")])] }
             return [ImportedSetting(key, numbering: addresses, origin: origin)]
         case _ where key.hasSuffix(".ip"): return AdvancedConfig.host(term).map { [single(key, $0)] }
+        case "cluster_nodes":
+            var nodes = term
+            if case .tuple(let parts) = term, let first = parts.first { nodes = first }
+            guard let names = AdvancedConfig.each(of: nodes, { $0.text }) else { return [unsupported(key)] }
+            // Each node's file may have another order, but all should be told to write the same lines.
+            let list = ImportedSetting(
+                String(ServerConfiguration.nodePrefix.dropLast()), numbering: names.sorted(), origin: origin)
+            return names.isEmpty ? [] : [list]
         case "management.listener":
             guard let options = term.properties else { return [unsupported(key)] }
             let isSecure = options.contains { $0.name == "ssl" && $0.value == .atom("true") }

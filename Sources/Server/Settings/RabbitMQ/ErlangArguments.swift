@@ -23,7 +23,11 @@ struct ErlangArguments {
     func read(into merged: inout MergedSettings, precedence: MergedSettings.Precedence) {
         var imports: [ImportedSetting] = []
         for flag in flags where flag.name != "-config" {
-            guard flag.name.hasPrefix("-rabbit") else {
+            if flag.name == "-setcookie", let cookie = flag.words.first {
+                merged.cookie = ImportedSetting("cluster.secret", ErlangArguments.unquoted(cookie), origin: origin)
+                continue
+            }
+            guard flag.name.hasPrefix("-rabbit") || flag.name == "-autocluster" else {
                 merged.warnings.append("\(origin): \(flag.name.prefix(24)) has no effect: Warren does not use Erlang")
                 continue
             }
@@ -32,7 +36,7 @@ struct ErlangArguments {
                 let value = words.popFirst() ?? ""
                 guard let term = ErlangArguments.term(value) else {
                     let complaint = "\(origin): \(flag.name) \(name): expected an Erlang term"
-                    merged.reject("\(flag.name) \(name) \(value)", because: complaint)
+                    merged.reject("\(flag.name) \(name) \(value)", because: complaint, precedence: precedence)
                     continue
                 }
                 imports += AdvancedConfig(origin: origin).settings(

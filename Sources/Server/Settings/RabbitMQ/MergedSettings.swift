@@ -22,6 +22,16 @@ package struct MergedSettings {
     var loginVariables: [Setting] = []
     /// The lines of the file of `--config` and of the `conf.d` beside it.
     var ownOrigins: Set<String> = []
+    var namedPeers: [NamedPeers] = []
+
+    /// The node's name in the sources that Warren does not take its own name from.
+    var nodeName: String?
+    /// The cookie that Erlang's command line sets.
+    var cookie: ImportedSetting?
+    /// Whether Erlang terms or variables open `guest` to the network.
+    private(set) var importsRemoteGuest = false
+    /// Whether a mount hides the file by which RabbitMQ's image does that.
+    var lacksImageDefaults = false
     package internal(set) var warnings: [String] = []
     package internal(set) var problems: [ConfigurationError] = []
     /// The key that each problem is about, if that is known.
@@ -50,6 +60,10 @@ package struct MergedSettings {
         let earlier = base
         let plugins = value(of: EnabledPlugins.fileName) ?? ""
         for imported in imports {
+            if imported.key == "loopback_users.guest" && imported.settings.first?.value == "false" {
+                importsRemoteGuest = true
+            }
+            if precedence != .leftover && takeMembership(from: imported) { continue }
             let subject = "\(imported.origin): \(imported.key)"
             let rivals = earlier.filter(imported.competes)
             let wins = precedence == .overriding || (precedence == .imported && !rivals.contains(where: isOwn))
@@ -79,10 +93,59 @@ package struct MergedSettings {
         }
     }
 
+    /// Returns true if nothing more is to be done with the setting.
+    private mutating func takeMembership(from imported: ImportedSetting) -> Bool {
+        if imported.key + "." == ServerConfiguration.nodePrefix && imported.defect == nil {
+            // The list has no numbers, and a guess would change a node's identity when the list changes.
+            let origin = "\(imported.origin): cluster_nodes"
+            namedPeers.append(NamedPeers(imported.settings.map(\.value).joined(separator: ","), origin: origin))
+            warnings.append("\(origin) has no effect; use \(imported.key)")
+            return true
+        }
+        let isNamed =
+            imported.key + "." == ServerConfiguration.nodePrefix
+            || imported.key.split(separator: ".").contains(where: NamedPeers.erlangNames.contains)
+        if isNamed && imported.defect != nil {
+            namedPeers.append(NamedPeers(origin: "\(imported.origin): \(imported.key)"))
+        }
+        return false
+    }
+
+    /// Limits a new `guest` to loopback if RabbitMQ would refuse it from elsewhere, although these settings do not.
+    package func limitGuest(in configuration: inout ServerConfiguration) {
+        if configuration.hasOrigins["default_user"] != nil {
+            configuration.broker.logins.configuredUser = configuration.firstUser.name
+        }
+        guard configuration.broker.logins.configuredUser != "guest",
+            !configuration.broker.logins.loopbackUsers.contains("guest")
+        else { return }
+        let isAsked = settings.contains {
+            ["loopback_users", "loopback_users.guest"].contains($0.key)
+                && !$0.origin.hasPrefix("/etc/warren/warren.conf:")
+        }
+        if lacksImageDefaults && !isAsked && !importsRemoteGuest {
+            configuration.firstUser.guestLimit = .hiddenDefaults
+            configuration.broker.logins.limitsNewGuest = true
+        } else if importsDefinitions(of: configuration) && configuration.firstUser.password == FirstUser().password {
+            configuration.firstUser.guestLimit = .definitions
+        }
+    }
+
+    /// Whether one of RabbitMQ's sources names the definitions to load.
+    package func importsDefinitions(of configuration: ServerConfiguration) -> Bool {
+        let source = settings.last {
+            $0.key.contains("definitions") && [$0.value, $0.loose?.value].contains(configuration.definitions.path)
+        }
+        return source.map { !isOwn($0) } ?? false
+    }
+
     /// Reports Erlang text that cannot be parsed. That stops the node only if the text may restrict access.
-    mutating func reject(_ text: String, because complaint: String) {
+    mutating func reject(_ text: String, because complaint: String, precedence: Precedence = .keys) {
         let lines = text.lowercased().split(whereSeparator: \.isNewline).filter { !$0.trimmed.hasPrefix("%") }
         let words = lines.flatMap { $0.split { !$0.isLetter && $0 != "_" } }
+        if precedence != .leftover, words.contains(where: NamedPeers.erlangNames.contains) {
+            namedPeers.append(NamedPeers(origin: "\(complaint); it"))
+        }
         if words.contains("shovels") {
             base.append(Setting(key: StaticShovelSettings.keepKey, value: "true", origin: complaint))
         }

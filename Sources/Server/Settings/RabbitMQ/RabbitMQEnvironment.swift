@@ -26,6 +26,8 @@ struct RabbitMQEnvironment {
 
     func has(_ name: String) -> Bool { values[name] != nil || values[name + "_FILE"] != nil }
 
+    func value(of name: String) -> String? { values[name] }
+
     mutating func take(_ name: String) -> String? { values.removeValue(forKey: name) }
 
     mutating func takeFlag(_ name: String) -> Bool? {
@@ -46,13 +48,27 @@ struct RabbitMQEnvironment {
                 continue
             }
             let complaint = "\(path):\(index + 1): expected NAME=value, because Warren does not run a shell"
-            if ["DEFAULT_USER", "DEFAULT_PASS", "IP_ADDRESS", "CONFIG_FILE"].contains(where: { line.contains($0) }) {
+            // A line counts by the variables that it names. Only some have values that can restrict access.
+            let names = line.split { !$0.isLetter && !$0.isNumber && $0 != "_" }.map {
+                String($0.trimmingPrefix(RabbitMQEnvironment.prefix))
+            }
+            if names.contains(where: NamedPeers.variables.contains) {
+                merged.namedPeers.append(NamedPeers(origin: "\(path):\(index + 1)"))
+            }
+            if RabbitMQEnvironment.accessVariables.contains(where: { names.contains(where: $0.matches) }) {
                 merged.problems.append(ConfigurationError(complaint))
             } else {
-                merged.reject(String(line), because: complaint)
+                let valueCounts =
+                    rest.first != "=" || line.contains("-rabbit")
+                    || ["_ARGS", "_IP", "SSL", "LDAP"].contains { name.contains($0) }
+                merged.reject(valueCounts ? String(line) : name, because: complaint)
             }
         }
     }
+
+    private static let accessVariables: [KeyPattern] = [
+        "*DEFAULT_USER*", "*DEFAULT_PASS*", "NODE_IP_ADDRESS", "*CONFIG_FILE*",
+    ]
 
     /// Returns a word without its quotes, or nil if only a shell can tell its value.
     private static func literal(_ text: Substring) -> String? {

@@ -34,7 +34,7 @@ struct RabbitMQVariables {
     /// Adds the settings of the variables, and a warning for each variable that has none.
     static func apply(
         _ environment: RabbitMQEnvironment, to merged: MergedSettings, precedence: MergedSettings.Precedence,
-        file: @escaping (String) -> [UInt8]?
+        file: @escaping (String) -> [UInt8]?, home: String?
     ) -> MergedSettings {
         var variables = RabbitMQVariables(environment: environment, merged: merged, precedence: precedence, file: file)
         variables.readFirstUser()
@@ -44,7 +44,10 @@ struct RabbitMQVariables {
         for (name, key) in plainKeys { variables.read(name, as: key) }
         variables.readLDAP()
         variables.readMemoryLimit()
-        variables.readCookie()
+        variables.readCookie(home: home)
+        if precedence != .leftover { variables.readLogDirectory() }
+        // The image's entry point sets this.
+        variables.merged.lacksImageDefaults = variables.environment.takeFlag("DEFAULTS_ARE_HIDDEN") == true
         // The image's entry point chooses the data directory by these.
         for name in ["MNESIA_DIR", "MNESIA_BASE"] where precedence != .leftover { _ = variables.environment.take(name) }
         variables.merged.warnings += variables.environment.warnings
@@ -195,11 +198,27 @@ struct RabbitMQVariables {
         merged.add([limit], precedence: .keys)
     }
 
+    /// A relative `log.file` of RabbitMQ's files is in `LOG_BASE`, which the image sets.
+    private mutating func readLogDirectory() {
+        guard let base = environment.take("LOG_BASE"), !merged.has("log.dir"),
+            let log = merged.settings.last(where: { $0.key == "log.file" }), !merged.isOwn(log), log.word != "false",
+            !log.word.hasPrefix("/")
+        else { return }
+        merged.base.append(Setting(key: "log.dir", value: base, origin: origin("LOG_BASE")))
+    }
+
     /// A single node does not take the cookie, because a secret would let other nodes connect to it.
-    private mutating func readCookie() {
+    private mutating func readCookie(home: String?) {
         let nodes = Set(merged.settings.map(\.key).filter { $0.hasPrefix(ServerConfiguration.nodePrefix) })
-        let usesDNS = merged.value(of: "cluster_formation.peer_discovery_backend")?.hasSuffix("dns") == true
-        guard nodes.count > 1 || usesDNS, !merged.has("cluster.secret*") else { return }
+        let backend = merged.value(of: "cluster_formation.peer_discovery_backend") ?? ""
+        let hasPods = StatefulSet.backendNames.contains(backend) && merged.value(of: ServerConfiguration.sizeKey) != "1"
+        guard nodes.count > 1 || backend.hasSuffix("dns") || hasPods, !merged.has("cluster.secret*") else { return }
         for name in ["ERLANG_COOKIE", "ERL_COOKIE"] { read(name, as: "cluster.secret") }
+        guard !merged.has("cluster.secret"), defaultPrecedence != .leftover else { return }
+        let directories = [home, "/var/lib/rabbitmq", "/opt/bitnami/rabbitmq/.rabbitmq"].compactMap(\.self)
+        let stored = directories.map { $0 + "/.erlang.cookie" }.compactMap { path in
+            file(path).flatMap(PasswordText.value).map { ImportedSetting("cluster.secret", $0, origin: path) }
+        }
+        if let cookie = merged.cookie ?? stored.first { merged.add([cookie], precedence: .keys) }
     }
 }
