@@ -375,3 +375,112 @@ def test_a_command_takes_its_password_from_a_pipe(node):
         BINARY, "user", "list", f"--node=http://127.0.0.1:{server.http}", "--user=ann", "--password-file=-"]
     codes = [subprocess.run(command, input=text, check=False).returncode for text in (b"s3cret\r\n", b"wrong", b"")]
     assert codes == [0, 1, 64]
+
+
+NODES = "cluster_formation.classic_config.nodes."
+SEED, MEMBER = "rabbit@127.0.57.1", "rabbit@127.0.57.2"
+PEERS = {
+    "list": ({"etc/rabbitmq.conf": f"{NODES}1 = {SEED}"}, {}),
+    "list from 0": ({"etc/conf.d/a.conf": f"{NODES}0 = {SEED}\r\n"}, {}),
+    "terms": ({"etc/rabbitmq.config": f"[{{rabbit, [{{cluster_nodes, {{['{SEED}'], disc}}}}]}}]."}, {}),
+    "arguments": ({}, {"SERVER_START_ARGS": f"-rabbit cluster_nodes {{['{SEED}'],disc}}"}),
+    "bitnami": ({}, {"CLUSTER_NODE_NAME": SEED}),
+    "bitnami's secret": ({"seed": SEED + "\n"}, {"CLUSTER_NODE_NAME_FILE": "seed"}),
+    "variable": ({}, {"CLUSTER_NODES": f"'{SEED}'"}),
+    "seed_node": ({"etc/rabbitmq.conf": f"cluster_formation.k8s.seed_node = {SEED}"}, {}),
+}
+
+
+@pytest.mark.parametrize("case", PEERS)
+def test_a_member_that_knows_only_the_seed_prints_the_lines_to_write(check, case):
+    files, variables = PEERS[case]
+    assert check(files, NODENAME=SEED, **variables)[0]
+    settings, complaints = check(files, NODENAME=MEMBER, **variables)
+    assert settings is None and f"{NODES}1 = {SEED}\n    {NODES}2 = {MEMBER}" in complaints
+    lines = "\n".join(line for line in complaints.splitlines() if line.startswith("    "))
+    assert check({"etc/conf.d/a.conf": lines}, NODENAME=MEMBER, ERLANG_COOKIE="s3cret", **variables)[0]
+
+
+@pytest.mark.parametrize("terms", [
+    "[{rabbit, [{cluster_formation, [{peer_discovery_backend, rabbit_peer_discovery_consul}]}]}].",
+    f"[{{rabbit, [{{cluster_nodes, {{['{MEMBER}', '{SEED}'], disc}}}}]}}].",
+    "[{autocluster, [{backend, etcd}]}].", '[{rabbitmq_clusterer, [{config, "cluster.config"}]}].',
+    f"[{{rabbit, [{{cluster_nodes, {{['{SEED}'], disc}}]}}]."])
+def test_terms_that_ask_for_a_cluster_stop_a_first_start(check, terms):
+    assert check({"etc/advanced.config": terms})[0] is None
+
+
+@pytest.mark.parametrize("name, text", [
+    ("rabbitmq.conf", f"{NODES}0 = {SEED}\n{NODES}1 = {MEMBER}"),
+    ("rabbitmq.conf", f"{NODES}first = {SEED}\n{NODES}other = {MEMBER}")])
+def test_a_list_of_all_nodes_and_a_cookie_file_describe_a_cluster(check, monkeypatch, tmp_path, name, text):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    settings, _ = check({f"etc/{name}": text, ".erlang.cookie": "s3cret\n"}, NODENAME=MEMBER)
+    assert [settings[f"{NODES}1"], settings[f"{NODES}2"]] == [SEED, MEMBER] and "cluster.secret" in settings
+
+
+@pytest.mark.parametrize("line", [": ${RABBITMQ_DEFAULT_PASS:=word}", "read NODE_IP_ADDRESS <address"])
+def test_a_script_that_computes_a_restriction_stops_a_first_start(check, line):
+    assert check({"etc/rabbitmq-env.conf": line})[0] is None
+
+
+def test_a_list_of_one_in_warrens_own_file_is_this_node(check):
+    assert check({"warren.conf": f"{NODES}1 = warren@127.0.0.1:25673"}, NODENAME="rabbit@localhost")[0]
+
+
+def test_ordinary_files_and_variables_are_accepted(check, tmp_path):
+    files = {
+        "etc/rabbitmq.conf": "log.file = rabbit.log",
+        "etc/rabbitmq-env.conf": "NODENAME=rabbit@$(hostname --ip-address)"}
+    settings, _ = check(files, LOG_BASE=tmp_path, DEFAULT_VHOST="", DEFAULT_USER="", NODENAME="", CLUSTER_NODE_NAME="")
+    assert settings["log.dir"] == str(tmp_path) and not {"default_vhost", "default_user"} & set(settings)
+
+
+@pytest.fixture
+def serve(prepare, tmp_path):
+    """Runs a node behind a proxy, and yields whether it admits `guest` from an address."""
+    port = free_port()
+    own = "\n".join([
+        "loopback_users.guest = false", "stomp.proxy_protocol = true", f"stomp.listeners.tcp.1 = 127.0.0.1:{port}",
+        f"listeners.tcp.1 = 127.0.0.1:{free_port()}", "management.tcp.ip = 127.0.0.1",
+        f"management.tcp.port = {free_port()}", f"{NODES}1 = warren@127.0.0.1:{free_port()}"])
+
+    def admits_guest(address):
+        with socket.create_connection(("127.0.0.1", port)) as client:
+            client.sendall(f"PROXY TCP4 {address} 127.0.0.1 1 2\r\nCONNECT\nlogin:guest\npasscode:guest\n\n\0".encode())
+            return client.recv(100).startswith(b"CONNECTED")
+
+    @contextlib.contextmanager
+    def running(text, **variables):
+        files = {"warren.conf": own, "etc/rabbitmq.conf": text, "shop.json": '{"vhosts": [{"name": "/"}]}'}
+        command = [BINARY, "server", "--config", "warren.conf"]
+        with (tmp_path / "log").open("w") as log:
+            server = subprocess.Popen(command, stderr=log, **prepare(files, variables))
+        try:
+            wait_for(lambda: "Server startup complete" in (tmp_path / "log").read_text())
+            yield admits_guest
+        finally:
+            server.terminate()
+            server.wait()
+
+    return running
+
+
+def test_definitions_without_a_login_keep_guest_local(serve, tmp_path):
+    for text in ("load_definitions = shop.json", ""):
+        with serve(text) as admits_guest:
+            assert not admits_guest("192.0.2.1")
+            wait_for(lambda: "default_user = guest" in (tmp_path / "log").read_text())
+    with serve("load_definitions = shop.json\ndefault_user = guest") as admits_guest:
+        assert admits_guest("192.0.2.1")
+
+
+def test_a_node_with_data_keeps_its_guest_and_starts_without_its_seed(serve, tmp_path):
+    with serve("") as admits_guest:
+        assert admits_guest("192.0.2.1")
+    with serve(f"{NODES}0 = other@127.0.0.1:{free_port()}\ncluster.secret = a long enough secret") as admits_guest:
+        assert admits_guest("192.0.2.1")
+    with serve("load_definitions = shop.json", CLUSTER_NODE_NAME="rabbit@192.0.2.1") as admits_guest:
+        assert admits_guest("192.0.2.1")
+    assert "runs as a cluster of its own" in (tmp_path / "log").read_text()
+    assert "guest can log in from other machines" in (tmp_path / "log").read_text()

@@ -5,6 +5,7 @@ import CPlatform
 import Discovery
 import Foundation
 import Gateway
+import GatewayHost
 import Links
 import LogStore
 import Logging
@@ -87,12 +88,14 @@ struct Server: Service {
         }
         let loop = group.next()
         let (ends, end) = AsyncStream.makeStream(of: NodeExitReason.self)
+        // One element for the clients' listeners, and one for each of the management API.
+        let (openings, opened) = AsyncStream.makeStream(of: Void.self)
         let node = try await loop.submit {
             NIOLoopBound(
                 try RunningNode(
                     configuration: configuration, own: own, store: store, certificates: certificates,
                     definitions: definitions, loops: group, main: loop, workerLoops: workerLoops, logger: logger,
-                    onEnd: { end.yield($0) }
+                    onListening: { opened.yield() }, onEnd: { end.yield($0) }
                 ), eventLoop: loop)
         }.get()
         let view = try await loop.submit { [options = configuration.managementOptions] in
@@ -104,10 +107,13 @@ struct Server: Service {
             view: view, listeners: certificates.managementListeners(configuration),
             certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
             logins: managementLogins, connectionLimit: managementLimit,
-            targetClusterSize: configuration.managementOptions.targetClusterSize, logger: logger)
+            targetClusterSize: configuration.managementOptions.targetClusterSize,
+            hasPerObjectMetrics: configuration.managementOptions.hasPerObjectMetrics, logger: logger,
+            onListening: { opened.yield() })
         // SIGHUP is trapped before the node can restart itself: a restart ignores the signal, and a handler that was
         // installed later would undo that.
         let hangups = await UnixSignalsSequence(trapping: .sighup)
+        let restarts = await UnixSignalsSequence(trapping: .sigusr2)
         let resources = ResourceWatch(
             directory: configuration.dataDirectory, memoryLimit: limits.memory,
             loops: Array(group.makeIterator()) + workerLoops
@@ -123,6 +129,14 @@ struct Server: Service {
             }
             tasks.addTask {
                 for await end in ends { end.perform(logger) }
+            }
+            tasks.addTask {
+                for await _ in restarts { end.yield(.restart("it received SIGUSR2")) }
+            }
+            tasks.addTask { [count = certificates.managementListeners(configuration).count] in
+                // Testcontainers waits for RabbitMQ's text.
+                for await _ in openings.dropFirst(count).prefix(1) { logger.info("Server startup complete") }
+                opened.finish()
             }
             if let definitions {
                 tasks.addTask {
@@ -152,6 +166,7 @@ struct Server: Service {
             try await definitions.load(
                 into: view, nodes: nodes, skipsKnown: configuration.definitions.skipsKnown,
                 skipsUnsupported: configuration.definitions.skipsUnsupported,
+
                 logger: logger)
         } catch {
             guard !Task.isCancelled && !Task.isShuttingDownGracefully else { return }
@@ -201,7 +216,7 @@ final class RunningNode {
         configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedStore, certificates: ServerCertificates,
         definitions: BootDefinitions?, loops: any EventLoopGroup, main: any EventLoop, workerLoops: [any EventLoop],
         logger: Logger,
-        onEnd: @escaping @Sendable (NodeExitReason) -> Void
+        onListening: @escaping @Sendable () -> Void, onEnd: @escaping @Sendable (NodeExitReason) -> Void
     ) throws {
         let others = loops.makeIterator().filter { $0 !== main }
         replication = ReplicationNode(
@@ -212,19 +227,35 @@ final class RunningNode {
         let first = configuration.firstUser
         let hash = PasswordHash(password: first.password, salt: .random(in: .min ... .max))
         let user = UserRecord(name: first.name, passwordHash: first.isLocked ? nil : hash, tags: first.tags.sorted())
-        let defaults = TopologyBootstrap(
-            vhost: first.virtualHost, user: user, configure: first.configure, write: first.write, read: first.read)
+        let isDefaultUser = definitions?.founder == nil
+        var defaults =
+            definitions?.founder
+            ?? TopologyBootstrap(
+                vhost: first.virtualHost, user: user, configure: first.configure, write: first.write, read: first.read)
+        if let limit = first.guestLimit, defaults.user.name == "guest",
+            limit == .hiddenDefaults || isDefaultUser
+        {
+            defaults.user.tags.append(LoginOptions.loopbackTag)
+
+        }
         var brokerConfiguration = configuration.broker
         // A node without an MQTT listener has publishers whose messages are for the MQTT clients of other nodes.
         brokerConfiguration.topicBridge = MQTTRouter.self
         brokerConfiguration.mqtt.hasListener = configuration.clientListeners.contains { $0.clientProtocol == .mqtt }
         broker = NodeBroker(
             replication: replication, configuration: brokerConfiguration, record: record,
-            defaults: definitions?.founder ?? defaults, loops: loops, logger: logger,
+            defaults: defaults, loops: loops, logger: logger,
             onFailure: { onEnd(.failure($0)) }, onRestart: { onEnd(.restart($0)) })
         broker.awaitsDefinitions = definitions != nil
         let listeners = certificates.clientListeners(configuration)
         broker.onReady = { [unowned broker] in
+            if let limit = first.guestLimit, let guest = broker.topology.user("guest") {
+                if guest.tags.contains(LoginOptions.loopbackTag) {
+                    logger.warning("guest may only connect via loopback, because \(limit.rawValue); see default_user")
+                } else if limit == .hiddenDefaults || isDefaultUser {
+                    logger.warning("guest can log in from other machines; loopback_users.guest = true forbids that")
+                }
+            }
             // A node that is revived after a drain becomes ready again.
             if let loop = broker.loop, loop.linkSupervisor == nil {
                 let dialer = NIOLinkDialer(eventLoop: main, authorities: configuration.linkAuthorities)
@@ -234,13 +265,21 @@ final class RunningNode {
                 let shovels = configuration.staticShovels
                 StaticShovelInstaller(shovels.definitions, keepsRemoved: shovels.keepsRemoved, on: loop)
             }
-            for (listener, isRequired) in listeners {
-                broker.listen(listener).whenFailure {
+            let attempts = listeners.map { listener, isRequired in
+                broker.listen(listener).map {
+                    // Testcontainers for Go waits for RabbitMQ's text.
+                    if isRequired && listener.certificates != nil {
+                        logger.info("started TLS (SSL) listener on \(listener.address)")
+                    }
+                }.flatMapErrorThrowing { error in
                     let name = isRequired ? "AMQP" : listener.kind.displayName
-                    let problem = "cannot listen for \(name) clients on \(listener.address): \($0)"
-                    if isRequired { onEnd(.failure(problem)) } else { logger.error("\(problem)") }
+                    let problem = "cannot listen for \(name) clients on \(listener.address): \(error)"
+                    guard isRequired else { return logger.error("\(problem)") }
+                    onEnd(.failure(problem))
+                    throw error
                 }
             }
+            EventLoopFuture.andAllSucceed(attempts, on: main).whenSuccess { onListening() }
         }
         try replication.start()
         // Resources are measured now, so that the alarms already apply to the first client.

@@ -22,9 +22,11 @@ package struct ManagementServer: Sendable {
     ///   - trustedOrigins: the other origins whose pages may make changes.
     ///   - connectionLimit: divided among the listeners. Further clients wait until a connection closes.
     ///   - targetClusterSize: the number of nodes that the cluster size check expects.
+    ///   - onListening: called once for each listener.
     package init(
         view: NodeView, listeners: [ManagementListener], certificates: [TLSCertificates], trustedOrigins: [String] = [],
-        logins: ManagementLogins, connectionLimit: Int = .max, targetClusterSize: Int, logger: Logger
+        logins: ManagementLogins, connectionLimit: Int = .max, targetClusterSize: Int, hasPerObjectMetrics: Bool,
+        logger: Logger, onListening: @escaping @Sendable () -> Void
     ) {
         self.view = view
         patterns = PatternWatch(view: view, logger: logger)
@@ -32,7 +34,7 @@ package struct ManagementServer: Sendable {
         router.add(middleware: BrowserProtection())
         router.add(middleware: Refusals())
         Console().addRoutes(to: router)
-        Metrics(view: view, listeners: listeners).addRoutes(to: router)
+        Metrics(view: view, listeners: listeners, isPerObject: hasPerObjectMetrics).addRoutes(to: router)
         let api = router.group("api")
         let checks = HealthChecks(view: view, managementListeners: listeners, certificates: certificates)
         checks.addOpenRoutes(to: api)
@@ -106,6 +108,7 @@ package struct ManagementServer: Sendable {
                 configuration: .init(
                     address: .hostname(address.host, port: address.port), serverName: "Warren",
                     availableConnectionsDelegate: .maximum(max(connectionLimit / listeners.count, 1), logger: logger)),
+                onServerRunning: { _ in onListening() },
                 eventLoopGroupProvider: .shared(MultiThreadedEventLoopGroup.singleton), logger: logger)
             return (listener, application)
         }

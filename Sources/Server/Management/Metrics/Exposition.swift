@@ -10,7 +10,16 @@ package struct Exposition: Sendable {
 
     package private(set) var text = ""
 
+    /// While it is set, only these families are written, under their new names.
+    private var selection: [String: String]?
+
     package init() {}
+
+    mutating func write(only names: [String: String], _ add: (inout Exposition) -> Void) {
+        selection = names
+        add(&self)
+        selection = nil
+    }
 
     /// The lines that precede a family's samples.
     private mutating func begin(_ name: String, _ kind: String, _ help: String) {
@@ -21,7 +30,7 @@ package struct Exposition: Sendable {
     package mutating func family(
         _ kind: Kind, _ name: String, _ help: String, _ samples: [(labels: Labels, value: Double)]
     ) {
-        guard !samples.isEmpty else { return }
+        guard !samples.isEmpty, let name = selection == nil ? name : selection?[name] else { return }
         begin(name, kind.rawValue, help)
         for sample in samples { line(name, sample.labels, sample.value) }
     }

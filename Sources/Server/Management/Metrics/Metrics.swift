@@ -9,23 +9,31 @@ import Topology
 struct Metrics {
     let view: NodeView
     let listeners: [ManagementListener]
+    /// Whether `/metrics` answers like `/metrics/per-object`.
+    let isPerObject: Bool
 
     func addRoutes(to router: Router<ManagementContext>) {
         router.get("metrics") { _, context in
             try admit(context)
-            return try await view.scan(in: view.lanes.metrics, aggregated)
+            return try await view.scan(in: view.lanes.metrics) {
+                isPerObject ? try await perObject(endpoint: "aggregated") : try await aggregated()
+            }
         }
         router.get("metrics/per-object") { _, context in
             try admit(context)
-            return try await view.scan(in: view.lanes.metrics, perObject)
+            return try await view.scan(in: view.lanes.metrics) { try await perObject(endpoint: "per-object") }
         }
+        let missing = MissingFamilies()
         router.get("metrics/detailed") { request, context in
             try admit(context)
-            let parameters = request.query
-            return try await view.scan(in: view.lanes.metrics) {
-                try await detailed(
-                    Set(parameters.getAll("family")), vhosts: Set(parameters.getAll("vhost")),
-                    queues: Set(parameters.getAll("queue")))
+            let query = request.query
+            let page = DetailedMetrics(
+                view: view, families: Set(query.getAll("family")), vhosts: Set(query.getAll("vhost")),
+                queues: Set(query.getAll("queue")))
+            try await missing.check(page.families, logger: context.logger)
+            // Patterns and clients are work even with few queues, and must not delay the other pages.
+            return try await view.lanes.detailedMetrics.run {
+                Metrics.answer(try await page.collect(try await node()))
             }
         }
     }
@@ -97,11 +105,11 @@ struct Metrics {
         return Metrics.answer(metrics)
     }
 
-    private func perObject() async throws -> Response {
+    private func perObject(endpoint: String) async throws -> Response {
         let queues = try await view.queueFigures()
         var totals = QueueTotals()
         totals.add(queues)
-        var metrics = Metrics.general(try await node(), totals, endpoint: "per-object")
+        var metrics = Metrics.general(try await node(), totals, endpoint: endpoint)
         metrics.queues(
             QueueMetric.depths + QueueMetric.consumers + QueueMetric.details, of: queues, prefix: "rabbitmq_")
         metrics.queues(
@@ -115,48 +123,6 @@ struct Metrics {
         try await MQTTMetrics(view).add(to: &metrics, perVirtualHost: true)
         try await metrics.zones(of: view)
         try await metrics.setAsideData(of: view)
-        return Metrics.answer(metrics)
-    }
-
-    /// An empty `vhosts` or `queues` filter selects all.
-    private func detailed(_ families: Set<String>, vhosts: Set<String>, queues: Set<String>) async throws -> Response {
-        var metrics = Exposition()
-        metrics.identity(try await node(), endpoint: "detailed")
-        let asked: [(family: String, metrics: [QueueMetric])] = [
-            ("queue_coarse_metrics", QueueMetric.depths), ("queue_consumer_count", QueueMetric.consumers),
-            ("queue_metrics", QueueMetric.details), ("ra_metrics", QueueMetric.raft + [QueueMetric.commitLatency]),
-        ].filter { families.contains($0.0) }
-        func isWanted(vhost: String, name: String) -> Bool {
-            (vhosts.isEmpty || vhosts.contains(vhost)) && (queues.isEmpty || queues.contains(name))
-        }
-        if families.contains("stream_consumer_metrics") {
-            try await StreamMetrics(view, [], isWanted: isWanted).addLags(to: &metrics, prefix: "rabbitmq_detailed_")
-        }
-        // RabbitMQ has the segments in `queue_metrics`. Their own family is a cheap way to tell streams from queues.
-        let hasSegments = !families.isDisjoint(with: ["queue_metrics", "stream_metrics"])
-        let hasWorkQueues = families.contains("work_queue_metrics")
-        if !asked.isEmpty || hasSegments || hasWorkQueues {
-            let found = try await view.queueFigures(
-                families.contains("queue_metrics") ? .summed : .leftOut, isWanted: isWanted)
-            if hasSegments {
-                try await StreamMetrics(view, found).addSegments(to: &metrics, prefix: "rabbitmq_detailed_")
-            }
-            if hasWorkQueues { metrics.workQueues(among: found) }
-            for (family, wanted) in asked {
-                metrics.queues(
-                    wanted, of: family == "ra_metrics" ? found.filter { !$0.isTransient } : found,
-                    prefix: "rabbitmq_detailed_")
-            }
-        }
-        if families.contains("link_metrics") {
-            try await LinkMetrics(view).addEach(to: &metrics) { vhosts.isEmpty || vhosts.contains($0) }
-        }
-        if families.contains("vhost_status") {
-            let hosts = try await view.read { $0.topology.virtualHosts.map(\.name) }
-            metrics.family(
-                .gauge, "rabbitmq_cluster_vhost_status", "Whether a given vhost is running",
-                hosts.map { ([("vhost", $0)], 1) })
-        }
         return Metrics.answer(metrics)
     }
 }

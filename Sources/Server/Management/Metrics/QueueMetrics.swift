@@ -37,34 +37,54 @@ struct QueueMetric {
     static let consumers = [leaders(.gauge, "queue_consumers", "Consumers on a queue", \.status.consumers)]
 
     /// The parts of RabbitMQ's families `queue_metrics` and `queue_delivery_metrics` that apply to Warren.
-    static let details = [
-        leaders(.gauge, "queue_messages_bytes", "Size in bytes of the messages of a queue") {
-            $0.streamBytes ?? $0.details?.messageBytes ?? 0
-        },
-        leaders(.gauge, "queue_messages_ready_bytes", "Size in bytes of ready messages") {
-            $0.streamBytes ?? $0.details?.contents.readyBytes ?? 0
-        },
-        leaders(.gauge, "queue_messages_unacked_bytes", "Size in bytes of unacknowledged messages") {
-            $0.details?.contents.unacknowledgedBytes ?? 0
-        },
-        leaders(.gauge, "queue_messages_delayed", "Delayed messages that are not due yet", \.status.messagesDelayed),
-        leaders(
-            .gauge, "queue_messages_dlx", "Messages that are waiting to be dead-lettered or are parked",
-            \.status.messagesDead
-        ),
-        leaders(.counter, "queue_messages_published_total", "Messages published to a queue") {
-            Int(clamping: $0.status.traffic.published)
-        },
-        leaders(.counter, "queue_messages_delivered_total", "Messages delivered to consumers") {
-            Int(clamping: $0.status.traffic.delivered)
-        },
-        leaders(.counter, "queue_messages_redelivered_total", "Messages redelivered to consumers") {
-            Int(clamping: $0.status.traffic.redelivered)
-        },
-        leaders(.counter, "queue_messages_acked_total", "Messages acknowledged by consumers") {
-            Int(clamping: $0.status.traffic.manuallyAcknowledged)
-        },
+    static let details =
+        [
+            leaders(.gauge, "queue_messages_bytes", "Size in bytes of the messages of a queue") {
+                $0.streamBytes ?? $0.details?.messageBytes ?? 0
+            },
+            leaders(.gauge, "queue_messages_ready_bytes", "Size in bytes of ready messages") {
+                $0.streamBytes ?? $0.details?.contents.readyBytes ?? 0
+            },
+            leaders(.gauge, "queue_messages_unacked_bytes", "Size in bytes of unacknowledged messages") {
+                $0.details?.contents.unacknowledgedBytes ?? 0
+            },
+            leaders(
+                .gauge, "queue_messages_delayed", "Delayed messages that are not due yet", \.status.messagesDelayed),
+            leaders(
+                .gauge, "queue_messages_dlx", "Messages that are waiting to be dead-lettered or are parked",
+                \.status.messagesDead
+            ),
+            published(as: "queue_messages_published_total"),
+            leaders(.counter, "queue_messages_delivered_total", "Messages delivered to consumers") {
+                Int(clamping: $0.status.traffic.delivered)
+            },
+        ] + outcomes
+
+    private static let outcomes = [
+        counter("queue_messages_redelivered_total", "Messages redelivered to consumers", \.redelivered),
+        counter("queue_messages_acked_total", "Messages acknowledged by consumers", \.manuallyAcknowledged),
     ]
+
+    /// RabbitMQ's family `queue_delivery_metrics`.
+    static let deliveries =
+        [
+            counter("queue_get_ack_total", "Gets with manual acknowledgement", \.gets),
+            counter("queue_get_total", "Gets with automatic acknowledgement", \.autoAckGets),
+            counter("queue_get_empty_total", "Gets that found no message", \.emptyGets),
+            counter("queue_messages_delivered_ack_total", "Deliveries with manual acknowledgement", \.toConsumers),
+            counter(
+                "queue_messages_delivered_total", "Deliveries with automatic acknowledgement", \.toAutoAckConsumers),
+        ] + outcomes
+
+    static func published(as name: String) -> QueueMetric {
+        counter(name, "Messages published to a queue", \.published)
+    }
+
+    private static func counter(_ name: String, _ help: String, _ value: @escaping @Sendable (QueueTraffic) -> UInt64)
+        -> QueueMetric
+    {
+        leaders(.counter, name, help) { Int(clamping: value($0.status.traffic)) }
+    }
 
     /// Warren's family `work_queue_metrics`.
     static let work = [

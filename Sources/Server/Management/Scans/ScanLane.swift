@@ -37,6 +37,7 @@ final class ScanLanes: Sendable {
     static let peerWaitSeconds = 5
 
     let metrics = ScanLane()
+    let detailedMetrics = ScanLane()
     let health = ScanLane()
     let summaries = ScanLane()
     let pages = ScanLane()

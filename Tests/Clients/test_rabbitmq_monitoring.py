@@ -1,0 +1,126 @@
+"""The series and lists that monitoring tools expect of RabbitMQ."""
+import socket
+import subprocess
+import urllib.error
+import urllib.parse
+
+import pytest
+
+from scraping import scrape_port, total
+from single import BINARY, Node
+from waiting import wait_for
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    """A node with one client, which has published three messages and acknowledged one."""
+    node = Node(tmp_path_factory.mktemp("node"), "prometheus.return_per_object_metrics=true")
+    try:
+        channel = node.connect().channel()
+        channel.confirm_delivery()
+        for name in ("orders.eu", "orders-eu", "mail"):
+            channel.queue_declare(name, durable=True)
+        channel.queue_bind("mail", "amq.topic")
+        for _ in range(3):
+            channel.basic_publish("", "orders.eu", b"order")
+        channel.basic_ack(channel.basic_get("orders.eu")[0].delivery_tag)
+        yield node
+    finally:
+        node.stop()
+
+
+def detailed(node, query):
+    return scrape_port(node.http, f"metrics/detailed?{query}")[0]
+
+
+def test_the_key_selects_series_per_object(node):
+    wait_for(lambda: total(scrape_port(node.http)[0], "rabbitmq_queue_messages", queue="orders.eu") == 2)
+
+
+@pytest.mark.parametrize("value, names", [
+    ("%5Eorders", {"orders.eu", "orders-eu"}), ("orders.eu", {"orders.eu"}), ("(", set())])
+def test_a_queue_is_selected_by_name_or_pattern(node, value, names):
+    samples = detailed(node, f"family=queue_coarse_metrics&queue={value}")
+    assert {dict(labels).get("queue") for _, labels in samples} - {None} == names
+
+
+FAMILIES = {
+    "queue_delivery_metrics": ("detailed_queue_messages_acked_total", 1),
+    "queue_exchange_metrics": ("detailed_queue_exchange_messages_published_total", 3),
+    "channel_queue_exchange_metrics": ("detailed_queue_messages_published_total", 3),
+    "channel_exchange_metrics": ("detailed_channel_messages_confirmed_total", 3),
+    "channel_queue_metrics": ("detailed_channel_get_ack_total", 1),
+    "channel_metrics": ("detailed_channel_messages_unacked", 0),
+    "connection_metrics": ("detailed_connection_channels", 1),
+    "connection_coarse_metrics": ("detailed_connection_incoming_bytes_total", None),
+    "connection_churn_metrics": ("detailed_queues_created_total", 3),
+    "node_coarse_metrics": ("detailed_process_open_fds", None),
+    "node_metrics": ("detailed_resident_memory_limit_bytes", None),
+    "node_persister_metrics": ("detailed_io_sync_ops_total", None),
+    "auth_attempt_metrics": ("detailed_auth_attempts_total", None),
+    "vhost_status": ("cluster_vhost_status", 1),
+    "exchange_names": ("cluster_exchange_name", None),
+    "exchange_bindings": ("cluster_exchange_bindings", 1),
+}
+
+
+@pytest.mark.parametrize("family", FAMILIES)
+def test_a_family_has_its_series(node, family):
+    series, expected = FAMILIES[family]
+
+    def is_served(*families):
+        samples = detailed(node, "&".join(f"family={each}" for each in families))
+        values = [value for (name, _), value in samples.items() if name == f"rabbitmq_{series}"]
+        return values and (sum(values) > 0 if expected is None else sum(values) == expected)
+
+    wait_for(lambda: is_served(family))
+    assert is_served(*FAMILIES, "queue_metrics", "queue_consumer_count")
+
+
+def test_a_missing_family_is_refused_or_logged(node):
+    with pytest.raises(urllib.error.HTTPError) as refusal:
+        detailed(node, "family=exchange_metrics")
+    assert refusal.value.code == 400 and b"queue_metrics" in refusal.value.read()
+    assert detailed(node, "family=exchange_metrics&family=other_metrics&family=node_metrics")
+    wait_for(lambda: "other_metrics" in node.text())
+    assert node.text().count("exchange_metrics") == 1
+
+
+def test_queues_are_listed_by_the_user_who_declared_them(node):
+    assert {queue["name"] for queue in node.get("users/guest/queues")[1]} == {"mail", "orders-eu", "orders.eu"}
+    assert node.get("users/other/queues")[1] == []
+
+
+def test_only_the_command_changes_a_protected_user(node):
+    assert node.put("users/monitor", {"password": "secret", "tags": "monitoring,protected"})[0] == 201
+    assert node.put("users/monitor", {"password": "other", "tags": ""})[0] == 400
+    assert node.ask("DELETE", "users/monitor")[0] == 400
+    node.ask("POST", "users/bulk-delete", {"users": ["monitor"]})
+    assert "protected" in node.get("users/monitor")[1]["tags"]
+    subprocess.run([BINARY, "user", "delete", "monitor", f"--node=http://127.0.0.1:{node.http}"], check=True)
+    assert node.get("users/monitor")[0] == 404
+
+
+def test_patterns_that_backtrack_are_refused(tmp_path):
+    node = Node(tmp_path)
+    try:
+        for number in range(20):
+            node.put(f"queues/%2F/{'a' * 250}{number}", {"durable": True})
+        patterns = [("queue", ".?" * 13 + f"[xyz{number}][xyz]") for number in range(16)]
+        with pytest.raises(urllib.error.HTTPError, match="400"):
+            detailed(node, urllib.parse.urlencode([("family", "queue_metrics"), *patterns]))
+    finally:
+        node.stop()
+
+
+def test_a_blocked_publisher_leaves_the_lists_with_its_socket(tmp_path):
+    node = Node(tmp_path, "disk_free_limit.absolute=1PB")
+    try:
+        connection = node.connect()
+        connection.channel().basic_publish("", "orders", b"order")
+        wait_for(lambda: [each["state"] for each in node.get("connections")[1]] == ["blocked"])
+        connection._impl._transport._sock.shutdown(socket.SHUT_RDWR)
+        wait_for(lambda: node.get("connections")[1] == node.get("channels")[1] == [])
+        assert total(scrape_port(node.http)[0], "rabbitmq_connections") == 0
+    finally:
+        node.stop()
