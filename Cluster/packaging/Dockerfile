@@ -31,9 +31,10 @@ RUN groupadd --system --non-unique --gid 999 rabbitmq \
     && useradd --system --non-unique --uid 999 --gid 999 --home-dir /var/lib/rabbitmq rabbitmq \
     && install -d -o warren -g warren /etc/rabbitmq /etc/rabbitmq/conf.d /var/log/rabbitmq \
         /var/lib/rabbitmq /var/lib/rabbitmq/mnesia /bitnami/rabbitmq /bitnami/rabbitmq/mnesia \
-    && for tool in ctl -diagnostics -upgrade -queues -streams -plugins; do ln -s warren /usr/local/bin/rabbitmq$tool; done
+    && for tool in ctl -diagnostics -upgrade -queues -streams -plugins admin; do \
+        ln -s warren /usr/local/bin/rabbitmq$tool; done
 COPY Cluster/packaging/docker-entrypoint.sh Cluster/packaging/rabbitmq-server /usr/local/bin/
-ENV WARREN_RABBITMQ_DIR=/etc/rabbitmq
+ENV WARREN_RABBITMQ_DIR=/etc/rabbitmq RABBITMQ_LOG_BASE=/var/log/rabbitmq
 COPY --from=build /warren/warren /warren/warren-simulator* /usr/local/bin/
 COPY --from=build /warren/LICENCES /usr/share/doc/warren/copyright
 COPY Cluster/packaging/container.conf /etc/warren/warren.conf

@@ -36,9 +36,13 @@ rabbitmq_directory() (
     echo "${RABBITMQ_MNESIA_DIR:-${MNESIA_DIR:-${RABBITMQ_MNESIA_BASE:-$MNESIA_BASE}}}"
 )
 
-# RabbitMQ's image admits guest from other machines by a file that these mounts hide.
+# RabbitMQ's image admits guest from other machines by a file that these mounts hide. A mounted warren.conf is the
+# user's own decision.
 hides_guest_setting() {
-    cut -d' ' -f5 /proc/self/mountinfo | grep -qE '^/etc/rabbitmq(/conf\.d(/10-defaults\.conf)?)?$'
+    local mounts
+    mounts=$(cut -d' ' -f5 /proc/self/mountinfo)
+    grep -qE '^/etc/rabbitmq(/conf\.d(/10-defaults\.conf)?)?$' <<<"$mounts" &&
+        ! grep -qE '^/etc/warren(/warren\.conf)?$' <<<"$mounts"
 }
 
 # is_from_image LINE: whether this line of the image's configuration file is in effect.
@@ -76,18 +80,21 @@ use_volume() {
 [[ ${2:-} == server && ${1##*/} == warren ]] || exec "$@"
 volume=$(rabbitmq_directory)
 if [ -z "$volume" ] || ! is_in_volume "$volume"; then volume=$(rabbitmq_volume); fi
-[ -n "$volume" ] || hides_guest_setting || exec "$@"
+if hides_guest_setting; then export RABBITMQ_DEFAULTS_ARE_HIDDEN=true; fi
+[ -n "$volume" ] || exec "$@"
 
-settings=$("$1" config check "${@:3}" 2>&1 </dev/null) || { echo "$settings" >&2; exit 1; }
-if hides_guest_setting && is_from_image 'loopback_users.guest = false' &&
-    ! grep -q '^default_user = ' <<<"$settings"; then
-    say "warning: guest can log in from other machines. To prevent that, set loopback_users.guest = true."
-fi
-if [ -n "$volume" ]; then
-    if is_from_image 'data_dir = /var/lib/warren/data'; then
-        use_volume "$volume" /var/lib/warren/data
-    elif ! grep -q '^data_dir = ' <<<"$settings"; then
-        use_volume "$volume" /var/lib/warren
+if ! settings=$("$1" config check "${@:3}" 2>&1 </dev/null); then
+    # The check has not seen the data in the volume, with which a node starts despite errors in RabbitMQ's settings.
+    if ! has_files "$volume/warren" || [ -n "${WARREN_DATA_DIR:-}" ] ||
+        [[ ${*:3} != --config[=\ ]/etc/warren/warren.conf ]] ||
+        grep -RhsE '^\s*data_dir' /etc/warren /etc/rabbitmq | grep -qvx 'data_dir = /var/lib/warren/data'; then
+        echo "$settings" >&2
+        exit 1
     fi
+    use_volume "$volume" /var/lib/warren/data
+elif is_from_image 'data_dir = /var/lib/warren/data'; then
+    use_volume "$volume" /var/lib/warren/data
+elif ! grep -q '^data_dir = ' <<<"$settings"; then
+    use_volume "$volume" /var/lib/warren
 fi
 exec "$@"

@@ -1,15 +1,18 @@
 """Runs the container image. Tests/make-base-image makes its base."""
 import contextlib
+import json
 import os
 import pathlib
 import shlex
 import shutil
 import subprocess
+import sys
 import tempfile
 import urllib.request
 
 import pika
 import pytest
+import yaml
 
 import manual
 from containers import BASE, FILE_LIMIT, PROCESS_LIMIT, Podman, until
@@ -186,6 +189,28 @@ def test_messages_are_kept_in_a_volume_for_rabbitmq(podman, path):
     assert take_all() == [b"kept"]
 
 
+def test_a_node_with_data_in_that_volume_starts_without_its_seed(podman):
+    start(podman, "--volume=data:/bitnami")
+    publish(b"kept")
+    start(podman, "--volume=data:/bitnami", "--env=RABBITMQ_CLUSTER_NODE_NAME=rabbit@192.0.2.1")
+    assert take_all() == [b"kept"]
+
+
+@pytest.mark.parametrize("users", [["guest"], ["shop", "guest"]])
+def test_a_guest_from_definitions_stays_local_if_a_mount_hides_the_defaults(podman, tmp_path, users):
+    tmp_path.chmod(0o755)
+    (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/shop.json\n")
+    (tmp_path / "shop.json").write_text(json.dumps({
+        "vhosts": [{"name": "/"}], "users": [{"name": each, "password": each, "tags": ""} for each in users],
+        "permissions": [{"user": each, "vhost": "/", "configure": ".", "write": ".", "read": "."} for each in users]}))
+    options = [f"--volume={tmp_path}:/etc/rabbitmq", "--volume=data:/var/lib/warren"]
+    start(podman, *options)
+    with pytest.raises(pika.exceptions.ProbableAuthenticationError):
+        publish(b"from guest")
+    start(podman, *options, "--env=RABBITMQ_DEFAULT_USER=guest")
+    publish(b"from guest")
+
+
 def test_messages_are_kept_where_the_variable_of_rabbitmq_says(podman, tmp_path):
     os.chown(tmp_path, 999, 999)
     options = [f"--volume={tmp_path}:/data", "--env=RABBITMQ_MNESIA_BASE=/data/mnesia"]
@@ -207,7 +232,8 @@ def test_a_mounted_configuration_directory_names_the_volume(podman, tmp_path):
     (tmp_path / "etc/rabbitmq-env.conf").write_text("MNESIA_BASE=/data\n")
     start(podman, f"--volume={tmp_path}:/data", f"--volume={tmp_path}/etc:/etc/rabbitmq")
     assert list((tmp_path / "warren").iterdir())
-    assert "guest can log in from other machines" in podman.log("node")
+    with pytest.raises(pika.exceptions.ProbableAuthenticationError):
+        publish(b"from guest")
     # A shell's history in the home directory is not taken for data.
     podman("exec", "node", "touch", "/var/lib/warren/.bash_history")
     podman("restart", "node")
@@ -245,3 +271,88 @@ def test_a_directory_with_the_data_of_rabbitmq_is_reported_and_kept(podman, tmp_
     start(podman, volume)
     assert "contains RabbitMQ's data" in podman.log("node")
     assert (store / "0.rdq").read_text() == "messages"
+
+
+def official_service(host):
+    return {
+        "hostname": host, "environment": {"RABBITMQ_DEFAULT_VHOST": "${VHOST}"},
+        "volumes": [f"{host}:/var/lib/rabbitmq", "./cookie:/var/lib/rabbitmq/.erlang.cookie:ro",
+                    "./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf:ro"]}
+
+
+def bitnami_service(host):
+    variables = {"NODE_TYPE": "stats", "NODE_NAME": f"rabbit@{host}", "ERL_COOKIE": "s3cr3tc00ki3"}
+    if host != "one":
+        variables |= {"NODE_TYPE": "queue-disc", "CLUSTER_NODE_NAME": "rabbit@one"}
+    return {"environment": {f"RABBITMQ_{name}": value for name, value in variables.items()},
+            "volumes": [f"{host}:/bitnami/rabbitmq/mnesia"]}
+
+
+@pytest.mark.parametrize("service", [official_service, bitnami_service])
+def test_members_that_know_only_a_seed_stop_with_instructions_that_work(podman, tmp_path, service):
+    key, hosts = "cluster_formation.classic_config.nodes", ["one", "two", "three"]
+    (tmp_path / "cookie").write_text("SWQOKODSQALRPCLNMEQG")
+    (tmp_path / "rabbitmq.conf").write_text(f"{key}.1 = rabbit@one\nlog.file = rabbit.log\n")
+    services = {
+        host: service(host) | {"image": "warren", "container_name": host, "ports": [f"{5672 + index}:5672"]}
+        for index, host in enumerate(hosts)}
+    file = tmp_path / "compose.yaml"
+
+    def up():
+        file.write_text(yaml.safe_dump({"services": services, "volumes": dict.fromkeys(hosts)}))
+        podman.compose(file, "up", "--detach")
+
+    up()
+    podman.await_ready("one")
+    publish(b"before")
+    assert "0" not in podman("wait", "two", "three").stdout.split()
+    lines = [line for line in podman.log("two").splitlines() if line.startswith("    ")]
+    podman.compose(file, "down")
+
+    (tmp_path / "cluster.conf").write_text("\n".join([*lines, f"{key}.3 = rabbit@three"]))
+    for each in services.values():
+        each["volumes"].append("./cluster.conf:/etc/rabbitmq/conf.d/cluster.conf:ro")
+    up()
+    for host in hosts:
+        podman.await_ready(host)
+    publish(b"after", "127.0.0.1:5673")
+    assert "warren queue rebalance" in lines[-1]
+    podman("exec", "one", "warren", "queue", "rebalance")
+    until(lambda: [len(queue["online"]) for queue in json.loads(
+        podman("exec", "three", "warren", "queue", "list", "--format=json").stdout)] == [3])
+    podman("kill", "one")
+    assert take_all("127.0.0.1:5674") == [b"before", b"after"]
+
+
+def test_plugins_are_enabled_in_a_dockerfile_and_in_a_running_container(podman, tmp_path):
+    (tmp_path / "Dockerfile").write_text(
+        "FROM warren\nRUN rabbitmq-plugins enable --offline rabbitmq_management rabbitmq_mqtt\n")
+    podman("build", "--pull-never", "--format=docker", "--tag=derived", tmp_path)
+    podman("run", "--detach", "--name=node", "derived")
+    until(lambda: "Server startup complete" in podman.log("node"))
+    podman("exec", "node", "rabbitmq-diagnostics", "check_protocol_listener", "mqtt")
+    podman("exec", "node", "rabbitmq-plugins", "enable", "rabbitmq_stomp")
+    podman("exec", "node", "rabbitmq-diagnostics", "check_protocol_listener", "stomp")
+
+
+TESTCONTAINERS = """
+import pika
+from testcontainers.rabbitmq import RabbitMqContainer
+for options in [{}, {"port": 5673, "username": "shop", "password": "secret", "vhost": "eu"}]:
+    with RabbitMqContainer("localhost/warren", **options) as broker:
+        print(pika.BlockingConnection(broker.get_connection_params()).channel().queue_declare("orders").method.queue)
+"""
+
+
+def test_the_python_module_of_testcontainers(podman):
+    path = podman.directory / "api.sock"
+    variables = podman.environment | {
+        "DOCKER_HOST": f"unix://{path}", "TESTCONTAINERS_RYUK_DISABLED": "true",
+        "TESTCONTAINERS_HOST_OVERRIDE": "127.0.0.1", "TESTCONTAINERS_CONNECTION_MODE": "docker_host"}
+    with subprocess.Popen(["podman", "system", "service", "--time=0", f"unix://{path}"], env=variables) as service:
+        try:
+            until(path.exists)
+            output = subprocess.check_output([sys.executable, "-c", TESTCONTAINERS], env=variables, timeout=300)
+        finally:
+            service.terminate()
+    assert output.split() == [b"orders", b"orders"]

@@ -1,4 +1,5 @@
 """The commands of RabbitMQ that the container image offers for health checks and stop hooks."""
+import json
 import re
 import subprocess
 
@@ -29,6 +30,7 @@ class Container:
             (directory / f"rabbitmq{tool}").symlink_to(BINARY)
         self.node = None
         self.variables = CLEAN_ENVIRONMENT | {
+            "RABBITMQ_ENABLED_PLUGINS_FILE": str(directory / "enabled_plugins"),
             "PATH": str(directory), "WARREN_DATA_DIR": str(directory / "data"),
             "RABBITMQ_DEFAULT_USER": "shop", "RABBITMQ_DEFAULT_PASS": "-secret",
             "WARREN_LISTENERS_TCP_DEFAULT": str(free_port()), "WARREN_MANAGEMENT_TCP_PORT": str(free_port()),
@@ -85,12 +87,49 @@ def test_probes_report_the_faults_of_a_node_that_has_only_https(container, tmp_p
     assert container.expect(69, *ALARMS).count("alarms in effect") == 2
 
 
+def test_plugins_are_enabled_before_the_start(container, tmp_path):
+    container.expect(69, "rabbitmq-plugins is_enabled rabbitmq_mqtt")
+    container.expect(
+        0, "rabbitmq-plugins enable --offline rabbitmq_management",
+        "rabbitmq-plugins enable rabbitmq_mqtt rabbitmq_shovel", "rabbitmq-plugins --offline enable rabbitmq_stomp",
+        "rabbitmq-plugins disable rabbitmq_stomp")
+    assert (tmp_path / "enabled_plugins").read_text() == "[rabbitmq_management,rabbitmq_mqtt,rabbitmq_shovel].\n"
+    assert "rabbitmq_mqtt is enabled" in container.expect(0, "rabbitmq-plugins is_enabled rabbitmq_mqtt")
+
+
+def test_the_declarations_of_testcontainers(container):
+    container.start()
+    container.expect(0, *(f"rabbitmqadmin {line}" for line in [
+        "declare vhost name=eu tracing=false", "declare vhost_limit vhost=eu name=max-queues value=5",
+        "declare user name=ann password=1234 tags=",
+        "declare permission vhost=eu user=ann configure='.*' write= read=x",
+        "--vhost=eu declare exchange name=in type=topic auto_delete=false internal=false durable=true arguments={}",
+        """--vhost=eu declare queue name=7 auto_delete=false durable=true 'arguments={"x-message-ttl":900}'""",
+        "--vhost=eu declare binding source=in destination=7 routing_key=a.b destination_type=queue arguments={}",
+        """declare policy --vhost=eu name=p pattern=7 priority=1 apply-to=queues 'definition={"max-length":3}'""",
+        """declare operator_policy name=o pattern=x 'definition={"max-length":4}'"""]))
+    node = "--node=http://127.0.0.1:$WARREN_MANAGEMENT_TCP_PORT --user=shop --password=-secret"
+    found = json.loads(container.expect(0, f"{BINARY} definitions export {node}"))
+    assert [(each["vhost"], each["name"], each["arguments"]["x-message-ttl"]) for each in found["queues"]] == [
+        ("eu", "7", 900)]
+    assert [each["routing_key"] for each in found["bindings"]] == ["a.b"]
+    assert [each["definition"] for each in found["policies"]] == [{"max-length": 3}]
+    container.expect(1, "rabbitmqadmin declare binding source=missing destination=7")
+
+    # A restart would lose what is transient.
+    container.expect(0, "rabbitmqadmin declare queue name=passing auto_delete=true")
+    assert "when you restart" in container.expect(75, "rabbitmq-plugins enable rabbitmq_stomp")
+
+
 @pytest.mark.parametrize("line, advice", [
     ("rabbitmqctl add_user alice sesame", "'warren user add'"),
     ("rabbitmqctl -p shop list_queues name", "'warren queue list'"),
     ("rabbitmqctl status --formatter json", "'warren status'"),
     ("rabbitmq-queues rebalance all", "'warren queue rebalance'"),
-    ("rabbitmq-plugins enable --offline rabbitmq_mqtt", "enabled_plugins"),
+    ("rabbitmq-plugins directories", "enable, disable"),
+    ("rabbitmq-plugins enable --offline rabbitmq_sharding", "rabbitmq_sharding"),
+    ("rabbitmqadmin list queues", "Only 'declare'"),
+    ("rabbitmqadmin declare user password=sesame", "name= is missing"),
     ("rabbitmqctl eval ok.", "no direct equivalent"),
     ("rabbitmqctl", "Missing subcommand"),
     ("rabbitmqctl ping -t soon", "--timeout"),

@@ -34,7 +34,7 @@ struct Warren: AsyncParsableCommand {
 
     static func main() async {
         var status = ExitCode.success
-        let root: any ParsableCommand.Type = RabbitMQTool.isInvoked ? RabbitMQTool.self : Warren.self
+        let root: any ParsableCommand.Type = RabbitMQTool.isInvoked ? RabbitMQTool.command : Warren.self
         do {
             var command = try root.parseAsRoot()
             if choosesItsOwnCluster(command) { for name in ClientEnvironment.variables { unsetenv(name) } }

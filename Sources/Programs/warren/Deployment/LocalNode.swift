@@ -1,3 +1,5 @@
+import ArgumentParser
+import Foundation
 import Gateway
 import ManagementClient
 import Settings
@@ -5,27 +7,43 @@ import Settings
 /// The node on this machine, which probes and package scripts find through its own configuration.
 struct LocalNode {
     let configuration: ServerConfiguration
+    /// Whether a node would start with it.
+    let isValid: Bool
+    let plugins: Setting?
+    var login: (user: String, password: String)
     private let url: String
 
     /// Errors in the configuration are ignored, because an edited file must not fail the probes of a running node.
     init(_ sources: ConfigurationSources) {
-        configuration = sources.checked(readsDefinitions: false).configuration
+        let checked = sources.checked(readsDefinitions: false)
+        configuration = checked.configuration
+        isValid = checked.problems.isEmpty
+        plugins = checked.settings.last { $0.key == EnabledPlugins.fileName }
+        login = (configuration.firstUser.name, configuration.firstUser.password)
         var address = configuration.plainManagement ?? configuration.secureManagement ?? configuration.management
         if [ListenAddress.everywhere, "0.0.0.0"].contains(address.host) { address.host = "127.0.0.1" }
         url = "\(configuration.plainManagement == nil ? "https" : "http")://\(address)"
+    }
+
+    /// The node that the container image starts.
+    static func ofImage() throws -> LocalNode {
+        let file = "/etc/warren/warren.conf"
+        return LocalNode(
+            try ConfigurationSources.parse(FileManager.default.fileExists(atPath: file) ? ["--config", file] : []))
     }
 
     /// The options with which a `warren` command reaches the node as its default user.
     ///
     /// The certificate is not verified: it rarely names the listener's address, and the traffic stays on this machine.
     var commandOptions: [String] {
-        let user = configuration.firstUser
-        return ["--node=\(url)", "--insecure", "--user=\(user.name)", "--password=\(user.password)"]
+        ["--node=\(url)", "--insecure", "--user=\(login.user)", "--password=\(login.password)"]
     }
 
-    /// Returns a client for the routes that need no login.
-    func client(timeout: Duration) throws(ManagementFailure) -> ManagementClient {
+    /// - Parameter logsIn: false for the routes that need no login.
+    func client(timeout: Duration, logsIn: Bool = false) throws(ManagementFailure) -> ManagementClient {
         guard let address = NodeAddress(url) else { throw .unreachable(["\(url) is not a valid address"]) }
-        return ManagementClient(nodes: [address], user: "", password: "", trust: .anybody, silenceLimit: timeout)
+        return ManagementClient(
+            nodes: [address], user: logsIn ? login.user : "", password: logsIn ? login.password : "", trust: .anybody,
+            silenceLimit: timeout)
     }
 }

@@ -2,7 +2,7 @@
 enum RabbitMQEquivalents {
     static func advice(for subcommand: String, of tool: String) -> String {
         if tool == "rabbitmq-plugins" {
-            return "List the plugins in /etc/rabbitmq/enabled_plugins or in WARREN_ENABLED_PLUGINS instead."
+            return "It supports enable, disable, set, list and is_enabled, with the names of plugins."
         }
         if let command = commands[subcommand] { return "Use 'warren \(command)' instead." }
         return switch subcommand {

@@ -8,12 +8,15 @@ import Settings
 /// The container image links the tools' names to `warren`, which then runs this command instead of its own.
 struct RabbitMQTool: AsyncParsableCommand {
     private static let name = CommandLine.arguments.first?.split(separator: "/").last.map { String($0) } ?? ""
-    private static let configurationFile = "/etc/warren/warren.conf"
 
     /// Whether the process was started under the name of one of the tools.
     static var isInvoked: Bool {
-        ["ctl", "-diagnostics", "-upgrade", "-queues", "-streams", "-plugins"].contains { name == "rabbitmq" + $0 }
+        ["ctl", "-diagnostics", "-upgrade", "-queues", "-streams", "-plugins", "admin"].contains {
+            name == "rabbitmq" + $0
+        }
     }
+
+    static var command: any ParsableCommand.Type { name == "rabbitmqadmin" ? AdminTool.self : RabbitMQTool.self }
 
     static let configuration = CommandConfiguration(
         commandName: name, abstract: "Runs RabbitMQ's health checks and stop hooks on the Warren node of this machine.",
@@ -50,10 +53,11 @@ struct RabbitMQTool: AsyncParsableCommand {
 
     func run() async throws {
         guard let subcommand = words.first else { throw ValidationError("Missing subcommand.") }
-        let hasFile = FileManager.default.fileExists(atPath: Self.configurationFile)
-        let local = LocalNode(try ConfigurationSources.parse(hasFile ? ["--config", Self.configurationFile] : []))
+        let local = try LocalNode.ofImage()
         do {
-            if let probe = RabbitMQProbe(words) {
+            if Self.name == "rabbitmq-plugins", let tool = PluginsTool(words, on: local) {
+                try await tool.run()
+            } else if let probe = RabbitMQProbe(words) {
                 try await check(probe, on: local)
                 if !quiet { print(subcommand == "ping" ? "Ping succeeded" : "ok") }
             } else if words == ["cluster_status"] {
