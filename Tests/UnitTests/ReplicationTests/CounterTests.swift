@@ -41,8 +41,6 @@ extension Counter {
 private final class HostedCounter: HostedMachine {
     let replica: ReplicaHandle
     private(set) var counter = Counter.initial
-    /// The bytes of commands that each tick has applied.
-    private(set) var ticks = [0]
 
     init(_ replica: ReplicaHandle) { self.replica = replica }
 
@@ -51,12 +49,6 @@ private final class HostedCounter: HostedMachine {
     func apply(_ entry: Entry, now: Instant) {
         var effects: [Never] = []
         counter.apply(entry, into: &effects)
-        ticks[ticks.count - 1] += entry.header.headersLength
-    }
-
-    func flush() -> Bool {
-        ticks.append(0)
-        return false
     }
 
     func restore(_ state: any GroupState, at index: LogIndex) {
@@ -97,24 +89,6 @@ private final class CounterService: MachineService {
     }
 
     private func sums(_ nodes: ToyNodes) -> [UInt64?] { nodes.shards.map { counter(on: $0)?.counter.sum } }
-
-    @Test func aReplayOfLargeEntriesTakesSeveralTicks() throws {
-        var configuration = ShardConfiguration()
-        configuration.applyLimit = 32
-        let nodes = ToyNodes(configuration, services: [QueueService.self, CounterService.self])
-        nodes.found()
-        for shard in nodes.shards { try shard.create(group, founding, now: nodes.now) }
-        nodes.advance(milliseconds: 50)
-        nodes.cut(NodeID(3))
-        for _ in 0..<20 {
-            counter(on: nodes[1])?.replica.propose(batch(String(repeating: "\u{2}", count: 4_096)))
-            nodes.advance(milliseconds: 5)
-        }
-        nodes.heal(NodeID(3))
-        nodes.advance(milliseconds: 600)
-        let ticks = try #require(counter(on: nodes[3])).ticks
-        #expect(ticks.reduce(0, +) == 20 * 4_096 && ticks.max() == 2 * 4_096)
-    }
 
     @Test(arguments: [0, 1 << 20])
     func aCounterIsReplicatedSnapshottedAndRecovered(inlineStateLimit: Int) throws {

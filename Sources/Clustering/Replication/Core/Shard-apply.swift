@@ -136,9 +136,7 @@ extension Shard {
                 entryLoader.read(replica, from: index, for: .apply)
                 break
             }
-            // The work is in the commands, of which one entry can have tens of thousands.
-            let cost = replica.group == .topology ? 1 : max(entry.header.headersLength / 256, 1)
-            budget -= min(cost, budget)
+            budget -= 1
             apply(entry, to: replica)
         }
         if replica.applied == replica.raft.commit { replica.readBuffers[.apply] = nil }

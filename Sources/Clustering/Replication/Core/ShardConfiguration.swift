@@ -17,8 +17,7 @@ package struct ShardConfiguration: Sendable {
     package var entriesInFlightLimit = 4
     /// Bytes that one tick sends to one peer, or to the clients of one event loop; the last message may exceed it.
     package var tickBytesLimit = 8 << 20
-    /// The most entries that one tick applies, so that a long replay does not hold the loop. An entry counts once for
-    /// every 256 bytes of its commands, without their bodies.
+    /// The most entries that one tick applies, so that a long replay does not hold the loop.
     package var applyLimit = 2_048
     /// Staggers elections. A leader ranks its followers, and if it fails, follower k waits k times this to campaign.
     package var rankStep = Interval.milliseconds(15)

@@ -45,7 +45,14 @@ package final class ReplicationNode {
     private var isRestarting = false
     private var majorities = MajorityWatch()
     private var writeFailures = WriteFailureLog()
-    private var isFlushScheduled = false
+    private var nextFlush = NextFlush.unplanned
+
+    private enum NextFlush {
+        case unplanned, scheduled
+        /// The break after a very long tick, which a finished disk read must not cut short.
+        case afterBreak
+    }
+
     private var isFlushing = false
     private var needsFlush = false
     private let timer: ShardTimer
@@ -95,14 +102,14 @@ package final class ReplicationNode {
     /// Schedules a flush, which ends the tick, after the events that are already pending on the loop.
     package func setNeedsFlush() {
         needsFlush = true
-        guard !isFlushScheduled, !isFlushing else { return }
-        isFlushScheduled = true
+        guard nextFlush == .unplanned, !isFlushing else { return }
+        nextFlush = .scheduled
         let unsafe = UncheckedReference(self)
         eventLoop.execute { unsafe.value.scheduledFlush() }
     }
 
     private func scheduledFlush() {
-        isFlushScheduled = false
+        nextFlush = .unplanned
         flush()
     }
 
@@ -111,6 +118,7 @@ package final class ReplicationNode {
 
     func flush() {
         isFlushing = true
+        if nextFlush == .afterBreak { nextFlush = .unplanned }
         let began = Instant.now
         for pass in 0..<ReplicationNode.passLimit {
             needsFlush = false
@@ -131,9 +139,14 @@ package final class ReplicationNode {
         isFlushing = false
         publishDigests()
         var deadline = shard.nextDeadline
-        if needsFlush || shard.hasPostponedWork {
-            // The event loop reads no socket while a task is due, so a long tick continues after a short break.
-            if Instant.now - began < .milliseconds(3) { setNeedsFlush() } else { deadline = .now + .microseconds(100) }
+        // The event loop reads no socket while a task is due, so a long tick is followed by a short break.
+        let length = Instant.now - began
+        if length > .milliseconds(20) && nextFlush == .unplanned {
+            nextFlush = .afterBreak
+            timer.clear()
+            deadline = .now + .milliseconds(2)
+        } else if needsFlush || shard.hasPostponedWork {
+            if length < .milliseconds(3) { setNeedsFlush() } else { deadline = .now + .microseconds(100) }
         }
         timer.fire(by: deadline) { [self] in
             shard.tick(now: .now)
@@ -174,7 +187,7 @@ package final class ReplicationNode {
     func logCompleted(_ completions: [LogCompletion]) {
         shard.histories.noteDurable(frame: io.writer.lastFrame)
         shard.logCompleted(completions, now: .now)
-        if isFlushScheduled { return }
+        if nextFlush != .unplanned { return }
         flush()
     }
 

@@ -45,6 +45,7 @@ final class ShardTimer {
     private let eventLoop: any EventLoop
     private var timer: Scheduled<Void>?
     private var deadline = Instant.distantFuture
+    private var isCancelled = false
 
     init(on eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
@@ -60,5 +61,11 @@ final class ShardTimer {
         }
     }
 
-    func cancel() { timer?.cancel() }
+    /// Lets the next `fire` replace an earlier time.
+    func clear() { if !isCancelled { deadline = .distantFuture } }
+
+    func cancel() {
+        isCancelled = true
+        timer?.cancel()
+    }
 }
