@@ -410,12 +410,10 @@ def test_terms_that_ask_for_a_cluster_stop_a_first_start(check, terms):
     assert check({"etc/advanced.config": terms})[0] is None
 
 
-@pytest.mark.parametrize("name, text", [
-    ("rabbitmq.conf", f"{NODES}0 = {SEED}\n{NODES}1 = {MEMBER}"),
-    ("rabbitmq.conf", f"{NODES}first = {SEED}\n{NODES}other = {MEMBER}")])
-def test_a_list_of_all_nodes_and_a_cookie_file_describe_a_cluster(check, monkeypatch, tmp_path, name, text):
+def test_a_list_from_0_and_a_cookie_file_describe_a_cluster(check, monkeypatch, tmp_path):
+    text = f"{NODES}0 = {SEED}\n{NODES}1 = {MEMBER}"
     monkeypatch.setenv("HOME", str(tmp_path))
-    settings, _ = check({f"etc/{name}": text, ".erlang.cookie": "s3cret\n"}, NODENAME=MEMBER)
+    settings, _ = check({"etc/rabbitmq.conf": text, ".erlang.cookie": "s3cret\n"}, NODENAME=MEMBER)
     assert [settings[f"{NODES}1"], settings[f"{NODES}2"]] == [SEED, MEMBER] and "cluster.secret" in settings
 
 
@@ -434,6 +432,8 @@ def test_ordinary_files_and_variables_are_accepted(check, tmp_path):
         "etc/rabbitmq-env.conf": "NODENAME=rabbit@$(hostname --ip-address)"}
     settings, _ = check(files, LOG_BASE=tmp_path, DEFAULT_VHOST="", DEFAULT_USER="", NODENAME="", CLUSTER_NODE_NAME="")
     assert settings["log.dir"] == str(tmp_path) and not {"default_vhost", "default_user"} & set(settings)
+    settings, complaints = check(files, LOG_BASE=tmp_path / "missing")
+    assert settings and "not writable" in complaints
 
 
 @pytest.fixture

@@ -168,22 +168,15 @@ package struct SettingsLoader {
         }
     }
 
-    /// RabbitMQ takes any label after `nodes.`. Numbers from 0 rise by one, and words are numbered as they appear.
+    /// RabbitMQ takes a list from 0, whose numbers therefore rise by one.
     private mutating func renumberNodes() {
         let prefix = ServerConfiguration.nodePrefix
         // RabbitMQ's files must not change the numbers in Warren's own.
         guard Set(merged.settings.filter { $0.key.hasPrefix(prefix) }.map(merged.isOwn)).count == 1 else { return }
-        var labels: [Substring] = []
-        for label in merged.base.filter({ $0.key.hasPrefix(prefix) }).map({ $0.key.dropFirst(prefix.count) })
-        where !labels.contains(label) {
-            labels.append(label)
-        }
-        let numbers = labels.compactMap { UInt16($0) }
-        // A word among numbers is more likely a mistake, which must not give a node another's number.
-        guard numbers.isEmpty || numbers.count == labels.count && numbers.contains(0) else { return }
+        guard merged.base.contains(where: { $0.key == prefix + "0" }) else { return }
         for (index, setting) in merged.base.enumerated() where setting.key.hasPrefix(prefix) {
-            guard let position = labels.firstIndex(of: setting.key.dropFirst(prefix.count)) else { continue }
-            merged.base[index].key = "\(prefix)\((numbers.isEmpty ? position : Int(numbers[position])) + 1)"
+            guard let number = UInt16(setting.key.dropFirst(prefix.count)) else { continue }
+            merged.base[index].key = "\(prefix)\(Int(number) + 1)"
         }
     }
 

@@ -56,6 +56,13 @@ struct ConfigurationSources: ParsableArguments {
         func check(_ settings: [Setting]) -> CheckedConfiguration {
             CheckedConfiguration(settings, variables: variables, on: .this) { configuration, known in
                 configuration.warnings += merged.warnings
+                if let base = configuration.log.directory,
+                    settings.last(where: { $0.key == "log.dir" })?.origin == "RABBITMQ_LOG_BASE",
+                    access(base, W_OK) != 0
+                {
+                    configuration.warnings.append("RABBITMQ_LOG_BASE has no effect, because \(base) is not writable")
+                    configuration.log.directory = nil
+                }
                 // A service has a directory for its logs. Without one, a log file is in the working directory.
                 configuration.log.directory = configuration.log.directory ?? variables["LOGS_DIRECTORY"]
                 configuration.closeListenersWithoutCertificates()
