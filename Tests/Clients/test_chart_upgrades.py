@@ -24,8 +24,7 @@ def api(tmp_path_factory):
 @pytest.fixture(scope="module")
 def released(tmp_path_factory):
     archive = subprocess.run(["git", "archive", RELEASED], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode != 0:
-        pytest.skip("needs the repository's history")
+    assert archive.returncode == 0, "needs the repository's history"
     directory = tmp_path_factory.mktemp("released")
     subprocess.run(["tar", "-xC", directory], input=archive.stdout, check=True)
     return directory
