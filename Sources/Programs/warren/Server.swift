@@ -88,7 +88,7 @@ struct Server: Service {
         }
         let loop = group.next()
         let (ends, end) = AsyncStream.makeStream(of: NodeExitReason.self)
-        // One element for the clients' listeners, and one for each of the management API.
+        // The stream gets one element when all client listeners are open, and one for each management listener.
         let (openings, opened) = AsyncStream.makeStream(of: Void.self)
         let node = try await loop.submit {
             NIOLoopBound(
@@ -166,7 +166,6 @@ struct Server: Service {
             try await definitions.load(
                 into: view, nodes: nodes, skipsKnown: configuration.definitions.skipsKnown,
                 skipsUnsupported: configuration.definitions.skipsUnsupported,
-
                 logger: logger)
         } catch {
             guard !Task.isCancelled && !Task.isShuttingDownGracefully else { return }
@@ -236,7 +235,6 @@ final class RunningNode {
             limit == .hiddenDefaults || isDefaultUser
         {
             defaults.user.tags.append(LoginOptions.loopbackTag)
-
         }
         var brokerConfiguration = configuration.broker
         // A node without an MQTT listener has publishers whose messages are for the MQTT clients of other nodes.

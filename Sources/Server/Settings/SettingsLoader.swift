@@ -148,7 +148,6 @@ package struct SettingsLoader {
     }
 
     private mutating func readMembership() {
-
         renumberNodes()
         merged.nodeName = environment.value(of: "NODE_NAME") ?? environment.value(of: "NODENAME")
         guard rabbitMQDirectory != nil else { return }

@@ -24,7 +24,7 @@ package struct MergedSettings {
     var ownOrigins: Set<String> = []
     var namedPeers: [NamedPeers] = []
 
-    /// The node's name in the sources that Warren does not take its own name from.
+    /// The name in `RABBITMQ_NODE_NAME` or `rabbitmq-env.conf`. It only tells whether this node is the seed.
     var nodeName: String?
     /// The cookie that Erlang's command line sets.
     var cookie: ImportedSetting?

@@ -60,7 +60,7 @@ package struct MembershipCheck {
         }
         let lines =
             nodes.enumerated().map { "\(ServerConfiguration.nodePrefix)\($0 + 1) = \($1)" } + [
-                "# One such line for each further node.",
+                "# Add one such line for each further node.",
                 "# The nodes share a secret: their Erlang cookie, or else cluster.secret.",
                 "# Unless the network is trusted, set cluster.ssl_options instead of the next line.",
                 "cluster.allow_unencrypted = true",

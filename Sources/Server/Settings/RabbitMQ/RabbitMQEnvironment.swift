@@ -48,7 +48,7 @@ struct RabbitMQEnvironment {
                 continue
             }
             let complaint = "\(path):\(index + 1): expected NAME=value, because Warren does not run a shell"
-            // A line counts by the variables that it names. Only some have values that can restrict access.
+            // The variables in a line decide whether it restricts access. Their values matter only for a few.
             let names = line.split { !$0.isLetter && !$0.isNumber && $0 != "_" }.map {
                 String($0.trimmingPrefix(RabbitMQEnvironment.prefix))
             }
