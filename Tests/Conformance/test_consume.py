@@ -111,7 +111,7 @@ def test_prefetch_of_nought_is_no_bound(channel, queue, publish):
     assert bodies(Consumer(channel, name).wait(50)) == numbers(50)
 
 
-@differs("a new prefetch count applies to existing consumers", rabbitmq=1, warren=3)
+@differs("a new prefetch count with `global` applies to existing consumers", rabbitmq=1, warren=3)
 def test_prefetch_raised_beside_a_consumer(channel, queue, publish, expected):
     name = queue()
     publish(name, *numbers(10))
