@@ -258,7 +258,11 @@ add(
                 "ManagementClient", "ManagementFormat", "Networking", "Primitives", "StreamLog", "StreamProtocol",
                 "Topology", nioCore, nioPosix,
             ], offMessagePath),
-        module("LocalCluster", ["CCrypto", "ManagementClient", "ManagementFormat", "Primitives"], offMessagePath),
+        module(
+            "LocalCluster", ["AMQP", "CCrypto", "ManagementClient", "ManagementFormat", "Primitives"], offMessagePath),
+        module(
+            "ChaosRun", ["Bench", "FaultProbes", "LocalCluster", "ManagementClient", "ManagementFormat", "Primitives"],
+            offMessagePath),
     ])
 
 add(
@@ -268,7 +272,8 @@ add(
         .executableTarget(
             name: "warren",
             dependencies: [
-                "AMQP10Server", "AMQPClient", "AMQPServer", "Authentication", "Bench", "CPlatform", "Discovery",
+                "AMQP10Server", "AMQPClient", "AMQPServer", "Authentication", "Bench", "CPlatform", "ChaosRun",
+                "Discovery",
                 "FaultProbes", "Gateway", "GatewayHost", "Links", "LocalCluster", "LogStore", "MQTTHost", "MQTTServer",
                 "MQTTStore", "Management", "ManagementClient", "ManagementFormat", "Migration", "NodeRuntime",
                 "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer", "Settings",
@@ -333,7 +338,7 @@ add(
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("HistoryTests", ["History", "Primitives"]),
         tests("LinksTests", ["AMQP", "AMQP10", "Links", "Networking", "Primitives", "Topology"]),
-        tests("LocalClusterTests", ["FaultProbes", "LocalCluster", "Primitives"]),
+        tests("LocalClusterTests", ["AMQP", "ChaosRun", "FaultProbes", "LocalCluster", "Primitives"]),
         tests("LogStoreTests", ["LogStore", "Primitives", "TestSeeds"], hottest),
         tests(
             "ManagementTests",

@@ -27,7 +27,7 @@ package struct FaultList: Sendable {
         return meanings
     }()
 
-    private let names: [String]
+    package let names: [String]
 
     package init(_ text: String) {
         names = text.lowercased().split { $0 == "," || $0.isWhitespace }.map { $0.replacing("_", with: "-") }
@@ -50,10 +50,15 @@ package struct FaultList: Sendable {
 
     /// A kind that is named twice is injected twice as often.
     ///
+    /// - Parameter others: the command's further faults, for the error message.
     /// - Throws: `invalidOption`.
-    package func stormKinds(among offered: [StormFaultKind]) throws(BenchError) -> [StormFaultKind] {
+    package func stormKinds(among offered: [StormFaultKind], besides others: [String] = []) throws(BenchError)
+        -> [StormFaultKind]
+    {
         guard !isAll else { return offered }
-        return try resolve(among: offered.map(\.rawValue) + ["partition"]) { $0.storm.filter(offered.contains) }
+        return try resolve(among: offered.map(\.rawValue) + ["partition"] + others) {
+            $0.storm.filter(offered.contains)
+        }
     }
 
     private func resolve<Fault>(among offered: [String], _ pick: (Meaning) -> [Fault]) throws(BenchError) -> [Fault] {

@@ -40,7 +40,8 @@ enum Arrows {
             "StreamProtocol",
         ],
         "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "MQTT"],
-        "LocalCluster": ["CCrypto", "ManagementClient", "ManagementFormat", "Primitives"],
+        "ChaosRun": ["Bench", "FaultProbes", "LocalCluster", "ManagementClient", "ManagementFormat", "Primitives"],
+        "LocalCluster": ["AMQP", "CCrypto", "ManagementClient", "ManagementFormat", "Primitives"],
     ]
 
     /// Imports that the layers allow, but that would tie consensus to one state machine, or a state machine to its
@@ -96,6 +97,7 @@ enum Arrows {
         "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
         "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],
         "FaultProbes": ["NIOCore", "NIOPosix", "Glibc", "Musl"],
+        "ChaosRun": ["Foundation"],
         "LocalCluster": ["Foundation", "Glibc", "Synchronization"],
         "warren": [
             "ArgumentParser", "Foundation", "Logging", "NIOCore", "NIOPosix", "ServiceLifecycle", "UnixSignals",

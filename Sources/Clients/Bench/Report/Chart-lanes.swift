@@ -42,6 +42,30 @@ extension Chart {
         }
     }
 
+    /// A chart with one lane of bands for each participant, on an axis that starts at 0.
+    package static func spans(
+        _ caption: String, _ lanes: [(name: String, bands: [Band])], until end: Double, x label: String
+    ) -> Chart {
+        Chart(caption, width: wide) { chart in
+            let right = Double(chart.width)
+            let x = Axis(0, end, from: 12, to: right - 12, roundsUp: false)
+            var y = chart.legend(lanes.flatMap(\.bands).map { ($0.name, $0.colour, 1) }) + 6
+            for lane in lanes {
+                chart.text(chart.wrap(lane.name, within: right - 24).first ?? "", x: 12, y: y + 14)
+                for band in lane.bands {
+                    let width = max(2, x.position(band.to) - x.position(band.from))
+                    chart.box(
+                        x: x.position(band.from), y: y + 19, width: width, height: 12, band.colour, title: band.detail)
+                }
+                y += 37
+                chart.rule(x1: 0, y1: y, x2: right, y2: y)
+            }
+            chart.draw(ticks: x.ticks, below: y)
+            chart.text(label, x: right / 2, y: y + 35, anchor: "middle")
+            chart.height = Int(y) + 40
+        }
+    }
+
     /// - Returns: the lane's lower edge.
     private mutating func draw(_ lane: Lane, x axis: BrokenAxis, top: Double) -> Double {
         rule(x1: 0, y1: top, x2: Double(width), y2: top, colour: Colour.grey.rawValue)

@@ -33,7 +33,7 @@ package struct RunEnvironment: Sendable {
     }
 
     /// Joins the arguments as a shell would need them, with every password replaced by `***`.
-    private static func commandLine(_ arguments: [String]) -> String {
+    package static func commandLine(_ arguments: [String]) -> String {
         var words: [String] = []
         for (previous, argument) in zip([""] + arguments, arguments) {
             var word = previous == "--password" ? "***" : URI.hidingPasswords(in: argument)

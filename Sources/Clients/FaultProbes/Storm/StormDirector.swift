@@ -2,9 +2,14 @@ import Bench
 import Primitives
 
 /// Injects a storm's faults by running commands, and restarts the nodes that have exited.
-struct StormDirector: Sendable {
+package struct StormDirector: Sendable {
     let commands: FaultCommands
     let nodes: Int
+
+    package init(commands: FaultCommands, nodes: Int) {
+        self.commands = commands
+        self.nodes = nodes
+    }
 
     /// Prepares the nodes before the measurement starts.
     ///
@@ -19,7 +24,7 @@ struct StormDirector: Sendable {
     }
 
     /// Injects and heals a fault. `wasMade` is false if it was skipped; `problem` is nil on success.
-    func play(_ fault: StormFault) async throws -> (wasMade: Bool, problem: String?) {
+    package func play(_ fault: StormFault) async throws -> (wasMade: Bool, problem: String?) {
         for step in fault.steps(nodes: nodes) {
             switch step {
             case .rest(let time): try await pause(seconds: time.inSeconds)
@@ -50,7 +55,7 @@ struct StormDirector: Sendable {
     func endFaults() async throws -> String? { try await run(["Chaos/heal", "--quiet"]) }
 
     /// Ends all faults and brings all nodes back.
-    func heal() async throws -> [String] {
+    package func heal() async throws -> [String] {
         var problems: [String] = []
         if let why = try await endFaults() { problems.append(why) }
         // Start all nodes before waiting, because a node may need its peers to become ready.

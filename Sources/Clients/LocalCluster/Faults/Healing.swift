@@ -11,10 +11,10 @@ package struct Healing {
 
     /// - Returns: whether there was a fault.
     @discardableResult
-    package func endFaults() throws(LocalFailure) -> Bool {
+    package func endFaults(isQuiet: Bool = false) throws(LocalFailure) -> Bool {
         var hasHealed = false
         func say(_ line: String) {
-            Output.say(line)
+            if !isQuiet { Output.say(line) }
             hasHealed = true
         }
         for line in try HeldFault.endAll(in: cluster) { say(line) }
@@ -34,6 +34,7 @@ package struct Healing {
         if try relay.restartIfNeeded() { say("Restarted the relay.") }
         let relayRules = try relay.removeAll()
         if relayRules > 0 { say("Ended the network faults of the relay (removed \(relayRules)).") }
+        if try ClientRelayControl(cluster).heal() { say("Ended the faults of the clients' connections.") }
         for node in cluster.members {
             guard let process = node.process, process.isPaused else { continue }
             try node.send(SIGCONT)

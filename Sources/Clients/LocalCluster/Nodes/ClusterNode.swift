@@ -23,6 +23,10 @@ package struct ClusterNode: Sendable {
     package var data: String { directory + "/data" }
     /// Says that a command has stopped or killed the node, which decides whether healing restarts it.
     private var endFile: String { directory + "/ended" }
+    /// Says that a fault has killed the node, which tells that from a crash.
+    private var killFile: String { directory + "/killed" }
+    /// Says that the node was restarted after a crash.
+    private var crashFile: String { directory + "/crashed" }
     /// Says that the node is no longer a member, so that it is skipped even while the cluster is down.
     var removalFile: String { directory + "/removed" }
 
@@ -61,6 +65,24 @@ package struct ClusterNode: Sendable {
     /// Whether it has been started, and has not been asked to stop since.
     var shouldRun: Bool { Files.exists(directory + "/pid") && Files.text(endFile) != "stop\n" }
 
+    /// Whether it has been told to stop, which it may not have done yet.
+    var isEnding: Bool { Files.exists(endFile) }
+
+    private var hasCrashed: Bool {
+        guard Files.exists(directory + "/pid"), !isRemoved, !isEnding, !Files.exists(killFile) else { return false }
+        return !isRunning
+    }
+
+    /// Whether it has ever exited without a command or a fault that told it to.
+    package var hasEverCrashed: Bool {
+        var found = Files.exists(crashFile)
+        try? Files.exclusively(in: directory) { () throws(LocalFailure) in found = found || hasCrashed }
+        return found
+    }
+
+    /// A kill has to work on a full disk too.
+    func noteKill() { if isRunning { try? Files.write("", to: killFile) } }
+
     var hasRunSinceBoot: Bool {
         var uptime = timespec()
         clock_gettime(CLOCK_BOOTTIME, &uptime)
@@ -95,10 +117,14 @@ package struct ClusterNode: Sendable {
         try cluster.requireExecutable()
         try disk.mountWhileLocked()
         try reclaimFiles()
+        if hasCrashed { try Files.write("", to: crashFile) }
+        try Files.remove(killFile)
         try Files.remove(removalFile)
         try Files.remove(endFile)
         try awaitRelease()
-        let settings = try RelayControl(cluster).settings(forStarting: self) + SyncTime(cluster).settings
+        let settings =
+            try RelayControl(cluster).settings(forStarting: self) + SyncTime(cluster).settings
+            + ClientRelayControl(cluster).settings(forStarting: self)
         var server = Subprocess([cluster.executable, "server", "--config", configuration] + settings)
         server.environment = cluster.environmentOfNodes
         let id = try server.startDaemon(log: log)
@@ -150,7 +176,7 @@ package struct ClusterNode: Sendable {
 
     /// - Parameter isFault: healing then restarts the node even if all others are down too.
     package func kill(isFault: Bool) throws(LocalFailure) {
-        if !isFault { try Files.write("kill\n", to: endFile) }
+        if isFault { noteKill() } else { try Files.write("kill\n", to: endFile) }
         let id = processID
         try send(SIGKILL)
         Interruption.poll(for: nil) { id == nil || processID != id }
@@ -210,6 +236,7 @@ package struct ClusterNode: Sendable {
             }
             try Interruption.wait(.milliseconds(Instant.current - began < .seconds(1) ? 25 : 100))
         }
+        try ClientRelayControl(cluster).openPorts()
         return nil
     }
 }

@@ -24,10 +24,14 @@ package struct Reaper {
         _ = Subprocess.status(of: id, waits: true)
     }
 
-    package static func end(_ cluster: Cluster, keepsData: Bool) async throws(LocalFailure) {
+    /// - Parameter keepsLogs: leaves the directory with the nodes' logs and the clients' journal.
+    package static func end(_ cluster: Cluster, keepsData: Bool, keepsLogs: Bool = false) async throws(LocalFailure) {
         guard !keepsData else { return try await Shutdown(cluster).stop() }
-        try await Shutdown(cluster).delete()
-        try Files.remove(cluster.directory)
+        for node in cluster.configuredNodes where keepsLogs {
+            rename(node.log, "\(cluster.directory)/\(node.name).log")
+        }
+        _ = try await Shutdown(cluster).erase()
+        try Files.remove(keepsLogs ? cluster.temporaryMarker : cluster.directory)
     }
 
     /// The work of the process. It tries several times, because a command for a fault may still be at work.

@@ -15,6 +15,7 @@ package struct Shutdown {
         let nodes = cluster.configuredNodes
         try stop(nodes, with: SIGTERM)
         try RelayControl(cluster).stop()
+        try ClientRelayControl(cluster).stop()
         for node in nodes where node.disk.isInUse {
             if Privileges.askForRoot("a node's disk can be unmounted") {
                 try node.disk.mount()
@@ -50,6 +51,8 @@ package struct Shutdown {
             try Files.remove(node.directory)
         }
         try RelayControl(cluster).delete()
+        try ClientRelayControl(cluster).setMode(isOn: false)
+        try ClientRelayControl(cluster).stop()
         let switches = LoadSwitches(cluster)
         for file in [
             cluster.zoneCountFile, cluster.loadTotals, cluster.loadCheckpoint, switches.pauseFile, switches.viewerFile,

@@ -13,6 +13,8 @@ package struct Startup {
     package var extraFile: String?
     /// Nil leaves the relay as it is.
     package var relay: RelayMode?
+    /// Nil leaves the client relay as it is.
+    package var relaysClients: Bool?
     /// Deletes the existing cluster first.
     package var isFresh = false
 
@@ -76,6 +78,7 @@ package struct Startup {
             try configuration.checkExtra(from: extraFile, for: cluster.node(first), members: numbers)
         }
         if let relay { try RelayControl(cluster).setMode(relay) }
+        if let relaysClients { try ClientRelayControl(cluster).setMode(isOn: relaysClients) }
         try assignZones(in: cluster, configuration)
         former.subtract(try grow(cluster, to: target, configuration))
         if let extraFile {
@@ -218,6 +221,9 @@ extension Cluster {
         if let latency = RelayControl(self).mode.latency {
             let delay = latency > 0 ? ", which delays each message by \(latency) ms" : ""
             lines.append("The nodes talk through the relay\(delay).")
+        }
+        if ClientRelayControl(self).isOn {
+            lines.append("Clients connect through the client relay, which slows them down.")
         }
         return lines + ["The cluster is ready."]
     }

@@ -10,6 +10,7 @@ package struct Zone {
     /// Returns the step that kills the running nodes together and waits for their exit. Healing restarts them.
     package func armKill() -> () throws(LocalFailure) -> Void {
         let running = nodes.compactMap { node in node.process.map { (node: node, process: $0) } }
+        for node in nodes { node.noteKill() }
         return { () throws(LocalFailure) in
             for (node, process) in running { try process.send(SIGKILL, as: "node \(node.number)") }
             for (node, process) in running { Interruption.poll(for: nil) { node.processID != process.id } }

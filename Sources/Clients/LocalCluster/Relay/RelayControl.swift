@@ -88,16 +88,22 @@ package struct RelayControl {
         return ["--set", "\(RelayControl.setting)=\(cluster.ports[.behindRelay, node.number])"]
     }
 
-    /// Restarts the running nodes that do not follow the mode, one at a time.
+    /// Restarts the running nodes that do not follow the modes of both relays, one at a time.
     func restartNodesForMode(isQuiet: Bool = false) async throws(LocalFailure) {
         let isOn = mode != .off
-        let nodes = cluster.members.filter { $0.isRunning && hasPort(of: $0) != isOn }
+        let clients = ClientRelayControl(cluster)
+        let nodes = cluster.members.filter {
+            $0.isRunning && (hasPort(of: $0) != isOn || clients.hasPorts(of: $0) != clients.isOn)
+        }
         guard !nodes.isEmpty else { return }
         if let paused = cluster.members.first(where: { $0.process?.isPaused == true }) {
             throw .failed("the relay needs a restart of the nodes, but node \(paused.number) is paused")
         }
-        let purpose =
-            isOn ? "with the relay, which stays until \(Invocation.local("up --no-relay"))" : "without the relay"
+        var purpose = "\(clients.isOn ? "with" : "without") the client relay"
+        if nodes.contains(where: { hasPort(of: $0) != isOn }) {
+            purpose =
+                isOn ? "with the relay, which stays until \(Invocation.local("up --no-relay"))" : "without the relay"
+        }
         if !isQuiet { Output.warn("restarting the nodes one at a time \(purpose)") }
         let isWhole = cluster.members.count > 2 && cluster.members.allSatisfy(\.isRunning)
         for node in nodes {

@@ -1,9 +1,9 @@
 import Glibc
 import Primitives
 
-/// One connection between two nodes, of which the relay holds both ends.
+/// One connection to a node, from a peer or a client, of which a relay holds both ends.
 final class RelayedConnection {
-    /// One of the two nodes, and what it has sent.
+    /// One of the two parties, and what it has sent.
     private struct Side {
         /// Negative until the relay has connected to the node.
         var file: Int32 = -1
@@ -13,7 +13,7 @@ final class RelayedConnection {
         var isFull = false
     }
 
-    /// The node that has opened the connection, and then the other one.
+    /// The party that has opened the connection, and then the node.
     private var sides: [Side]
     private let targetPort: Int
     private(set) var isClosed = false
@@ -37,7 +37,7 @@ final class RelayedConnection {
     var interests: [pollfd] {
         sides.map { side in
             let events = Int16((side.sent.acceptsInput ? POLLIN : 0) | (side.isFull ? POLLOUT : 0))
-            return pollfd(fd: events == 0 ? -1 : side.file, events: events, revents: 0)
+            return pollfd(fd: events == 0 || isClosed ? -1 : side.file, events: events, revents: 0)
         }
     }
 
@@ -47,13 +47,34 @@ final class RelayedConnection {
             .compactMap { sides[$0].sent.nextDue }.min()
     }
 
+    /// The port from which the node sees the connection come.
+    var sourcePort: Int { LoopbackSocket.port(of: sides[1].file) }
+
+    func hasEnded(_ index: Int) -> Bool { sides[index].sent.hasEnded }
+
+    /// For a side whose socket may accept output again.
+    func resumeOutput(to index: Int) { sides[index].isFull = false }
+
+    /// Passes on bytes as if this side had sent them.
+    func insert(_ bytes: [UInt8], from index: Int, _ network: inout RelayNetwork) {
+        guard !bytes.isEmpty, !isClosed else { return }
+        sides[index].sent.append(.bytes(bytes[...]), due: network.arrival(of: sides[index].direction))
+        forward(&network)
+    }
+
     /// Reads from a side whose socket has an event.
-    func receive(from index: Int, into buffer: inout [UInt8], _ network: inout RelayNetwork) {
-        sides[index].isFull = false
+    ///
+    /// - Parameter filter: returns a copy of the bytes that are to be passed on.
+    func receive(
+        from index: Int, into buffer: inout [UInt8], _ network: inout RelayNetwork,
+        filter: (ArraySlice<UInt8>) -> ArraySlice<UInt8> = { Array($0)[...] }
+    ) {
+        resumeOutput(to: index)
         guard sides[index].sent.acceptsInput else { return }
         let count = recv(sides[index].file, &buffer, buffer.count, 0)
         guard count >= 0 else { return errno == EAGAIN || errno == EINTR ? () : fail(index, &network) }
-        let item = count == 0 ? DelayLine.Item.end : .bytes(Array(buffer[..<count])[...])
+        let item = count == 0 ? DelayLine.Item.end : .bytes(filter(buffer[..<count]))
+        guard item != .bytes([]) else { return }
         sides[index].sent.append(item, due: network.arrival(of: sides[index].direction))
     }
 

@@ -30,7 +30,7 @@ package enum LoopbackSocket {
     static func listen(host: Int, port: Int) -> Int32? {
         let file = make(blocks: false)
         set(SO_REUSEADDR, Int32(1), of: file)
-        guard bind(file, host: host, port: port), Glibc.listen(file, 128) == 0 else {
+        guard bind(file, host: host, port: port), Glibc.listen(file, SOMAXCONN) == 0 else {
             let code = errno
             close(file)
             errno = code
@@ -62,6 +62,15 @@ package enum LoopbackSocket {
         guard file >= 0 else { return nil }
         _ = fcntl(file, F_SETFL, O_NONBLOCK)
         return (file, Int(UInt32(bigEndian: address.sin_addr.s_addr) & 0xff))
+    }
+
+    static func port(of file: Int32) -> Int {
+        var address = sockaddr_in()
+        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
+        _ = withUnsafeMutableBytes(of: &address) {
+            getsockname(file, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), &length)
+        }
+        return Int(UInt16(bigEndian: address.sin_port))
     }
 
     static func set<Value: BitwiseCopyable>(_ option: Int32, _ value: Value, of file: Int32, level: Int32 = SOL_SOCKET)

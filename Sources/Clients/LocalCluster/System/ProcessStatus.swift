@@ -4,6 +4,7 @@ import Glibc
 struct ProcessStatus {
     let id: pid_t
     let isPaused: Bool
+    private let parent: pid_t?
     /// Tells it from later processes with the same ID.
     private let startTime: Substring
 
@@ -13,6 +14,7 @@ struct ProcessStatus {
         guard fields.count > 20, fields[1] != "Z", fields[1] != "X" else { return nil }
         self.id = id
         isPaused = fields[1] == "T"
+        parent = pid_t(fields[2])
         startTime = fields[20]
     }
 
@@ -26,6 +28,16 @@ struct ProcessStatus {
 
     /// The first thread exits before the others, which keep the process's sockets open until then.
     var hasThreads: Bool { ProcessStatus(identity: identity) != nil || Files.names(in: "/proc/\(id)/task").count > 1 }
+
+    /// This process and its descendants, parents first.
+    var family: [ProcessStatus] {
+        let all = Files.names(in: "/proc").compactMap { pid_t($0).flatMap { ProcessStatus($0) } }
+        let children = Dictionary(grouping: all, by: \.parent)
+        func family(of process: ProcessStatus) -> [ProcessStatus] {
+            [process] + children[process.id, default: []].flatMap(family)
+        }
+        return family(of: self)
+    }
 
     var identity: String { "\(id) \(startTime)" }
 

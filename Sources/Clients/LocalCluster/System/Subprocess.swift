@@ -1,4 +1,5 @@
 import Foundation
+import Primitives
 
 /// A program to run, without a shell.
 package struct Subprocess {
@@ -98,6 +99,15 @@ package struct Subprocess {
     }
 
     func run() throws(LocalFailure) -> PipedProcess.Result { try open().finish() }
+
+    /// Ends a child and its descendants with SIGTERM, and with SIGKILL if they are still there after five seconds.
+    package static func terminate(_ child: Int32) {
+        let family = ProcessStatus(child)?.family ?? []
+        var remaining: [ProcessStatus] { family.compactMap { ProcessStatus(identity: $0.identity) } }
+        for process in family { kill(process.id, SIGTERM) }
+        Interruption.poll(for: .seconds(5)) { remaining.isEmpty }
+        for process in remaining.flatMap(\.family) { kill(process.id, SIGKILL) }
+    }
 
     /// Returns the exit status of a child as a shell reports it, or nil if it is still running.
     package static func status(of child: Int32, waits: Bool) -> Int32? {

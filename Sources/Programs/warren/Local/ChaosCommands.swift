@@ -9,8 +9,8 @@ struct ChaosCommands: AsyncParsableCommand {
         subcommands: [
             KillLeader.self, KillNode.self, KillZone.self, PauseNode.self, PartitionCommand.self, DelayCommand.self,
             SlowDiskCommand.self, FillDiskCommand.self, CutPowerCommand.self, CorruptCommand.self, Heal.self,
-            ChaosRunCommand.self,
-            PrepareFaultCommand.self, HoldFaultCommand.self,
+            ResetCommand.self, LoseConfirmsCommand.self, LoseAcksCommand.self, SilenceCommand.self, BlockCommand.self,
+            ChaosRunCommand.self, PrepareFaultCommand.self, HoldFaultCommand.self,
         ])
 
     struct KillLeader: LocalSubcommand {
@@ -31,7 +31,8 @@ struct ChaosCommands: AsyncParsableCommand {
     }
 
     struct KillNode: LocalSubcommand {
-        static let configuration = CommandConfiguration(abstract: "Kills a node with SIGKILL.")
+        static let configuration = CommandConfiguration(
+            abstract: "Kills a node with SIGKILL. It stays down until you heal it.")
 
         @Argument(help: "The node's number, or 'random'.")
         var node: String

@@ -1,15 +1,20 @@
 import ArgumentParser
 import Bench
+import ChaosRun
 import FaultProbes
 import Foundation
 import LocalCluster
+import ManagementFormat
+import Primitives
 
 struct ChaosRunCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "run", abstract: "Runs your own command against a new cluster, and injects faults meanwhile.",
+        commandName: "run",
+        abstract: "Runs your own command against a new cluster with faults, and reviews its clients.",
         discussion: """
             The cluster uses free ports and a temporary directory, and is deleted when the command ends. Faults come \
-            one at a time, and all nodes are ready again before the next. The exit status is that of the command.
+            one at a time, and all nodes are ready again before the next. The exit status is that of the command, \
+            unless --strict, --min-faults or --timeout fails the run. A failed run keeps the nodes' logs.
 
             The command finds the nodes in these variables, whose lists are separated by commas:
               AMQP_URL          the first node, with the login
@@ -19,20 +24,21 @@ struct ChaosRunCommand: AsyncParsableCommand {
             It can also run 'warren' commands, which then address this cluster.
             """)
 
-    private static let defaultFaults: [StormFaultKind] = [.kill, .stop, .pause, .cutNode, .cutPair, .cutOneWay]
-
     @Option(
         name: [.customLong("faults"), .customLong("fault")],
         help: ArgumentHelp(
             """
-            Faults to inject (default: \(defaultFaults.map(\.rawValue).joined(separator: ", "))), or 'none'. The \
+            Faults to inject (default: \(RunFaultKind.defaults.map(\.name).joined(separator: ", "))), or 'none'. The \
             others are kill-all, ring and corrupt, and for root fill-disk, slow-disk, stall-disk, power and power-all. \
-            'partition' stands for the three cuts.
+            'partition' stands for the three cuts, and 'all' for the faults from 'kill' on.
             """, valueName: "kind[,kind…]"))
     var faults: FaultList?
 
     @Option(help: "Seed that determines the sequence of faults. (default: random)")
     var seed: UInt64?
+
+    @Flag(help: "Strike the nodes that have clients even with --faults and --seed, which otherwise fix the nodes.")
+    var aim = false
 
     @Option(help: "Number of nodes, from 3 to 31.")
     var nodes = 3
@@ -40,7 +46,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
     @Option(
         help: ArgumentHelp("Time without a fault before each one. (default: 2.0)", valueName: "seconds"),
         transform: DurationArgument.seconds)
-    var calm = 2.0
+    var calm: Double?
 
     @Option(
         help: ArgumentHelp("Delay everything between two nodes in each direction.", valueName: "milliseconds"),
@@ -56,17 +62,32 @@ struct ChaosRunCommand: AsyncParsableCommand {
     @Flag(help: "Keep the nodes' data and logs afterwards, and print where they are.")
     var keep = false
 
+    @Option(help: ArgumentHelp("End the command after this time, review it, and exit with 124.", valueName: "seconds"))
+    var timeout: Seconds?
+
+    @Option(help: ArgumentHelp("Exit with 1 if fewer faults than this hit a client.", valueName: "number"))
+    var minFaults: Int?
+
+    @Flag(help: "Exit with 1 if the review has a finding, if no fault hit a client, or if a node crashed.")
+    var strict = false
+
+    @Option(help: ArgumentHelp("Write the faults and the review to this file as JSON.", valueName: "file"))
+    var json: String?
+
+    @OptionGroup var output: ReportOptions
+
     @Argument(parsing: .postTerminator, help: "The command and its arguments, after --.")
     var command: [String] = []
 
-    private func kinds() throws -> [StormFaultKind] {
-        guard let faults else { return ChaosRunCommand.defaultFaults }
+    private func kinds() throws -> [RunFaultKind] {
+        guard let faults else { return RunFaultKind.defaults }
         let offered = StormFaultKind.allCases.filter { $0 != .disconnect }
         guard !faults.isAll else {
             let hasRoot = Privileges.hasRoot
-            return offered.filter { (hasRoot || !$0.needsOwnDisk) && ($0 != .ring || (4...5).contains(nodes)) }
+            return offered.filter { (hasRoot || !$0.needsOwnDisk) && ($0 != .ring || (4...5).contains(nodes)) }.map(
+                RunFaultKind.node)
         }
-        return faults.isNone ? [] : try validating { try faults.stormKinds(among: offered) }
+        return faults.isNone ? [] : try validating { try RunFaultKind.named(in: faults, among: offered) }
     }
 
     func validate() throws {
@@ -74,62 +95,126 @@ struct ChaosRunCommand: AsyncParsableCommand {
         guard (3...Cluster.sizes.upperBound).contains(nodes) else {
             throw ValidationError("--nodes must be from 3 to 31.")
         }
-        guard (0...86_400).contains(calm) else { throw ValidationError("--calm must be from 0 to 86400 seconds.") }
+        guard (0...86_400).contains(calm ?? 0) else { throw ValidationError("--calm must be from 0 to 86400 seconds.") }
         guard latency ?? 0 <= 400 else { throw ValidationError("--latency must be from 0 to 400 milliseconds.") }
-        guard try !kinds().contains(.ring) || (4...5).contains(nodes) else {
+        guard minFaults ?? 0 >= 0 else { throw ValidationError("--min-faults must not be negative.") }
+        guard try !kinds().contains(.node(.ring)) || (4...5).contains(nodes) else {
             throw ValidationError("The fault 'ring' needs --nodes 4 or 5.")
         }
     }
 
     func run() async throws {
+        let environment = try output.begin(alsoWriting: [json])
         let status = try await reportingLocalFailures {
-            let kinds = try kinds()
-            if kinds.contains(where: \.needsOwnDisk) {
+            let nodeFaults = try kinds().compactMap(\.stormKind)
+            if nodeFaults.contains(where: \.needsOwnDisk) {
                 try Privileges.requireRoot("disks can be filled, frozen or cut off")
             }
             Interruption.trap()
             let cluster = try Cluster.temporary(nodes: nodes)
             cluster.exportForProbe()
             let reaper = try Reaper(of: cluster, keepsData: keep)
-            var result: Result<Int32, any Error>
-            do { result = .success(try await run(on: cluster, kinds)) } catch { result = .failure(error) }
+            let seed = seed ?? .random(in: 1..<1 << 32)
+            var result = Result<Int32, any Error>.success(127)
+            var hasFailed = false
+            do {
+                try await start(cluster, for: nodeFaults)
+                if let review = try await runCommand(on: cluster, seed: seed) {
+                    let status = try conclude(review, seed: seed, environment)
+                    hasFailed = status != 0 && review.outcome != .interrupted(status)
+                    result = .success(status)
+                }
+            } catch {
+                if case LocalFailure.notReady = error { hasFailed = true }
+                result = .failure(error)
+            }
             _ = Interruption.take()
-            try await Reaper.end(cluster, keepsData: keep)
+            try await Reaper.end(cluster, keepsData: keep, keepsLogs: hasFailed)
             reaper.dismiss()
-            if keep { Output.warn("the nodes' data and logs are in \(cluster.directory)") }
-            if !keep, case .failure(LocalFailure.notReady) = result { Output.warn("--keep would keep the nodes' logs") }
+            if keep || hasFailed {
+                Output.warn("the nodes' \(keep ? "data and " : "")logs are in \(cluster.directory)")
+            }
+            if hasFailed { Output.warn("to repeat this run: \(repetition(seed: seed))") }
             return try result.get()
         }
         guard status == 0 else { throw ExitCode(status) }
     }
 
-    private func run(on cluster: Cluster, _ kinds: [StormFaultKind]) async throws -> Int32 {
+    private func start(_ cluster: Cluster, for kinds: [StormFaultKind]) async throws {
         var startup = Startup()
         startup.size = nodes
         startup.extraFile = config
+        startup.relaysClients = true
         if relay || latency != nil || kinds.contains(where: \.isCut) && Partitioner(cluster).usesRelay {
             startup.relay = .on(latency: latency ?? 0)
         }
         _ = try await startup.run(on: cluster)
         for node in cluster.members where kinds.contains(where: \.needsOwnDisk) { try await node.disk.create() }
+    }
+
+    /// Whether a seed fixes the nodes too, as scripts with a list of faults of nodes rely on.
+    private var seedFixesNodes: Bool {
+        !aim && faults?.isNone == false && (try? kinds())?.allSatisfy { $0.stormKind != nil } == true
+    }
+
+    /// The options that repeat this run's faults.
+    private func options(seed: UInt64) -> [String] {
+        ["--seed", "\(seed)"] + (self.seed == nil && seedFixesNodes ? ["--aim"] : [])
+    }
+
+    private func repetition(seed: UInt64) -> String {
+        var words = ["warren"] + CommandLine.arguments.dropFirst()
+        if self.seed == nil, faults?.isNone != true, let end = words.firstIndex(of: "--") {
+            words.insert(contentsOf: options(seed: seed), at: end)
+        }
+        return RunEnvironment.commandLine(words)
+    }
+
+    /// - Returns: nil if the command cannot be started.
+    private func runCommand(on cluster: Cluster, seed: UInt64) async throws -> RunReview? {
+        let kinds = try kinds()
+        let watch = RunWatch(cluster)
         let child: pid_t
         do {
             child = try process(for: cluster).start(.foreground)
         } catch {
             Output.report(error)
-            return 127
+            return nil
         }
-        guard !kinds.isEmpty else { return try await wait(for: child) }
-        let seed = seed ?? .random(in: 1..<1 << 32)
-        Output.warn("\(nodes) nodes are ready at \(cluster.members[0].amqpURL); injecting faults with --seed \(seed)")
-        let sequence = FaultSequence(
-            commands: .executable(Invocation.executable), nodes: nodes, kinds: kinds, seed: seed, calmSeconds: calm)
-        let injection = Task { await sequence.run(report: Output.warn) }
-        let status = try await wait(for: child)
-        injection.cancel()
-        try HeldFault.endAll(in: cluster)
-        let count = await injection.value
-        Output.warn("the command exited with \(status) after \(count) fault\(count == 1 ? "" : "s") (--seed \(seed))")
+        var tasks = [Task { await watch.run() }]
+        if !kinds.isEmpty {
+            let options = options(seed: seed).joined(separator: " ")
+            Output.warn("\(nodes) nodes are ready at \(cluster.members[0].amqpURL); injecting faults with \(options)")
+            let sequence = FaultSequence(
+                FaultPlan(seed: seed, kinds: faults == nil ? nil : kinds, nodes: nodes), on: cluster, watch: watch,
+                calm: calm, aims: self.seed == nil || !seedFixesNodes)
+            tasks.append(Task { await sequence.run() })
+        }
+        let outcome = try await wait(for: child)
+        for task in tasks { task.cancel() }
+        let evidence = await watch.finish()
+        if outcome == .timedOut { Subprocess.terminate(child) }
+        for task in tasks { await task.value }
+        return RunReview(evidence, outcome: outcome)
+    }
+
+    /// Prints and writes the review, and returns the exit status.
+    private func conclude(_ review: RunReview, seed: UInt64, _ environment: RunEnvironment) throws -> Int32 {
+        let objections = review.objections(isStrict: strict, minimumFaults: minFaults)
+        let status = review.outcome.status == 0 && !objections.isEmpty ? 1 : review.outcome.status
+        try? FileHandle.standardError.write(contentsOf: Data(review.text.utf8))
+        let end = review.outcome == .timedOut ? "was ended by --timeout" : "exited with \(review.outcome.status)"
+        let options = faults?.isNone == true ? "" : " (\(options(seed: seed).joined(separator: " ")))"
+        Output.warn("the command \(end) after \(review.faultCount.counted("fault"))\(options)")
+        if !objections.isEmpty { Output.warn("the run has failed: \(objections.joined(separator: "; "))") }
+        let repetition = repetition(seed: seed)
+        if let json {
+            try ReportFile.write("\(review.json(seed: seed, exitCode: status, repetition: repetition))\n", to: json)
+        }
+        if let path = output.report {
+            try ReportFile.write(review.html(repetition: repetition, environment: environment), to: path)
+            Output.warn("the report is in \(path)")
+        }
         return status
     }
 
@@ -146,12 +231,18 @@ struct ChaosRunCommand: AsyncParsableCommand {
     }
 
     /// Passes signals on to the command, which decides whether to end.
-    private func wait(for child: pid_t) async throws -> Int32 {
+    private func wait(for child: pid_t) async throws -> RunReview.Outcome {
+        let deadline = timeout.map { Instant.now() + $0.interval } ?? .distantFuture
+        var isInterrupted = false
         while true {
-            if let status = Subprocess.status(of: child, waits: false) { return status }
+            let status = Subprocess.status(of: child, waits: false)
+            let signal = Interruption.take()
+            isInterrupted = isInterrupted || signal != nil
+            if let status { return isInterrupted ? .interrupted(status) : .exited(status) }
+            guard Instant.now() < deadline else { return .timedOut }
             // A terminal sends Ctrl-C to the command itself, and a second one could abort the command's own clean-up.
             let isAtTerminal = [STDIN_FILENO, STDERR_FILENO].contains { tcgetpgrp($0) == getpgrp() }
-            if let signal = Interruption.take(), signal != SIGINT || !isAtTerminal { kill(child, signal) }
+            if let signal, signal != SIGINT || !isAtTerminal { kill(child, signal) }
             try await Task.sleep(for: .milliseconds(20))
         }
     }

@@ -40,6 +40,11 @@ struct LocalCommands: AsyncParsableCommand {
             help: "Connect the nodes through the relay, so that network faults need neither root nor a restart.")
         var relay: Bool?
 
+        @Flag(
+            inversion: .prefixedNo,
+            help: "Connect clients through the client relay, so that 'warren chaos' can reset, silence or block them.")
+        var relayClients: Bool?
+
         @Option(
             help: ArgumentHelp(
                 "Delay everything between two nodes by this time in each direction. Implies --relay.",
@@ -63,6 +68,7 @@ struct LocalCommands: AsyncParsableCommand {
             startup.zones = zones
             startup.isFresh = fresh
             startup.extraFile = config
+            startup.relaysClients = relayClients
             if relay == false { startup.relay = .off }
             if relay == true || latency != nil { startup.relay = .on(latency: latency ?? 0) }
             try await startup.run(on: cluster).summary.forEach(Output.say)
@@ -216,7 +222,10 @@ struct LocalCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "relay", abstract: "The process of the relay.", shouldDisplay: false)
 
+        @Flag var clients = false
+
         func run(on cluster: Cluster) async throws {
+            guard !clients else { return try ClientRelay(cluster).run() }
             var relay = Relay(cluster)
             try relay.run()
         }

@@ -13,10 +13,7 @@ struct NetworkFaultOptions: ParsableArguments {
         help: ArgumentHelp("Affect only what the node sends (out), or only what it receives (in).", valueName: "way"))
     var oneWay: NetworkScope.TrafficDirection?
 
-    @Option(
-        name: .customLong("for"),
-        help: "Heal after this many seconds, or on Ctrl-C. By default it lasts until you heal it.")
-    var seconds: Seconds?
+    @OptionGroup var duration: FaultDuration
 
     /// - Parameter whole: the word that stands for the whole cluster.
     func scope(of target: String, whole: String, in cluster: Cluster) async throws -> NetworkScope {
@@ -29,22 +26,30 @@ struct NetworkFaultOptions: ParsableArguments {
         return try NetworkScope(cluster, isRing: whole == "ring")
     }
 
+}
+
+struct FaultDuration: ParsableArguments {
+    @Option(
+        name: .customLong("for"),
+        help: "Heal after this many seconds, or on Ctrl-C. By default it lasts until you heal it.")
+    var seconds: Seconds?
+
     /// Begins a fault, and with `--for` also ends it.
-    func inject(
-        _ name: String, in cluster: Cluster, _ effect: String, begin: () throws -> Void, end: () throws -> Void
-    ) throws {
+    ///
+    /// - Parameter begin: returns the fault's effect, as a sentence without its full stop.
+    func inject(_ name: String, in cluster: Cluster, begin: () throws -> String, end: () throws -> Void) throws {
         guard let seconds else {
-            try begin()
-            Output.say("\(effect).")
+            Output.say("\(try begin()).")
             return Output.say("\(Invocation.chaos("heal")) ends the \(name).")
         }
+        var hasBegun = false
         try HeldFault.hold(name, in: cluster) { _ in
-            try begin()
-            Output.say("\(effect) for \(seconds) s.")
+            Output.say("\(try begin()) for \(seconds) s.")
+            hasBegun = true
             try Interruption.wait(seconds.interval)
         } cleanUp: { fault in
             try end()
-            Output.say("The \(name) was healed after \(fault.elapsedText) s.")
+            if hasBegun { Output.say("The \(name) was healed after \(fault.elapsedText) s.") }
         }
     }
 }
@@ -69,10 +74,15 @@ struct PartitionCommand: LocalSubcommand {
         let scope = try await options.scope(of: node, whole: "ring", in: cluster)
         let partitioner = Partitioner(cluster)
         try await partitioner.prepare()
-        try options.inject("partition", in: cluster, scope.cut + (partitioner.usesRelay ? " in the relay" : "")) {
+        let ends = node == "ring" ? [] : try [node, options.from].compactMap(\.self).map(cluster.member(named:))
+        let fault = FaultRecord(kind: "partition", text: scope.cut, nodes: ends.map(\.number))
+        try options.duration.inject("partition", in: cluster) {
+            try ClientRelayControl(cluster).begin(fault)
             try partitioner.cut(scope)
+            return scope.cut + (partitioner.usesRelay ? " in the relay" : "")
         } end: {
             try partitioner.heal(scope)
+            try ClientRelayControl(cluster).end(fault)
         }
     }
 }
@@ -122,8 +132,9 @@ struct DelayCommand: LocalSubcommand {
         let scope = try await options.scope(of: node, whole: "all", in: cluster)
         let relay = RelayControl(cluster)
         try await relay.insert()
-        try options.inject("delay", in: cluster, "\(scope.traffic) are \(effect)") {
+        try options.duration.inject("delay", in: cluster) {
             try relay.delay(scope, by: NetworkCondition(delay: by, jitter: jitter, loss: loss / 100))
+            return "\(scope.traffic) are \(effect)"
         } end: {
             try relay.endDelay(of: scope)
         }

@@ -1,0 +1,98 @@
+import LocalCluster
+
+/// The connections of one client, and how it came through each fault.
+struct ClientHistory: Sendable {
+    struct Recovery: Sendable {
+        let fault: FaultRecord
+        let hit: [ConnectionRecord]
+        /// Those that ended during the fault against the client's will.
+        let lost: [ConnectionRecord]
+        /// When the first connection was lost, or else hit.
+        let time: Double
+        /// The first connection that opened after one had ended.
+        let successor: ConnectionRecord?
+        /// The seconds until the next message. For a connection that has survived, the longest pause.
+        let resumed: Double?
+
+        var reconnected: Double? { successor.map { $0.opened - time } }
+    }
+
+    let name: String
+    /// In the order in which they opened.
+    let connections: [ConnectionRecord]
+    let recoveries: [Recovery]
+
+    var nodes: [Int] { Set(connections.map(\.node)).sorted() }
+
+    func total(_ count: (ClientActivity) -> Int) -> Int { connections.sum { count($0.activity) } }
+
+    /// Groups connections by name. A new name continues a client that has just lost a connection if it differs only
+    /// in counters or IDs, as the names of Spring AMQP do.
+    static func all(in run: RunEvidence) -> [ClientHistory] {
+        let lastUse = Dictionary(run.connections.map { ($0.name, $0.opened) }) { $1 }
+        var groups: [[ConnectionRecord]] = []
+        var groupOfName: [String: Int] = [:]
+        // The connections that ended during a fault, and whose names never came back.
+        var orphans: [ConnectionRecord] = []
+        for connection in run.connections {
+            if groupOfName[connection.name] == nil {
+                let former = orphans.firstIndex(where: connection.mayReplace).map { orphans.remove(at: $0) }
+                groupOfName[connection.name] = former.flatMap { groupOfName[$0.name] } ?? groups.count
+            }
+            let group = groupOfName[connection.name, default: 0]
+            if group == groups.count { groups.append([]) }
+            groups[group].append(connection)
+            if let end = connection.end, end.fault != nil, lastUse[connection.name, default: 0] < end.time {
+                orphans.append(connection)
+            }
+        }
+        return groups.map { ClientHistory($0, faults: run.faults) }
+    }
+
+    private init(_ connections: [ConnectionRecord], faults: [FaultRecord]) {
+        self.connections = connections
+        name = connections.lazy.compactMap(\.activity.name).first ?? connections[0].name
+        var hitBy: [Int: [ConnectionRecord]] = [:]
+        for connection in connections {
+            for hit in connection.hits { hitBy[hit.fault, default: []].append(connection) }
+        }
+        recoveries = zip(faults, faults.dropFirst().map(\.began) + [.infinity]).compactMap { fault, nextFault in
+            guard let hit = hitBy[fault.id] else { return nil }
+            let hits = hit.compactMap { $0.hit(by: fault) }
+            let ended = hit.filter { $0.end?.fault == fault.id }
+            let lost = ended.filter { $0.end?.isByClient == false }
+            let time = lost.compactMap(\.end?.time).min() ?? hits.map(\.time).min() ?? fault.began
+            // A client may give up a silent connection without closing it.
+            let hasMoved = !ended.isEmpty || hit.contains { $0.activity.lastMessage ?? .infinity < time + 1 }
+            let later = connections[(hasMoved ? connections.firstIndex(openedAfter: time) : connections.count)...]
+            let soon = later.prefix { $0.opened < nextFault }
+            let successor = lost.isEmpty ? soon.first : later.first
+            let next = (soon.isEmpty ? later.prefix(lost.isEmpty ? 0 : 1) : soon).compactMap(\.activity.firstMessage)
+                .min()
+            return Recovery(
+                fault: fault, hit: hit, lost: lost, time: time, successor: successor,
+                resumed: next.map { $0 - time } ?? (lost.isEmpty ? hits.compactMap(\.pause).max() : nil))
+        }
+    }
+}
+
+extension ConnectionRecord {
+    fileprivate func mayReplace(_ other: ConnectionRecord) -> Bool {
+        guard listener == other.listener, activity.isDecoded == other.activity.isDecoded, opened > other.end?.time ?? 0
+        else { return false }
+        // Other protocols have random client IDs, and the nodes may not have been asked for them in time.
+        return !activity.isDecoded || activity.library == other.activity.library && name.stem == other.name.stem
+    }
+}
+
+extension [ConnectionRecord] {
+    /// Searches connections that are in the order in which they opened.
+    func firstIndex(openedAfter time: Double) -> Int {
+        var range = indices
+        while !range.isEmpty {
+            let middle = (range.lowerBound + range.upperBound) / 2
+            range = self[middle].opened > time ? range.lowerBound..<middle : middle + 1..<range.upperBound
+        }
+        return range.lowerBound
+    }
+}

@@ -1,0 +1,203 @@
+import Bench
+import LocalCluster
+import Primitives
+
+/// What one client's history says about its code.
+struct ClientReview: Sendable {
+    /// The seconds after which a client that has not reconnected is not expected to.
+    private static let reconnectTimeout = 10.0
+    /// The same for subscribing on a new connection, and for moving to another node.
+    private static let stepTimeout = 5.0
+
+    let history: ClientHistory
+    private(set) var findings: [Finding] = []
+    /// What the run could not show.
+    private(set) var unobserved: [String] = []
+    private let run: RunEvidence
+    /// Whether the command failed by itself, which is what an unhandled error does.
+    private let hasFailed: Bool
+
+    init(_ history: ClientHistory, in run: RunEvidence, hasFailed: Bool) {
+        self.history = history
+        self.run = run
+        self.hasFailed = hasFailed
+        checkReconnection(explained: checkAddresses())
+        checkResubscription()
+        checkPublishing()
+        checkConsuming()
+        checkHeartbeat()
+    }
+
+    private var losses: [ClientHistory.Recovery] { history.recoveries.filter { !$0.lost.isEmpty } }
+
+    private func moment(_ time: Double) -> String { "\((time - run.began).fixed(1)) s" }
+
+    private mutating func find(_ kind: Finding.Kind, hasHappened: Bool = true, _ evidence: String) {
+        findings.append(Finding(kind: kind, hasHappened: hasHappened, evidence: evidence))
+    }
+
+    // MARK: Connections
+
+    /// - Returns: whether the client's node was still down at the end, and it knows no other.
+    private mutating func checkAddresses() -> Bool {
+        guard history.nodes.count == 1, let node = history.nodes.first else { return false }
+        let connections = history.connections
+        for outage in run.outages where outage.node == node {
+            let end = outage.ended ?? run.ended
+            let down = Set(run.outages.filter { $0.began < end && $0.ended ?? .infinity > outage.began }.map(\.node))
+            guard 2 * down.count < run.nodes else { continue }
+            let next = connections.firstIndex(openedAfter: outage.began)
+            let connectsOften = next - connections.firstIndex(openedAfter: outage.began - 2) > 2
+            let wasCutOff = losses.contains { (outage.began - 0.5...max(end, outage.began)).contains($0.time) }
+            guard wasCutOff || connectsOften else { continue }
+            // A client that is merely slow to reconnect must not pass for one that waits for its node.
+            let usualDelay = connectsOften ? 0 : losses.compactMap(\.reconnected).min() ?? .infinity
+            let isLong = end - outage.began >= Self.stepTimeout
+            let isOverdue = isLong && end - outage.began >= usualDelay + 2
+            let circumstance =
+                "used only node \(node), and connected to no other in the \((end - outage.began).duration) for which "
+                + "that was down from \(moment(outage.began))"
+            if next < connections.count {
+                guard isOverdue || isLong && connections[next].opened < end + 2 else { continue }
+                find(.singleAddress, "It \(circumstance). It came back only after the node did.")
+                return false
+            } else if outage.ended == nil && (isOverdue && wasCutOff || hasFailed && usualDelay.isFinite) {
+                find(.singleAddress, "It had reconnected before, but \(circumstance). Then the run ended.")
+                return true
+            }
+        }
+        unobserved.append("Whether it can use another node than node \(node).")
+        return false
+    }
+
+    private mutating func checkReconnection(explained: Bool) {
+        guard let last = losses.last else {
+            return unobserved.append("Whether it reconnects: no fault ended one of its connections.")
+        }
+        let loss = "its connection at \(moment(last.time)) (\(last.fault.kind))"
+        guard last.successor == nil else { return checkAllReconnected() }
+        guard !explained else { return }
+        let waited = run.ended - last.time
+        let unconfirmed = last.lost.sum(\.activity.unconfirmed)
+        let left = unconfirmed > 0 ? " It left \(unconfirmed.counted("message")) unconfirmed." : ""
+        let hasReconnected = losses.contains { $0.successor != nil }
+        let hasSpare = history.connections.contains {
+            $0.end?.time ?? .infinity > last.time + 1 && $0.activity.lastMessage ?? 0 > last.time + 1
+        }
+        if hasSpare {
+            unobserved.append("Whether it reconnects: it lost \(loss), but went on with another. " + Self.advice)
+        } else if waited >= Self.reconnectTimeout {
+            find(.noReconnection, "It did not reconnect within \(waited.duration) of losing \(loss).\(left)")
+        } else if !hasReconnected && (hasFailed || unconfirmed > 0 && waited >= 2) {
+            let end = "the command \(hasFailed ? "failed" : "ended") \(waited.duration) later"
+            find(.noReconnection, "It lost \(loss), and had not reconnected when \(end).\(left)")
+        } else if !hasReconnected {
+            unobserved.append("Whether it reconnects: the run ended \(waited.duration) after it lost \(loss).\(left)")
+        }
+    }
+
+    private static let advice = "Give each connection its own connection_name to have it reviewed by itself."
+
+    private mutating func checkAllReconnected() {
+        for (loss, next) in zip(losses, losses.dropFirst().map(\.time) + [run.ended])
+        where run.ended - loss.time >= Self.reconnectTimeout {
+            let opened =
+                history.connections.firstIndex(openedAfter: next)
+                - history.connections.firstIndex(openedAfter: loss.time)
+            guard opened < loss.lost.count,
+                losses.allSatisfy({ $0.time <= loss.time || $0.lost.count < loss.lost.count })
+            else { continue }
+            return unobserved.append(
+                "Whether all its parts reconnect: it lost \(loss.lost.count) connections at \(moment(loss.time)), "
+                    + "and opened \(opened) before its next loss or the end. " + Self.advice)
+        }
+    }
+
+    private mutating func checkHeartbeat() {
+        let count = history.connections.count { $0.activity.heartbeat == 0 }
+        if count > 0 {
+            let share = "\(count.grouped) of \(history.connections.count.counted("connection"))"
+            find(.noHeartbeat, hasHappened: false, "It had no heartbeat on \(share).")
+        } else if history.connections.allSatisfy({ $0.activity.heartbeat == nil }) {
+            unobserved.append("Its name and its heartbeat: its connections ended before the nodes were asked.")
+        }
+    }
+
+    // MARK: Messages
+
+    private func named(_ queues: some Sequence<String>) -> String {
+        let names = Set(queues).sorted().map { $0 == ClientActivity.temporaryQueues ? "a temporary queue" : "'\($0)'" }
+        return (names.prefix(5) + (names.count > 5 ? ["\(names.count - 5) more"] : [])).listed()
+    }
+
+    private mutating func checkResubscription() {
+        let lastStarts = Dictionary(
+            history.connections.flatMap { $0.activity.subscriptions.map { ($0.key, $0.value.lastStarted) } },
+            uniquingKeysWith: max)
+        let lastSeen = history.connections.map { $0.end?.time ?? run.ended }.max() ?? run.ended
+        for loss in losses {
+            let missing = loss.lost.flatMap(\.activity.subscriptions)
+                .filter { $0.value.active > 0 && lastStarts[$0.key, default: 0] < loss.time }.map(\.key)
+            guard !missing.isEmpty, let successor = loss.successor else { continue }
+            let waited = lastSeen - successor.opened
+            guard waited >= Self.stepTimeout else {
+                return unobserved.append(
+                    "Whether it subscribes to \(named(missing)) again: it was last seen \(waited.duration) after it reconnected."
+                )
+            }
+            return find(
+                .noResubscription,
+                "It reconnected at \(moment(successor.opened)), but did not subscribe to \(named(missing)) again "
+                    + "in the following \(waited.duration).")
+        }
+    }
+
+    private mutating func checkPublishing() {
+        let unsafe = history.total(\.publishedWithoutConfirms)
+        let lost = history.total(\.lostPublishes)
+        if unsafe > 0 {
+            let harm = lost > 0 ? " At least \(lost.grouped) of them never reached a node." : ""
+            find(
+                .noConfirms, hasHappened: lost > 0, "It published \(unsafe.counted("message")) without confirms.\(harm)"
+            )
+        }
+        let dropped = history.connections.sum { run.unroutable[$0.id] ?? 0 }
+        if dropped > 0 {
+            find(.unroutable, "The nodes dropped at least \(dropped.grouped) of its messages, which matched no queue.")
+        }
+    }
+
+    private mutating func checkConsuming() {
+        if history.connections.contains(where: { !$0.activity.isDecoded }) {
+            unobserved.append("How it publishes and consumes: that is reviewed only for AMQP 0-9-1 over plain TCP.")
+        }
+        // A temporary queue ends with its consumer, whatever that has acknowledged.
+        let subscriptions = history.connections.flatMap(\.activity.subscriptions)
+            .filter { $0.key != ClientActivity.temporaryQueues }
+        let automatic = subscriptions.filter(\.value.isAutoAck).map(\.key)
+        let taken = history.total(\.autoAcknowledged)
+        let lost = history.total(\.lostDeliveries)
+        if !automatic.isEmpty || taken + lost > 0 {
+            let source = automatic.isEmpty ? "by basic.get" : "from \(named(automatic))"
+            let harm = lost > 0 ? " At least \(lost.grouped) more left their queue and never reached it." : ""
+            find(
+                .automaticAcknowledgement, hasHappened: lost > 0,
+                "It took \(taken.counted("message")) \(source) with automatic acknowledgement.\(harm)")
+        }
+        let unlimited = subscriptions.filter(\.value.lacksPrefetch).map(\.key)
+        if !unlimited.isEmpty {
+            let most = history.connections.map(\.activity.mostUnacknowledged).max() ?? 0
+            find(
+                .noPrefetch, hasHappened: false,
+                "It consumed from \(named(unlimited)) without a prefetch count, and held up to "
+                    + "\(most.counted("unacknowledged message")).")
+        }
+        guard history.total(\.mostUnacknowledged) > 0 else { return }
+        let again = history.total(\.redelivered)
+        unobserved.append(
+            "Whether its handler is idempotent: it got "
+                + (again == 0
+                    ? "no redelivery, so this run did not test that."
+                    : "\(again.counted("redelivery", plural: "redeliveries")), whose effect only your test can check."))
+    }
+}

@@ -1,0 +1,86 @@
+package import Bench
+package import FaultProbes
+package import LocalCluster
+import Primitives
+
+package enum RunFaultKind: Hashable, Sendable {
+    case node(StormFaultKind)
+    /// A killed node stays down until its clients have moved to another.
+    case down
+    case connection(ConnectionFault)
+
+    package static let defaults: [RunFaultKind] =
+        forClients + [.kill, .stop, .pause, .cutNode, .cutPair, .cutOneWay].map(node)
+    private static let forClients = ConnectionFault.allCases.map(connection) + [.down]
+
+    package var name: String {
+        switch self {
+        case .node(let kind): kind.rawValue
+        case .down: "down"
+        case .connection(let kind): kind.rawValue
+        }
+    }
+
+    package var stormKind: StormFaultKind? { if case .node(let kind) = self { kind } else { nil } }
+
+    /// - Throws: `invalidOption`.
+    package static func named(in list: FaultList, among offered: [StormFaultKind]) throws(BenchError) -> [RunFaultKind]
+    {
+        var kinds: [RunFaultKind] = []
+        for name in list.names.isEmpty ? [""] : list.names {
+            if let kind = forClients.first(where: { $0.name == (name == "disconnect" ? "reset" : name) }) {
+                kinds.append(kind)
+            } else {
+                guard name != "all" else { throw .invalidOption("--faults takes 'all' only by itself") }
+                kinds += try FaultList(name).stormKinds(among: offered, besides: forClients.map(\.name)).map(node)
+            }
+        }
+        return kinds
+    }
+}
+
+package enum RunFault: Hashable, Sendable {
+    case node(StormFault)
+    case down(node: Int)
+    /// Only silence and a block last for some time.
+    case connection(ConnectionFault, seconds: Double)
+}
+
+/// Generates the faults of a run from a seed. Every kind is used once before any is repeated.
+package struct FaultPlan: Sendable {
+    package let isDefault: Bool
+    private let kinds: [RunFaultKind]
+    private let nodes: Int
+    private var random: SeededRandom
+    /// Draws the faults of nodes, so that a list of only those gives the sequence of a storm.
+    private var storm: StormPlan?
+    private var drawn: [StormFault] = []
+    private var deck: [RunFaultKind] = []
+
+    /// - Parameter kinds: not empty; nil for the default faults.
+    package init(seed: UInt64, kinds: [RunFaultKind]?, nodes: Int) {
+        isDefault = kinds == nil
+        self.kinds = kinds ?? RunFaultKind.defaults
+        self.nodes = nodes
+        random = SeededRandom(seed: seed)
+        let stormKinds = self.kinds.compactMap(\.stormKind)
+        storm = stormKinds.isEmpty ? nil : StormPlan(seed: seed, kinds: stormKinds, nodes: nodes)
+        guard isDefault else { return }
+        // A short test sees only the first faults, so those are the ones that expose the most.
+        let first = [.connection(.loseAcks)] + [RunFaultKind.down, .connection(.loseConfirms)].shuffled(using: &random)
+        deck = first + self.kinds.filter { !first.contains($0) }.shuffled(using: &random)
+    }
+
+    package mutating func next() -> RunFault {
+        if deck.isEmpty { deck = kinds.shuffled(using: &random) }
+        switch deck.removeFirst() {
+        case .node:
+            if drawn.isEmpty { drawn = storm?.next().faults ?? [] }
+            return .node(drawn.removeFirst())
+        case .down: return .down(node: 1 + Int(random.next(below: UInt64(nodes))))
+        case .connection(let kind):
+            let lasts = kind == .silence || kind == .block
+            return .connection(kind, seconds: lasts ? Double(2 + random.next(below: 6)) : 0)
+        }
+    }
+}

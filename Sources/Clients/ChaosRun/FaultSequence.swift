@@ -1,0 +1,163 @@
+import Bench
+import FaultProbes
+package import LocalCluster
+
+/// Injects faults one at a time, aimed at a user's own clients. All nodes are ready before each fault.
+package struct FaultSequence: Sendable {
+    /// The seconds for which a node stays down at most. Many libraries try again after five.
+    static let longestDown = 8.0
+    private static let defaultCalm = 2.0
+
+    private let cluster: Cluster
+    private let watch: RunWatch
+    private let relay: ClientRelayControl
+    private let director: StormDirector
+    private let calm: Double?
+    private let aims: Bool
+    private var plan: FaultPlan
+    /// When a fault of a node last hit each client.
+    private var lastHits: [String: Double] = [:]
+    /// The clients whose node has stayed down.
+    private var stranded: Set<String> = []
+    private var isFirstFault = true
+    private var hasForcedRedelivery = false
+
+    /// - Parameters:
+    ///   - calm: the seconds before each fault; nil for two, and less before the first of the default faults.
+    ///   - aims: whether a fault strikes a node that has clients, instead of the one that the plan has drawn.
+    package init(_ plan: FaultPlan, on cluster: Cluster, watch: RunWatch, calm: Double?, aims: Bool) {
+        self.plan = plan
+        self.cluster = cluster
+        self.watch = watch
+        self.calm = calm
+        self.aims = aims
+        relay = ClientRelayControl(cluster)
+        director = StormDirector(commands: .executable(Invocation.executable), nodes: cluster.members.count)
+    }
+
+    /// Runs until its task is cancelled. A fault that is being held then still has to be ended.
+    package consuming func run() async {
+        do {
+            if plan.isDefault { try await awaitClient() }
+            if plan.isDefault && calm == nil {
+                try await poll(for: Self.defaultCalm) { $0.contains { $0.activity.firstMessage != nil } }
+                try await pause(seconds: 0.3)
+            } else {
+                try await pause(seconds: calm ?? Self.defaultCalm)
+            }
+            while true {
+                try await injectNext()
+                try await pause(seconds: calm ?? Self.defaultCalm)
+            }
+        } catch {
+            if !Task.isCancelled { Output.warn("no further faults: \(error)") }
+        }
+    }
+
+    private mutating func injectNext() async throws {
+        if plan.isDefault { try await awaitClient() }
+        let isConsuming = try await watch.openConnections().contains { $0.activity.acknowledged > 0 }
+        // A consumer that starts late would otherwise get no redelivery in a short run.
+        let isOverdue = plan.isDefault && isConsuming && !hasForcedRedelivery && !isFirstFault
+        isFirstFault = false
+        switch isOverdue ? .connection(.loseAcks, seconds: 0) : plan.next() {
+        case .connection(let kind, let seconds):
+            if kind == .loseAcks && isConsuming { hasForcedRedelivery = true }
+            try await inject(kind, seconds: seconds)
+        case .down(let drawn):
+            try await keepDown(try await victim(preferring: watch.clientsOfOneNode().subtracting(stranded)) ?? drawn)
+        case .node(var fault):
+            // Only one node's data may ever be damaged.
+            if fault.kind != .corrupt, let node = try await victim() {
+                if fault.peer == node { fault.peer = fault.node }
+                fault.node = node
+            }
+            let isEverywhere = [.killAll, .powerAll, .ring].contains(fault.kind)
+            let nodes = isEverywhere ? [] : [fault.node, fault.peer].compactMap(\.self)
+            let record = FaultRecord(kind: fault.kind.rawValue, text: fault.text, nodes: nodes)
+            announce(record, hitting: try relay.begin(record))
+            if let problem = try await director.play(fault).problem, !Task.isCancelled { Output.warn(problem) }
+            try await heal()
+        }
+    }
+
+    private mutating func inject(_ kind: ConnectionFault, seconds: Double) async throws {
+        try await awaitClient()
+        try await awaitMessagesInFlight()
+        let fault = FaultRecord(kind: kind.rawValue, text: kind.text + (seconds > 0 ? " for \(Int(seconds)) s" : ""))
+        // Some clients open a connection for each message, so the fault may have to wait for one.
+        repeat {
+            try relay.begin(fault)
+            try await pause(seconds: 0.02)
+        } while try await watch.connections(hitBy: fault).isEmpty && ClientJournal.now < fault.began + 2
+        if fault.isLoss {
+            // The command may end because of this fault, which still has to be printed.
+            try? await pause(seconds: 0.25)
+            try relay.end(fault, resets: true)
+        }
+        announce(fault, hitting: try await watch.connections(hitBy: fault))
+        try await pause(seconds: seconds)
+        try relay.end(fault)
+    }
+
+    private mutating func keepDown(_ node: Int) async throws {
+        let fault = FaultRecord(kind: "down", text: "kill node \(node) and keep it down", nodes: [node])
+        let hit = try relay.begin(fault)
+        try cluster.node(node).kill(isFault: true)
+        announce(fault, hitting: hit)
+        stranded.formUnion(hit.map(\.name))
+        try await pause(seconds: 1)
+        try await poll(for: Self.longestDown - 1) { open in
+            let moved = open.filter { $0.activity.opened ?? 0 > fault.began }
+            return moved.count >= max(1, hit.count) && Set(hit.map(\.name.stem)).isSubset(of: moved.map(\.name.stem))
+        }
+        try await heal()
+    }
+
+    /// Healing also tells the relay that the fault has ended.
+    private func heal() async throws {
+        try Task.checkCancellation()
+        for node in await watch.newCrashes() { Output.warn("node \(node) exited unexpectedly") }
+        for problem in try await director.heal() where !Task.isCancelled { Output.warn(problem) }
+        await watch.readFailovers()
+    }
+
+    private mutating func announce(_ fault: FaultRecord, hitting connections: [ConnectionRecord]) {
+        for connection in connections where fault.connectionFault == nil { lastHits[connection.name] = fault.began }
+        Output.warn(
+            "\(fault.text), at \((fault.began - watch.began).fixed(1)) s: hit \(connections.summary(for: fault))")
+    }
+
+    // MARK: Aiming
+
+    /// The node with the most preferred clients, or else with the one that was spared longest, or else the busiest.
+    private func victim(preferring preferred: Set<String> = []) async throws -> Int? {
+        guard aims else { return nil }
+        // A node's counters end with it.
+        await watch.readCounters()
+        try await awaitMessagesInFlight()
+        func rank(_ connections: [ConnectionRecord]) -> [Double] {
+            let names = connections.map(\.name)
+            let lastHit = names.map { lastHits[$0] ?? 0 }.min() ?? 0
+            let busy = connections.count(where: \.isBusy)
+            return [Double(preferred.intersection(names).count), -lastHit, Double(busy), -Double(connections[0].node)]
+        }
+        let nodes = Dictionary(grouping: try await watch.recentConnections(), by: \.node)
+        return nodes.max { rank($0.value).lexicographicallyPrecedes(rank($1.value)) }?.key
+    }
+
+    private func awaitClient() async throws {
+        while try await watch.recentConnections().isEmpty { try await pause(seconds: 0.05) }
+    }
+
+    private func awaitMessagesInFlight() async throws {
+        try await poll(for: 0.2) { $0.isEmpty || $0.contains(where: \.isBusy) }
+    }
+
+    private func poll(for seconds: Double, until condition: ([ConnectionRecord]) -> Bool) async throws {
+        let end = ClientJournal.now + seconds
+        while !condition(try await watch.recentConnections()), ClientJournal.now < end {
+            try await pause(seconds: min(0.1, seconds / 20))
+        }
+    }
+}

@@ -1,0 +1,59 @@
+/// A bug or a risk in one client.
+struct Finding: Sendable {
+    /// The raw values are those of the JSON report.
+    enum Kind: String, Sendable {
+        case noReconnection = "no_reconnection"
+        case singleAddress = "single_address"
+        case noResubscription = "no_resubscription"
+        case noConfirms = "no_confirms"
+        case automaticAcknowledgement = "automatic_acknowledgement"
+        case unroutable
+        case noHeartbeat = "no_heartbeat"
+        case noPrefetch = "no_prefetch"
+    }
+
+    let kind: Kind
+    /// Whether it did harm in this run, as opposed to being a risk.
+    let hasHappened: Bool
+    let evidence: String
+
+    var label: String { hasHappened ? "happened" : "risk" }
+
+    var consequence: String {
+        switch kind {
+        case .noReconnection: "One lost connection stops this client's work until somebody restarts it."
+        case .singleAddress: "It seems to know only one address, so it is out of service for as long as that node is."
+        case .noResubscription: "It looks healthy, but gets no more messages."
+        case .noConfirms: "Messages that are on their way when a connection fails are lost, and it cannot tell which."
+        case .automaticAcknowledgement:
+            "Messages that it has not yet processed are lost when it or its connection fails."
+        case .unroutable: "These messages are gone, even if they were confirmed."
+        case .noHeartbeat: "If the node's machine or the network fails silently, it can wait for hours."
+        case .noPrefetch: "It is sent a whole backlog at once, which fills its memory and leaves other consumers idle."
+        }
+    }
+
+    var remedy: String {
+        switch kind {
+        case .noReconnection: "Reconnect in a loop"
+        case .singleAddress: "Give it all addresses in AMQP_URLS, unless a load balancer does that in production"
+        case .noResubscription: "Subscribe again on each new connection"
+        case .noConfirms: "Use publisher confirms, and resend what is unconfirmed"
+        case .automaticAcknowledgement: "Acknowledge each message after processing it"
+        case .unroutable: "Bind the queue first, and publish with 'mandatory'"
+        case .noHeartbeat: "Ask for a heartbeat of 5 to 10 seconds"
+        case .noPrefetch: "Set a prefetch count before subscribing"
+        }
+    }
+
+    var manual: String {
+        let section =
+            switch kind {
+            case .noReconnection, .singleAddress, .noConfirms: "publish-with-confirms-and-reconnect"
+            case .noResubscription, .automaticAcknowledgement, .noPrefetch: "consume-and-reconnect"
+            case .unroutable: "notice-unroutable-messages"
+            case .noHeartbeat: "choose-timeouts"
+            }
+        return "docs/applications.md#\(section)"
+    }
+}

@@ -1,0 +1,68 @@
+import Bench
+import LocalCluster
+import Primitives
+
+/// The result of a run: its faults, and the review of each client.
+package struct RunReview: Sendable {
+    /// How the user's command ended.
+    package enum Outcome: Equatable, Sendable {
+        case exited(Int32)
+        /// It exited after this program had received a signal.
+        case interrupted(Int32)
+        case timedOut
+
+        /// A timeout has the status that timeout(1) gives it.
+        package var status: Int32 {
+            switch self {
+            case .exited(let status), .interrupted(let status): status
+            case .timedOut: 124
+            }
+        }
+    }
+
+    package let outcome: Outcome
+    let run: RunEvidence
+    let clients: [ClientReview]
+    /// Those that cannot be attributed to one client.
+    let otherFindings: [Finding]
+    /// By fault.
+    let hits: [Int: [ConnectionRecord]]
+
+    package init(_ run: RunEvidence, outcome: Outcome) {
+        self.run = run
+        self.outcome = outcome
+        // A command that a signal or timeout(1) has ended says nothing about its error handling.
+        let hasFailed = outcome == .exited(outcome.status) && ![0, 124, 130, 137, 143].contains(outcome.status)
+        let histories = ClientHistory.all(in: run)
+        clients = histories.map { ClientReview($0, in: run, hasFailed: hasFailed) }
+        hits = Dictionary(grouping: histories.flatMap(\.recoveries), by: \.fault.id).mapValues { $0.flatMap(\.hit) }
+        let suspects = histories.filter { $0.total(\.publishedWithoutMandatory) > 0 }.map(\.name)
+        let evidence =
+            "The nodes dropped \(run.unroutableTotal.counted("message")) that matched no queue: dead letters, or "
+            + "messages from closed channels of \(suspects.count > 5 ? "any client" : suspects.listed("or"))."
+        let isUnexplained = run.unroutableTotal > 0 && run.unroutable.values.sum(\.self) == 0
+        otherFindings = isUnexplained ? [Finding(kind: .unroutable, hasHappened: true, evidence: evidence)] : []
+    }
+
+    package var faultCount: Int { run.faults.count }
+    var findingCount: Int { clients.sum(\.findings.count) + otherFindings.count }
+
+    /// What the run as a whole could not show.
+    var unobserved: [String] {
+        let reason =
+            clients.isEmpty
+            ? "no client connected to the addresses in AMQP_URLS and the other variables" : "no fault hit a connection"
+        return (hits.isEmpty ? ["How the application handles a fault: \(reason)."] : []) + run.gaps.sorted()
+    }
+
+    /// The reasons to fail a run whose command has passed.
+    package func objections(isStrict: Bool, minimumFaults: Int?) -> [String] {
+        var reasons: [String] = []
+        if case let minimum = minimumFaults ?? (isStrict ? 1 : 0), hits.count < minimum {
+            reasons.append("\(hits.count.counted("fault")) hit a client, and at least \(minimum) had to")
+        }
+        guard isStrict else { return reasons }
+        if findingCount > 0 { reasons.append("the review has \(findingCount.counted("finding"))") }
+        return reasons + run.crashedNodes.map { "node \($0) exited unexpectedly" }
+    }
+}

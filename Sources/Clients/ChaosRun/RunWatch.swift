@@ -1,0 +1,201 @@
+import Bench
+import Foundation
+package import LocalCluster
+import ManagementClient
+import ManagementFormat
+
+/// What is known about a run. Times are those of ``ClientJournal``.
+package struct RunEvidence: Sendable {
+    var began: Double
+    var ended = 0.0
+    var nodes: Int
+    var connections: [ConnectionRecord] = []
+    var faults: [FaultRecord] = []
+    var outages: [ClientJournal.Outage] = []
+    /// By connection, as far as its channels were open when the node was asked.
+    var unroutable: [Int: Int] = [:]
+    /// For all clients of AMQP 0-9-1. The nodes count unroutable dead letters with them.
+    var unroutableTotal = 0
+    /// By fault: the slowest failover of a queue in seconds, or 0 if there was none.
+    var failovers: [Int: Double] = [:]
+    var crashedNodes: [Int] = []
+    /// What could not be observed.
+    var gaps: Set<String> = []
+}
+
+/// Collects the evidence of a run from the client relay and from the nodes' own counters.
+package actor RunWatch {
+    private struct Identity {
+        let name: String?
+        let library: String?
+        let heartbeat: Int?
+    }
+
+    /// The failovers of only so many queues are read.
+    private static let queueLimit = 30
+    private static let unroutableSeries = "rabbitmq_global_messages_unroutable_dropped_total{protocol=\"amqp091\"} "
+
+    nonisolated let began = ClientJournal.now
+    private let cluster: Cluster
+    private var journal = ClientJournal()
+    private var evidence: RunEvidence
+    /// By connection, for those that the relay cannot decode.
+    private var identities: [Int: Identity] = [:]
+    /// By the ID of a node's process.
+    private var unroutable: [Int32: Int] = [:]
+
+    package init(_ cluster: Cluster) {
+        self.cluster = cluster
+        evidence = RunEvidence(began: began, nodes: cluster.members.count)
+    }
+
+    /// Runs until its task is cancelled.
+    package func run() async {
+        while (try? await pause(seconds: 0.5)) != nil { await readCounters() }
+    }
+
+    /// Takes the clients' history as it is now, ends all faults, and reads the nodes' last counts.
+    package func finish() async -> RunEvidence {
+        let ended = ClientJournal.now
+        do { try update() } catch { evidence.gaps.insert("The end of the run, because \(error).") }
+        let final = journal
+        _ = newCrashes()
+        // A node that is paused or cut off cannot be asked.
+        _ = try? Healing(cluster).endFaults(isQuiet: true)
+        await readCounters()
+        await readFailovers()
+        var result = evidence
+        result.ended = ended
+        result.connections = (final.closed + final.open).map(identified).sorted { $0.opened < $1.opened }
+        result.faults = final.faults
+        result.outages = final.outages
+        result.unroutableTotal = unroutable.values.sum(\.self)
+        return result
+    }
+
+    // MARK: The relay
+
+    private func update() throws(LocalFailure) { try journal.update(from: ClientRelayControl(cluster)) }
+
+    private func identified(_ connection: ConnectionRecord) -> ConnectionRecord {
+        guard let identity = identities[connection.id] else { return connection }
+        var known = connection
+        known.activity.name = identity.name
+        known.activity.library = identity.library
+        known.activity.heartbeat = identity.heartbeat
+        return known
+    }
+
+    private func closed(since time: Double) -> [ConnectionRecord] {
+        // A connection that its client left during a fault enters the journal only after that fault.
+        journal.closed.reversed().prefix { $0.end?.time ?? 0 >= time || $0.end?.fault != nil }
+            .filter { $0.end?.time ?? 0 >= time }
+    }
+
+    func openConnections() throws -> [ConnectionRecord] {
+        try update()
+        return journal.open.filter { $0.end == nil }.map(identified)
+    }
+
+    /// The open connections, and those that their clients have closed within the last second.
+    func recentConnections() throws -> [ConnectionRecord] {
+        try openConnections() + closed(since: ClientJournal.now - 1).filter { $0.end?.isByClient == true }
+    }
+
+    func connections(hitBy fault: FaultRecord) throws -> [ConnectionRecord] {
+        try update()
+        return (journal.open + closed(since: fault.began)).filter { $0.hit(by: fault) != nil }.map(identified)
+    }
+
+    /// The names of the clients that may know only one address.
+    func clientsOfOneNode() -> Set<String> {
+        let clients = Dictionary(
+            grouping: (journal.closed.suffix(1_000) + journal.open).map(identified), by: \.name)
+        return Set(clients.filter { Set($0.value.map(\.node)).count == 1 }.keys)
+    }
+
+    // MARK: The nodes
+
+    func newCrashes() -> [Int] {
+        let crashed = cluster.members.filter { !evidence.crashedNodes.contains($0.number) && $0.hasEverCrashed }
+        evidence.crashedNodes += crashed.map(\.number)
+        return crashed.map(\.number)
+    }
+
+    /// Asks the nodes for what the relay cannot see.
+    func readCounters() async {
+        guard let open = try? openConnections() else { return }
+        let recent = open + closed(since: ClientJournal.now - 10)
+        for (number, connections) in Dictionary(grouping: recent, by: \.node) {
+            let node = cluster.node(number)
+            guard node.state == .running, let process = node.processID else { continue }
+            let ids = Dictionary(connections.map { (Int64($0.peerPort), $0.id) }) { first, _ in first }
+            let client = node.client(timeout: 2)
+            func own(_ kind: String) async throws(ManagementFailure) -> [(id: Int, item: JSON)] {
+                try await client.list([kind]).compactMap { item in
+                    let port = (item["connection_details"] ?? item)["peer_port"]?.integer
+                    return port.flatMap { ids[$0] }.map { ($0, item) }
+                }
+            }
+            do throws(ManagementFailure) {
+                let unknown = Set(connections.filter { $0.end == nil && !$0.activity.isDecoded }.map(\.id))
+                    .filter { identities[$0] == nil }
+                for (id, item) in unknown.isEmpty ? [] : try await own("connections") where unknown.contains(id) {
+                    identities[id] = Identity(
+                        name: item["user_provided_name"]?.string,
+                        library: item["protocol"]?.string.map { "\($0) client" },
+                        heartbeat: item["timeout"]?.integer.map(Int.init))
+                }
+                guard connections.contains(where: { $0.activity.publishedWithoutMandatory > 0 }),
+                    let total = Self.unroutableCount(in: try await client.metrics()), total > unroutable[process] ?? 0
+                else { continue }
+                unroutable[process] = total
+                for (id, channels) in Dictionary(grouping: try await own("channels"), by: \.id) {
+                    let dropped = channels.sum { Int($0.item["message_stats"]?["drop_unroutable"]?.integer ?? 0) }
+                    evidence.unroutable[id] = max(dropped, evidence.unroutable[id] ?? 0)
+                }
+            } catch {
+                // Other failures come from the faults, and the next reading makes up for them.
+                guard case .refused(401...403, _) = error else { continue }
+                evidence.gaps.insert("The nodes' counters, such as unroutable messages: they refuse the user 'guest'.")
+            }
+        }
+    }
+
+    private static func unroutableCount(in metrics: String) -> Int? {
+        metrics.withCString { text in strstr(text, unroutableSeries).map { atol($0 + unroutableSeries.utf8.count) } }
+    }
+
+    /// Reads how long the queues took to fail over. A node forgets that when it restarts.
+    func readFailovers() async {
+        try? update()
+        let faults = journal.faults.filter { $0.connectionFault == nil }
+        // Nobody records a failover when all nodes fail.
+        guard let last = faults.last, evidence.failovers[last.id] == nil, !last.nodes.isEmpty,
+            let node = cluster.members.first(where: { $0.state == .running && !last.nodes.contains($0.number) })
+        else { return }
+        let client = node.client(timeout: 2)
+        guard let queues = try? await client.get(["queues"], query: "columns=name,vhost").array else { return }
+        let epoch = Date().timeIntervalSince1970 - ClientJournal.now
+        var isComplete = last.ended != nil && queues.count <= Self.queueLimit
+        for queue in queues.prefix(Self.queueLimit) {
+            do throws(ManagementFailure) {
+                let failovers = try await QueueFailovers(
+                    client, vhost: queue["vhost"]?.string ?? "/", queue: queue["name"]?.string ?? "")
+                for (timeline, _) in failovers.all {
+                    // The first confirm waits for a publisher, so its time is not the broker's.
+                    let seconds = Double(timeline.stages.filter { $0.name != "confirm" }.sum(\.microseconds)) / 1e6
+                    let end = Double(timeline.began_microseconds) / 1e6 + seconds - epoch
+                    // The relay notices a fault that nobody has announced up to a tick late.
+                    guard let fault = faults.last(where: { $0.began - 0.1 <= end }) else { continue }
+                    evidence.failovers[fault.id] = max(seconds, evidence.failovers[fault.id] ?? 0)
+                }
+            } catch {
+                if case .refused(let status, _) = error, status == 404 || status == 501 { continue }
+                isComplete = false
+                break
+            }
+        }
+        if isComplete && evidence.failovers[last.id] == nil { evidence.failovers[last.id] = 0 }
+    }
+}

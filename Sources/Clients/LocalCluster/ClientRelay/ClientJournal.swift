@@ -1,0 +1,63 @@
+import Foundation
+import Primitives
+
+/// The history of a temporary cluster's clients. The client relay appends one line of JSON for each entry to a file.
+package struct ClientJournal: Sendable {
+    /// A time in which a node refused connections.
+    package struct Outage: Sendable {
+        package let node: Int
+        package let began: Double
+        package var ended: Double?
+    }
+
+    enum Entry: Codable {
+        case closed(ConnectionRecord)
+        /// It replaces an earlier entry with the same ID.
+        case fault(FaultRecord)
+        case node(Int, isUp: Bool, time: Double)
+    }
+
+    package static var now: Double { Double(Instant.current.nanoseconds) / 1e9 }
+
+    /// In the order in which their sockets were closed.
+    package private(set) var closed: [ConnectionRecord] = []
+    package private(set) var open: [ConnectionRecord] = []
+    package private(set) var faults: [FaultRecord] = []
+    package private(set) var outages: [Outage] = []
+    private var bytesRead = 0
+
+    package init() {}
+
+    /// Reads what has happened since the last call.
+    package mutating func update(from relay: ClientRelayControl) throws(LocalFailure) {
+        let answer = try relay.ask(.list)
+        open = answer.connections
+        guard answer.journalLength > bytesRead else { return }
+        let file = Glibc.open(relay.journal, O_RDONLY | O_CLOEXEC)
+        defer { close(file) }
+        guard file >= 0, lseek(file, bytesRead, SEEK_SET) >= 0, let bytes = Files.bytes(from: file) else {
+            throw .system("read \(relay.journal)")
+        }
+        for line in bytes.prefix(answer.journalLength - bytesRead).split(separator: UInt8(ascii: "\n")) {
+            guard let entry = try? JSONDecoder().decode(Entry.self, from: Data(line)) else {
+                throw .failed("\(relay.journal) is damaged; is its disk full?")
+            }
+            add(entry)
+        }
+        bytesRead = answer.journalLength
+    }
+
+    private mutating func add(_ entry: Entry) {
+        switch entry {
+        case .closed(let connection): closed.append(connection)
+        case .fault(let fault):
+            guard let known = faults.lastIndex(where: { $0.id == fault.id }) else { return faults.append(fault) }
+            faults[known] = fault
+        case .node(let node, false, let time): outages.append(Outage(node: node, began: time))
+        case .node(let node, true, let time):
+            if let last = outages.lastIndex(where: { $0.node == node && $0.ended == nil }) {
+                outages[last].ended = time
+            }
+        }
+    }
+}

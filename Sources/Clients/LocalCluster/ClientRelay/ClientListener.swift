@@ -1,0 +1,42 @@
+import Glibc
+
+/// A client port of a node, which the client relay has. It is open only while the node listens behind it, so that a
+/// node that is down refuses connections.
+struct ClientListener {
+    let node: Int
+    let port: Int
+    let title: String
+    let key: NodeConfiguration.Listener
+    private(set) var file: Int32?
+
+    /// The ports that a node's configuration still has as the cluster wrote them, except that of the HTTP API.
+    static func all(of node: ClusterNode) -> [ClientListener] {
+        let contents = Files.bytes(node.configuration) ?? []
+        return NodeConfiguration.listeners.compactMap { listener in
+            let address = [listener.addressKey, listener.key].compactMap(\.self)
+                .compactMap { NodeConfiguration.value($0, in: contents) }.joined(separator: ":")
+            guard listener.service != .http, address == node.address(listener.service) else { return nil }
+            return ClientListener(
+                node: node.number, port: node.cluster.ports[listener.service, node.number],
+                title: listener.title ?? (listener.service == .amqp ? "AMQP" : "AMQP over TLS"), key: listener)
+        }
+    }
+
+    /// The line of the configuration that moves the node's listener behind the relay.
+    var setting: String {
+        let host = "127.0.0.\(ClientRelayControl.host(of: node))"
+        return key.addressKey.map { "\($0)=\(host)" } ?? "\(key.key)=\(host):\(port)"
+    }
+
+    mutating func openIfNodeListens() {
+        guard file == nil, !LoopbackSocket.isTaken(host: 1, port: port),
+            LoopbackSocket.accepts(host: ClientRelayControl.host(of: node), port: port)
+        else { return }
+        file = LoopbackSocket.listen(host: 1, port: port)
+    }
+
+    mutating func close() {
+        if let file { Glibc.close(file) }
+        file = nil
+    }
+}

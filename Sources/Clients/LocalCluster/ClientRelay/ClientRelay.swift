@@ -1,0 +1,189 @@
+import Foundation
+
+/// The process that forwards the clients' connections, observes them and injects their faults. It is not the process
+/// that relays between the nodes, so that a busy client cannot delay their heartbeats.
+package final class ClientRelay {
+    private struct WatchedNode {
+        var process: Int32?
+        var listeners: [ClientListener] = []
+        var isUp = false
+        /// The fault that the relay has noticed by itself, because no command has announced it.
+        var fault: Int?
+    }
+
+    private static let tickMilliseconds: Int32 = 50
+
+    private let cluster: Cluster
+    private let control: ClientRelayControl
+    private var nodes: [Int: WatchedNode] = [:]
+    private var connections: [TappedConnection] = []
+    /// Two for each connection.
+    private var interests: [pollfd] = []
+    /// Those that have not ended.
+    private var faults: [FaultRecord] = []
+    private var accepted = 0
+    /// Only a temporary cluster has one, because it grows with every connection.
+    private var journal: Int32?
+    private var buffer = [UInt8](repeating: 0, count: 64 << 10)
+
+    package init(_ cluster: Cluster) {
+        self.cluster = cluster
+        control = ClientRelayControl(cluster)
+    }
+
+    /// Runs until the process is stopped or its files are deleted.
+    package func run() throws(LocalFailure) {
+        signal(SIGPIPE, SIG_IGN)
+        var limit = rlimit()
+        getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+        limit.rlim_cur = limit.rlim_max
+        setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+        if Files.exists(cluster.temporaryMarker) {
+            journal = open(control.journal, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
+            guard journal != -1 else { throw .system("write \(control.journal)") }
+        }
+        let requests = try control.socket.listen()
+        var nextTick = 0.0
+        var nextCheck = ClientJournal.now + 10
+        while true {
+            poll(requests)
+            let now = ClientJournal.now
+            guard now >= nextTick else { continue }
+            nextTick = now + Double(Self.tickMilliseconds) / 1_000
+            for node in nodes.keys { watch(node) }
+            for connection in connections where connection.hasFaults { connection.tick(at: now) }
+            sweep()
+            guard now >= nextCheck else { continue }
+            guard control.process.isThisProcess else { return }
+            nextCheck = now + 2
+        }
+    }
+
+    private func poll(_ requests: Int32) {
+        let listeners = nodes.values.flatMap(\.listeners)
+        let count = interests.count
+        var events = interests
+        for file in listeners.map({ $0.file ?? -1 }) + [requests] {
+            events.append(pollfd(fd: file, events: Int16(POLLIN), revents: 0))
+        }
+        guard Glibc.poll(&events, nfds_t(events.count), Self.tickMilliseconds) > 0 else { return }
+        // Listeners come first, because handling a connection may close them.
+        for index in events.indices.dropLast().reversed() where events[index].revents != 0 {
+            guard index < count else {
+                accept(from: listeners[index - count])
+                continue
+            }
+            let connection = connections[index / 2]
+            connection.handle(events[index].revents, of: index % 2 == 0 ? .client : .node, &buffer) {
+                watch(connection.node)
+                applyNodeFaults(to: connection)
+            }
+            interests.replaceSubrange((index & ~1)...(index | 1), with: connection.interests)
+        }
+        if events[events.count - 1].revents != 0 { RequestSocket.serve(requests, answer) }
+    }
+
+    private func accept(from listener: ClientListener) {
+        while let (file, _) = listener.file.flatMap(LoopbackSocket.accept) {
+            accepted += 1
+            let connection = TappedConnection(accepted: file, id: accepted, listener)
+            connections.append(connection)
+            interests += connection.interests
+        }
+    }
+
+    /// Removes closed connections, and the faults that have no connection left.
+    private func sweep() {
+        for connection in connections where connection.isClosed {
+            connection.recordEnd(isByClient: false)
+            if connection.record.activity.opened != nil { write(.closed(connection.record)) }
+        }
+        connections.removeAll(where: \.isClosed)
+        interests = connections.flatMap(\.interests)
+        end { fault in fault.connectionFault != nil && !connections.contains { $0.isUnder(fault.id) } }
+    }
+
+    private func answer(_ request: ClientRelayControl.Request) -> ClientRelayControl.Answer {
+        var answer = ClientRelayControl.Answer()
+        switch request {
+        case .watch: for node in control.relayedNodes { watch(node) }
+        case .begin(let fault): answer.connections = begin(fault).map(\.record)
+        case .end(let id, let resets): answer.ended = end(resets: resets) { $0.id == id }
+        case .heal: answer.ended = end { fault in !nodes.values.contains { $0.fault == fault.id } }
+        case .list: break
+        }
+        sweep()
+        if case .list = request { answer.connections = connections.map(\.record).filter { $0.activity.opened != nil } }
+        answer.journalLength = journal.map { lseek($0, 0, SEEK_END) } ?? 0
+        return answer
+    }
+
+    // MARK: Faults
+
+    /// A second call with the same fault extends it to the connections that have opened since.
+    @discardableResult
+    private func begin(_ fault: FaultRecord) -> [TappedConnection] {
+        // A run announces its fault, and then calls the command for it, which would announce it again.
+        let isAnnounced = faults.contains { $0.connectionFault == nil && fault.nodes.allSatisfy($0.covers(node:)) }
+        guard fault.connectionFault != nil || !isAnnounced else { return [] }
+        if !faults.contains(where: { $0.id == fault.id }) {
+            faults.append(fault)
+            write(.fault(fault))
+        }
+        let chosen = connections.filter { $0.isInUse && fault.covers($0.record) }
+        for connection in chosen { connection.begin(fault) }
+        return chosen
+    }
+
+    /// For a connection that opened between the announcement of a fault and the fault itself.
+    private func applyNodeFaults(to connection: TappedConnection) {
+        for fault in faults where fault.connectionFault == nil && fault.covers(node: connection.node) {
+            if connection.isInUse && nodes[connection.node]?.isUp == false { connection.begin(fault) }
+        }
+    }
+
+    /// - Returns: the number of ended faults that the relay had injected itself.
+    @discardableResult
+    private func end(resets: Bool = false, where isMeant: (FaultRecord) -> Bool) -> Int {
+        let ending = faults.filter(isMeant)
+        for var fault in ending {
+            faults.removeAll { $0.id == fault.id }
+            for connection in connections { connection.end(fault, resets: resets) }
+            fault.ended = ClientJournal.now
+            write(.fault(fault))
+        }
+        return ending.count { $0.connectionFault != nil }
+    }
+
+    /// Opens or closes a node's ports, and notices when it goes down or is paused.
+    private func watch(_ number: Int) {
+        let node = cluster.node(number)
+        var watched = nodes[number] ?? WatchedNode()
+        defer { nodes[number] = watched }
+        let process = node.isEnding || !control.hasPorts(of: node) ? nil : node.process
+        if process?.id != watched.process {
+            for index in watched.listeners.indices { watched.listeners[index].close() }
+            watched.listeners = process == nil ? [] : ClientListener.all(of: node)
+            watched.process = process?.id
+        }
+        for index in watched.listeners.indices { watched.listeners[index].openIfNodeListens() }
+        let wasUp = watched.isUp
+        watched.isUp = watched.listeners.contains { $0.file != nil }
+        if watched.isUp != wasUp { write(.node(number, isUp: watched.isUp, time: ClientJournal.now)) }
+        let isPaused = process?.isPaused == true
+        if watched.isUp && !isPaused {
+            if let id = watched.fault.take() { end { $0.id == id } }
+        } else if wasUp && watched.fault == nil {
+            let fault = FaultRecord(
+                kind: isPaused ? "pause" : "down", text: "node \(number) \(isPaused ? "was paused" : "went down")",
+                nodes: [number])
+            watched.fault = fault.id
+            begin(fault)
+        }
+    }
+
+    private func write(_ entry: ClientJournal.Entry) {
+        guard let journal, let line = try? JSONEncoder().encode(entry) else { return }
+        Files.write(Array(line) + [UInt8(ascii: "\n")], to: journal)
+    }
+}

@@ -1,0 +1,125 @@
+import Glibc
+import Primitives
+
+/// Starts and instructs a cluster's client relay.
+package struct ClientRelayControl: Sendable {
+    enum Request: Codable {
+        /// Opens the ports of the nodes that are up.
+        case watch
+        case list
+        case begin(FaultRecord)
+        case end(Int, resets: Bool)
+        case heal
+    }
+
+    struct Answer: Codable {
+        var connections: [ConnectionRecord] = []
+        var ended = 0
+        /// The journal up to here has every connection that a list omits.
+        var journalLength = 0
+    }
+
+    private let cluster: Cluster
+    private let directory: String
+
+    package init(_ cluster: Cluster) {
+        self.cluster = cluster
+        directory = cluster.directory + "/client-relay"
+    }
+
+    /// The last byte of the address on which a node listens while the relay has its client ports.
+    static func host(of node: Int) -> Int { 100 + node }
+
+    var process: BackgroundProcess { BackgroundProcess(name: "the client relay", stem: directory + "/relay") }
+    var socket: RequestSocket { RequestSocket(directory: directory) }
+    var journal: String { cluster.directory + "/clients.jsonl" }
+
+    @discardableResult
+    func ask(_ request: Request) throws(LocalFailure) -> Answer {
+        var answer: Answer?
+        Interruption.poll(for: .seconds(10)) {
+            answer = socket.ask(request)
+            return answer != nil || !process.isRunning
+        }
+        guard let answer else {
+            throw .failed(
+                "the client relay has failed: \(Files.tail(process.log, lines: 1).first ?? "it does not answer")")
+        }
+        return answer
+    }
+
+    // MARK: The mode
+
+    var isOn: Bool { Files.exists(directory + "/on") }
+
+    /// A node follows the mode when it starts.
+    func setMode(isOn: Bool) throws(LocalFailure) {
+        guard isOn else { return try Files.remove(directory + "/on") }
+        try Files.makeDirectory(directory)
+        try Files.write("", to: directory + "/on")
+    }
+
+    var relayedNodes: [Int] { Cluster.numbers(in: directory) }
+
+    private func marker(of node: Int) -> String { "\(directory)/node-\(node)" }
+
+    func hasPorts(of node: ClusterNode) -> Bool { Files.exists(marker(of: node.number)) }
+
+    /// Gives a stopped node's client ports to the relay or takes them back, and returns the server's arguments.
+    func settings(forStarting node: ClusterNode) throws(LocalFailure) -> [String] {
+        guard isOn else {
+            guard hasPorts(of: node) else { return [] }
+            try Files.remove(marker(of: node.number))
+            if relayedNodes.isEmpty { try stop() }
+            return []
+        }
+        try Files.write("", to: marker(of: node.number))
+        try openPorts()
+        var settings = ClientListener.all(of: node).map(\.setting)
+        let advertised = "stream.advertised_host"
+        if NodeConfiguration.value(advertised, in: Files.bytes(node.configuration) ?? []) == nil {
+            settings.append("\(advertised)=127.0.0.1")
+        }
+        return settings.flatMap { ["--set", $0] }
+    }
+
+    /// Returns when the relay runs and listens for every node that is up, unless no node uses it.
+    func openPorts() throws(LocalFailure) {
+        guard !relayedNodes.isEmpty else { return }
+        try Files.exclusively(in: directory) { () throws(LocalFailure) in
+            if !process.isRunning { try process.start(["local", "relay", "--clients"], in: cluster) }
+        }
+        try ask(.watch)
+    }
+
+    /// For a cluster whose nodes no longer use the relay. The mode is kept.
+    func stop() throws(LocalFailure) {
+        try process.stop()
+        for file in relayedNodes.map(marker) + [process.log, socket.path] { unlink(file) }
+        rmdir(directory)
+    }
+
+    // MARK: Faults
+
+    /// - Returns: the connections that the fault applies to.
+    @discardableResult
+    package func begin(_ fault: FaultRecord) throws(LocalFailure) -> [ConnectionRecord] {
+        guard !process.isRunning else { return try ask(.begin(fault)).connections }
+        guard fault.connectionFault != nil else { return [] }
+        throw .failed(
+            "this fault needs the client relay; use it inside 'warren chaos run', or run "
+                + "\(Invocation.local("up --relay-clients")) before your clients connect")
+    }
+
+    /// - Parameter resets: also resets the connections that have had nothing to lose.
+    package func end(_ fault: FaultRecord, resets: Bool = false) throws(LocalFailure) {
+        if process.isRunning { try ask(.end(fault.id, resets: resets)) }
+    }
+
+    /// - Returns: whether a connection had a fault.
+    func heal() throws(LocalFailure) -> Bool {
+        if cluster.members.contains(where: { hasPorts(of: $0) && $0.isRunning }) { try openPorts() }
+        guard process.isRunning else { return false }
+        return try ask(.heal).ended > 0
+    }
+}

@@ -1,0 +1,89 @@
+import AMQP
+
+/// Decides which bytes of a client's connection are passed on. It passes AMQP 0-9-1 in whole frames, so that a fault
+/// can begin at a chosen method, and anything else as it comes. Without a fault, it changes no byte.
+package struct ClientTap {
+    package enum Sender: Int, CaseIterable { case client, node }
+
+    private static let parser = FrameParser(maximumFrameSize: 16 << 20)
+
+    /// Whose next message, and all that follows it, is to be lost.
+    package var loses: Sender?
+    package private(set) var isLosing = false
+    /// Whether the client's next publish, and all that follows it, is held back. A read without bytes releases it.
+    package var holdsPublishes = false
+    package private(set) var isHolding = false
+
+    private(set) var observer = AMQPObserver()
+    private var awaitsHeader = true
+    /// By sender: an incomplete frame, or what is held back.
+    private var pending: [[UInt8]] = [[], []]
+
+    package init() {}
+
+    package var activity: ClientActivity { observer.activity }
+
+    /// - Returns: the bytes to pass on.
+    package mutating func read(_ bytes: ArraySlice<UInt8>, from sender: Sender, at now: Double) -> [UInt8] {
+        var input: [UInt8] = []
+        swap(&input, &pending[sender.rawValue])
+        input += bytes
+        var offset = 0
+        defer {
+            input.removeFirst(offset)
+            pending[sender.rawValue] = input
+        }
+        if sender == .client {
+            isHolding = false
+            if awaitsHeader {
+                let header = ProtocolHeader.octets
+                guard input.count >= header.count || !header.starts(with: input) else { return [] }
+                awaitsHeader = false
+                observer.activity.isDecoded = input.starts(with: header)
+                if activity.isDecoded { offset = header.count }
+            }
+        }
+        var passed = offset
+        if activity.isDecoded {
+            input.withUnsafeBytes { buffer in
+                while readFrame(buffer, at: &offset, from: sender, now) { if !isLost(sender) { passed = offset } }
+            }
+        }
+        if !activity.isDecoded && offset < input.count {
+            if sender == .node && activity.opened == nil { observer.activity.opened = now }
+            if sender == loses { isLosing = true }
+            if sender == .client && holdsPublishes { isHolding = true } else { offset = input.count }
+            if !isLost(sender) { passed = offset }
+        }
+        return Array(input[..<passed])
+    }
+
+    private func isLost(_ sender: Sender) -> Bool { isLosing && sender == loses }
+
+    private mutating func readFrame(
+        _ buffer: UnsafeRawBufferPointer, at offset: inout Int, from sender: Sender, _ now: Double
+    ) -> Bool {
+        var end = offset
+        do {
+            guard let frame = try Self.parser.next(buffer, at: &end) else { return false }
+            if frame.type == .method {
+                let method = try Method(payload: UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
+                if sender == .client, holdsPublishes, case .basicPublish = method {
+                    isHolding = true
+                    return false
+                }
+                if sender == loses && observer.beginsLoss(method) { isLosing = true }
+                switch sender {
+                case .client: observer.clientSent(method, on: frame.channel, isLost: isLost(sender), at: now)
+                case .node: observer.nodeSent(method, on: frame.channel, isLost: isLost(sender), at: now)
+                }
+            }
+            offset = end
+            return true
+        } catch {
+            // The node has to see the malformed frame, and answers it as it would without the relay.
+            observer.activity.isDecoded = false
+            return false
+        }
+    }
+}

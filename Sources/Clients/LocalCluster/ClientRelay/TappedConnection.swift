@@ -1,0 +1,170 @@
+import AMQP
+import Glibc
+import Primitives
+
+/// One client's connection through the client relay, with its faults.
+final class TappedConnection {
+    /// `POLLRDHUP`, which Glibc's module does not export.
+    private static let peerClosed: Int16 = 0x2000
+    /// The seconds for which data is lost before the reset.
+    private static let lossTime = 0.2
+    private static let heartbeatInterval = 0.5
+
+    private let sockets: RelayedConnection
+    private var network = RelayNetwork()
+    private var tap = ClientTap()
+    private var history: ConnectionRecord
+    /// The faults that have not ended, oldest first.
+    private var faults: [FaultRecord] = []
+    /// By the index of a hit: the longest time without a message so far.
+    private var pauses: [Int: Double] = [:]
+    private var resetTime: Double?
+    private var lastHeartbeat = 0.0
+
+    init(accepted file: Int32, id: Int, _ listener: ClientListener) {
+        let direction = Direction(from: 1, to: ClientRelayControl.host(of: listener.node))
+        sockets = RelayedConnection(accepted: file, direction, targetPort: listener.port)
+        history = ConnectionRecord(id: id, node: listener.node, listener: listener.title)
+        sockets.forward(&network)
+        history.peerPort = sockets.sourcePort
+    }
+
+    var record: ConnectionRecord {
+        var record = history
+        record.activity = tap.activity
+        return record
+    }
+
+    var node: Int { history.node }
+    var isClosed: Bool { sockets.isClosed }
+    var hasFaults: Bool { !faults.isEmpty }
+    var isInUse: Bool { tap.activity.opened != nil && history.end == nil && !tap.observer.isClosing }
+
+    private func has(_ kind: ConnectionFault) -> Bool { faults.contains { $0.connectionFault == kind } }
+
+    func isUnder(_ id: Int) -> Bool { faults.contains { $0.id == id } }
+
+    /// What is not read waits in the kernel, as it would in the network.
+    private func reads(_ sender: ClientTap.Sender) -> Bool { !has(.silence) && (sender == .node || !tap.isHolding) }
+
+    /// The events to poll for, by sender.
+    var interests: [pollfd] {
+        var interests = sockets.interests
+        guard hasFaults else { return interests }
+        for sender in ClientTap.Sender.allCases where !reads(sender) {
+            let index = sender.rawValue
+            interests[index].events = interests[index].events & Int16(POLLOUT) | Self.peerClosed
+            if sender == .node || history.end != nil { interests[index].fd = -1 }
+        }
+        return interests
+    }
+
+    /// - Parameter nodeClosed: called before the end of a connection that the client did not close is recorded.
+    func handle(_ events: Int16, of sender: ClientTap.Sender, _ buffer: inout [UInt8], nodeClosed: () -> Void) {
+        guard !isClosed else { return }
+        if reads(sender) {
+            sockets.receive(from: sender.rawValue, into: &buffer, &network) { filter($0, from: sender)[...] }
+        } else {
+            sockets.resumeOutput(to: sender.rawValue)
+            if sender == .client && events & ~Int16(POLLOUT | POLLIN) != 0 { recordEnd(isByClient: true) }
+        }
+        // A failed write ends both directions, so the order of these checks decides whose end it was.
+        for ended in [sender, sender == .client ? .node : .client] {
+            if history.end == nil && sockets.hasEnded(ended.rawValue) {
+                if ended == .node && !tap.observer.isClosing { nodeClosed() }
+                recordEnd(isByClient: ended == .client)
+            }
+            if ended == sender { sockets.forward(&network) }
+        }
+    }
+
+    private func filter(_ bytes: ArraySlice<UInt8>, from sender: ClientTap.Sender) -> [UInt8] {
+        let now = ClientJournal.now
+        let previous = tap.activity.lastMessage
+        let passed = tap.read(bytes, from: sender, at: now)
+        if tap.isLosing, resetTime == nil, let fault = faults.last(where: \.isLoss) {
+            resetTime = now + Self.lossTime
+            recordHit(fault)
+        }
+        guard tap.activity.lastMessage != previous, history.end == nil else { return passed }
+        for (index, longest) in pauses {
+            let hit = history.hits[index]
+            pauses[index] = max(longest, now - max(hit.time, previous ?? 0))
+            if !isUnder(hit.fault) { history.hits[index].pause = pauses.removeValue(forKey: index) }
+        }
+        return passed
+    }
+
+    func begin(_ fault: FaultRecord) {
+        guard !isUnder(fault.id), !(fault.isLoss && tap.isLosing) else { return }
+        if fault.isLoss { faults.removeAll(where: \.isLoss) } else { recordHit(fault) }
+        faults.append(fault)
+        switch fault.connectionFault {
+        case .reset: reset()
+        case .loseConfirms: tap.loses = .node
+        case .loseAcks: tap.loses = .client
+        case .block where !tap.holdsPublishes:
+            tap.holdsPublishes = true
+            notify(ConnectionBlocked(reason: "low on memory (injected by warren chaos)"))
+        default: break
+        }
+    }
+
+    /// - Parameter resets: a connection that has had nothing to lose is reset all the same.
+    func end(_ fault: FaultRecord, resets: Bool) {
+        // A stream with a gap cannot continue.
+        guard isUnder(fault.id), !(fault.isLoss && tap.isLosing) else { return }
+        if resets && isInUse {
+            recordHit(fault)
+            return reset()
+        }
+        faults.removeAll { $0.id == fault.id }
+        if fault.isLoss { tap.loses = nil }
+        guard tap.holdsPublishes, !has(.block) else { return }
+        tap.holdsPublishes = false
+        sockets.insert(filter([], from: .client), from: ClientTap.Sender.client.rawValue, &network)
+        notify(ConnectionUnblocked())
+    }
+
+    func tick(at now: Double) {
+        if let resetTime, now >= resetTime { return reset() }
+        // A node expects no heartbeats from a connection that it has blocked, but it does not know of this block.
+        guard tap.isHolding, tap.activity.isDecoded, now >= lastHeartbeat + Self.heartbeatInterval else { return }
+        lastHeartbeat = now
+        sockets.insert(FrameFormat.heartbeat, from: ClientTap.Sender.client.rawValue, &network)
+    }
+
+    private func notify(_ method: some MethodPayload) {
+        guard tap.activity.isDecoded, tap.observer.understandsBlocked else { return }
+        var writer = ByteWriter()
+        method.encodeFrame(channel: 0, into: &writer)
+        sockets.insert(writer.withUnsafeBytes { Array($0) }, from: ClientTap.Sender.node.rawValue, &network)
+    }
+
+    private func reset() {
+        recordEnd(isByClient: false)
+        sockets.close(resets: true)
+    }
+
+    private func recordHit(_ fault: FaultRecord) {
+        let now = ClientJournal.now
+        // The wait of an idle client says nothing about the fault.
+        if now - (tap.activity.lastMessage ?? 0) < 1 || tap.activity.unconfirmed > 0 { pauses[history.hits.count] = 0 }
+        history.hits.append(
+            ConnectionRecord.Hit(
+                fault: fault.id, time: now, unconfirmed: tap.activity.unconfirmed,
+                unacknowledged: tap.activity.unacknowledged))
+    }
+
+    func recordEnd(isByClient: Bool) {
+        guard history.end == nil else { return }
+        history.end = ConnectionRecord.End(
+            time: ClientJournal.now, fault: history.hits.last { isUnder($0.fault) }?.fault,
+            isByClient: isByClient || tap.observer.isClosing)
+    }
+}
+
+extension FaultRecord {
+    /// Whether it waits for a message before it hits.
+    package var isLoss: Bool { connectionFault == .loseAcks || connectionFault == .loseConfirms }
+}

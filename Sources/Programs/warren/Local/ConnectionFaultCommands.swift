@@ -1,0 +1,122 @@
+import ArgumentParser
+import Bench
+import ChaosRun
+import LocalCluster
+
+/// Which of the clients' open connections a fault affects.
+struct ConnectionChoice: ParsableArguments {
+    static let requirement = """
+        It affects the connections that are open now, and fails if there is none. It works inside 'warren chaos run', \
+        and after 'warren local up --relay-clients'.
+        """
+
+    @Argument(help: "The number of the node whose clients are affected, or 'all'.")
+    var node = "all"
+
+    @Option(
+        help: ArgumentHelp(
+            """
+            Affect only clients whose connection name, or else library, contains this text. Clients of other protocols \
+            than AMQP 0-9-1 go by their protocol, such as MQTT.
+            """, valueName: "text"))
+    var client: String?
+
+    /// - Returns: the fault, and the connections that it affects in words.
+    func begin(_ kind: ConnectionFault, in cluster: Cluster) throws -> (fault: FaultRecord, connections: String) {
+        _ = try cluster.requireMembers()
+        let nodes = node == "all" ? [] : [try cluster.member(named: node).number]
+        let fault = FaultRecord(kind: kind.rawValue, text: kind.text, nodes: nodes, client: client)
+        let connections = try ClientRelayControl(cluster).begin(fault)
+        guard !connections.isEmpty else {
+            let name = client.map { " named '\($0)'" } ?? ""
+            throw LocalFailure.failed("no client\(name) is connected\(nodes.isEmpty ? "" : " to node \(nodes[0])")")
+        }
+        return (fault, connections.summary(for: fault))
+    }
+
+    func hold(_ kind: ConnectionFault, _ verb: String, for duration: FaultDuration, in cluster: Cluster) throws {
+        var fault: FaultRecord?
+        try duration.inject(kind.rawValue, in: cluster) {
+            let begun = try begin(kind, in: cluster)
+            fault = begun.fault
+            return "\(verb) \(begun.connections)"
+        } end: {
+            if let fault { try ClientRelayControl(cluster).end(fault) }
+        }
+    }
+}
+
+struct ResetCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "reset", abstract: "Resets clients' connections.", discussion: ConnectionChoice.requirement)
+
+    @OptionGroup var choice: ConnectionChoice
+
+    func run(on cluster: Cluster) async throws {
+        Output.say("Reset \(try choice.begin(.reset, in: cluster).connections).")
+    }
+}
+
+struct LoseConfirmsCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "lose-confirms",
+        abstract: "Loses the next confirms for clients, and then resets their connections.",
+        discussion: """
+            The node stores the messages, but the publisher does not learn that. A client that has asked for no \
+            confirm loses its next deliveries instead. The command returns at once, and the fault waits for a message.
+
+            \(ConnectionChoice.requirement)
+            """)
+
+    @OptionGroup var choice: ConnectionChoice
+
+    func run(on cluster: Cluster) async throws {
+        let connections = try choice.begin(.loseConfirms, in: cluster).connections
+        Output.say("The next confirms or deliveries will be lost, followed by a reset, for \(connections).")
+    }
+}
+
+struct LoseAcksCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "lose-acks", abstract: "Loses clients' next acknowledgements, and then resets their connections.",
+        discussion: """
+            The consumer has processed the messages, but gets them again. A client that has had nothing to acknowledge \
+            loses its next publishes instead. The command returns at once, and the fault waits for a message.
+
+            \(ConnectionChoice.requirement)
+            """)
+
+    @OptionGroup var choice: ConnectionChoice
+
+    func run(on cluster: Cluster) async throws {
+        let connections = try choice.begin(.loseAcks, in: cluster).connections
+        Output.say("The next acknowledgements or publishes will be lost, followed by a reset, for \(connections).")
+    }
+}
+
+struct SilenceCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "silence", abstract: "Lets nothing pass on clients' connections, which stay open.",
+        discussion: ConnectionChoice.requirement)
+
+    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var duration: FaultDuration
+
+    func run(on cluster: Cluster) async throws { try choice.hold(.silence, "Silenced", for: duration, in: cluster) }
+}
+
+struct BlockCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "block", abstract: "Blocks clients' connections, as a memory alarm does.",
+        discussion: """
+            An AMQP 0-9-1 client gets connection.blocked, and is not read from its next publish on. Other clients are \
+            not read at all.
+
+            \(ConnectionChoice.requirement)
+            """)
+
+    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var duration: FaultDuration
+
+    func run(on cluster: Cluster) async throws { try choice.hold(.block, "Blocked", for: duration, in: cluster) }
+}
