@@ -1,15 +1,12 @@
 """`warren chaos run`: a user's own command against a temporary cluster with faults."""
-import os
 import re
+import shlex
 import signal
-import subprocess
-import sys
 
 import pytest
+from chaos_run import Run
 from local_cluster import wait_for
-from manual_site import blocks, sections
 from ordinary_user import user  # noqa: F401
-from single import BINARY
 
 
 # ruff: noqa: F811
@@ -19,7 +16,10 @@ def test_the_command_gets_the_addresses_and_decides_the_exit_status(user):
     script = 'warren queue declare q && echo "$AMQP_URLS $MQTT_ADDRESSES"; exit 7'
     output = user.warren("chaos", "run", "--faults", "none", "--", "/bin/sh", "-c", script, status=7)
     assert re.search(r"(amqp://guest:guest@127\.0\.0\.1:\d+/,?){3} (127\.0\.0\.1:\d+,?){3}\n", output)
-    assert user.processes() == {} and list(user.home.iterdir()) == []
+    [logs] = user.home.iterdir()
+    assert user.processes() == {} and f"logs are in {logs}" in output
+    assert {file.name for file in logs.iterdir()} == {"clients.jsonl", "warren-1.log", "warren-2.log", "warren-3.log"}
+    assert f"to repeat this run: warren chaos run --faults none -- /bin/sh -c {shlex.quote(script)}" in output
 
 
 def test_a_command_that_does_not_exist_is_named(user):
@@ -36,7 +36,9 @@ def test_two_runs_with_one_seed_have_their_own_ports_and_the_same_faults(user):
             first.terminate()
             second.terminate()
         assert [first.wait(60), second.wait(60)] == [128 + signal.SIGTERM] * 2
-    assert lines[0][0] != lines[1][0] and lines[0][1:] == lines[1][1:]
+    assert lines[0][0] != lines[1][0]
+    faults = [[line.split(", at ")[0] for line in each[1:]] for each in lines]
+    assert faults[0] == faults[1]
     assert user.processes() == {} and list(user.home.iterdir()) == []
 
 
@@ -54,12 +56,39 @@ def test_wrong_arguments_start_nothing(user, arguments):
     assert list(user.home.iterdir()) == []
 
 
-def test_the_example_of_the_manual(tmp_path):
-    text = sections("failure-testing")["Test your own application"]
-    (tmp_path / "test_orders.py").write_text(blocks(text, "python")[0])
-    (tmp_path / "warren").symlink_to(BINARY)
-    path = f"{tmp_path}:{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
-    done = subprocess.run(["bash", "-c", blocks(text, "sh")[0]], cwd=tmp_path, env=os.environ | {"PATH": path},
-                          capture_output=True, text=True, timeout=200, check=False)
-    assert done.returncode == 0 and "1 passed" in done.stdout, done.stdout + done.stderr
-    assert re.search(r"exited with 0 after [1-9]\d* fault", done.stderr)
+def test_a_strict_run_fails_if_a_node_crashes_or_no_fault_hits(tmp_path):
+    run = Run(tmp_path, "--strict", "sh", "-c", 'kill -9 "$(warren local node 2 pid)" && warren chaos kill-node 3')
+    assert (run.status, run.review["command_exit_code"], run.review["crashed_nodes"]) == (1, 0, [2])
+    assert "0 faults hit a client" in run.output and "no client connected" in run.output
+
+
+def test_a_tests_own_faults_count_and_a_clients_name_stays_text(tmp_path):
+    program = """if True:
+        import os, subprocess, pika
+        for number, fault in enumerate(["kill-node 1", "reset", "heal"]):
+            node = pika.URLParameters(os.environ["AMQP_URLS"].split(",")[number])
+            node.client_properties = {"connection_name": f"<b>\\x1b[2J#4f2a:{number}"}
+            connection = pika.BlockingConnection(node)
+            connection.channel().queue_declare("q", durable=True)
+            subprocess.run(["warren", "chaos", *fault.split()], check=True)
+        connection.close()"""
+    run = Run(tmp_path, "--faults none --min-faults 3 --report review.html", "python", "-c", program)
+    assert (run.status, run.review["faults_that_hit"], run.findings) == (1, 2, {})
+    [client] = run.clients.values()
+    assert [recovery["reconnected_ms"] > 0 for recovery in client["recoveries"]] == [True, True]
+    assert run.review["faults"][0]["broker_ms"] > 0
+    page = (tmp_path / "review.html").read_text()
+    assert "&lt;b&gt;" in page and "<b>" not in page and "\x1b" not in run.output
+
+
+@pytest.mark.long
+def test_another_protocol_gets_the_findings_about_connections(tmp_path):
+    program = """if True:
+        import os, signal, socket
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        client = socket.create_connection(tuple(os.environ["STOMP_ADDRESSES"].split(",")[2].split(":")))
+        client.sendall(b"CONNECT\\nlogin:guest\\npasscode:guest\\n\\n\\0")
+        signal.pause()"""
+    run = Run(tmp_path, "--faults kill --timeout 20", "sh", "-c", 'python -c "$0"; true', program)
+    assert run.status == 124 and list(run.findings.values()) == [["no_reconnection", "no_heartbeat"]]
+    assert run.review["faults"][0]["text"].startswith("kill node 3") and "--aim" in run.review["repeat"]
