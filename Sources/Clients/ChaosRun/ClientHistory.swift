@@ -58,25 +58,31 @@ struct ClientHistory: Sendable {
         }
         recoveries = zip(faults, faults.dropFirst().map(\.began) + [.infinity]).compactMap { fault, nextFault in
             guard let hit = hitBy[fault.id] else { return nil }
-            let hits = hit.compactMap { $0.hit(by: fault) }
-            let ended = hit.filter { $0.end?.fault == fault.id }
-            let lost = ended.filter { $0.end?.isByClient == false }
-            let time = lost.compactMap(\.end?.time).min() ?? hits.map(\.time).min() ?? fault.began
+            let lost = hit.filter { $0.end?.fault == fault.id && $0.end?.isByClient == false }
+            let time = lost.compactMap(\.end?.time).min() ?? hit.compactMap { $0.hit(by: fault)?.time }.min() ?? 0
+            // A worker has recovered when it consumes again, and not when one of its other connections is back.
+            let consumers = hit.filter(\.consumes)
+            let main = (consumers.isEmpty ? hit : consumers).max { $0.messageCount < $1.messageCount }
+            let pause = main?.hit(by: fault)?.pause
             // A client may give up a silent connection without closing it.
-            let hasMoved = !ended.isEmpty || hit.contains { $0.activity.lastMessage ?? .infinity < time + 1 }
+            let hasEnded = main?.end?.fault == fault.id
+            let hasMoved =
+                hasEnded || !lost.isEmpty || pause == nil && main?.activity.lastMessage ?? .infinity < time + 1
             let later = connections[(hasMoved ? connections.firstIndex(openedAfter: time) : connections.count)...]
-            let soon = later.prefix { $0.opened < nextFault }
-            let successor = lost.isEmpty ? soon.first : later.first
-            let next = (soon.isEmpty ? later.prefix(lost.isEmpty ? 0 : 1) : soon).compactMap(\.activity.firstMessage)
-                .min()
+            let candidates = lost.isEmpty ? later.prefix { $0.opened < nextFault } : later
+            let successor = (consumers.isEmpty ? nil : candidates.first(where: \.consumes)) ?? candidates.first
+            let next = candidates.first { $0.activity.firstMessage != nil && (consumers.isEmpty || $0.consumes) }
             return Recovery(
-                fault: fault, hit: hit, lost: lost, time: time, successor: successor,
-                resumed: next.map { $0 - time } ?? (lost.isEmpty ? hits.compactMap(\.pause).max() : nil))
+                fault: fault, hit: hit, lost: lost, time: time, successor: hasEnded && lost.isEmpty ? nil : successor,
+                resumed: next?.activity.firstMessage.map { $0 - time } ?? (hasEnded ? nil : pause))
         }
     }
 }
 
 extension ConnectionRecord {
+    fileprivate var consumes: Bool { activity.subscriptions.keys.contains { $0 != ClientActivity.temporaryQueues } }
+    fileprivate var messageCount: Int { activity.published + activity.delivered }
+
     fileprivate func mayReplace(_ other: ConnectionRecord) -> Bool {
         guard listener == other.listener, activity.isDecoded == other.activity.isDecoded, opened > other.end?.time ?? 0
         else { return false }

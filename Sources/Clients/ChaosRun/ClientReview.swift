@@ -17,7 +17,7 @@ struct ClientReview: Sendable {
     /// Whether the command failed by itself, which is what an unhandled error does.
     private let hasFailed: Bool
 
-    init(_ history: ClientHistory, in run: RunEvidence, hasFailed: Bool) {
+    init(_ history: ClientHistory, in run: RunEvidence, hasFailed: Bool, ignoring ignored: [Finding.Kind]) {
         self.history = history
         self.run = run
         self.hasFailed = hasFailed
@@ -26,6 +26,12 @@ struct ClientReview: Sendable {
         checkPublishing()
         checkConsuming()
         checkHeartbeat()
+        findings.removeAll { ignored.contains($0.kind) }
+        if history.connections[0].activity.name == nil, history.recoveries.contains(where: { $0.hit.count > 1 }),
+            !unobserved.contains(where: { $0.hasSuffix(Self.advice) })
+        {
+            unobserved.append("Which of its connections belong to one program. " + Self.advice)
+        }
     }
 
     private var losses: [ClientHistory.Recovery] { history.recoveries.filter { !$0.lost.isEmpty } }
@@ -47,18 +53,20 @@ struct ClientReview: Sendable {
             let down = Set(run.outages.filter { $0.began < end && $0.ended ?? .infinity > outage.began }.map(\.node))
             guard 2 * down.count < run.nodes else { continue }
             let next = connections.firstIndex(openedAfter: outage.began)
-            let connectsOften = next - connections.firstIndex(openedAfter: outage.began - 2) > 2
+            let connectsOften = [1.0, 2, 3].allSatisfy {
+                connections.firstIndex(openedAfter: outage.began - $0)
+                    < connections.firstIndex(openedAfter: outage.began - $0 + 1)
+            }
             let wasCutOff = losses.contains { (outage.began - 0.5...max(end, outage.began)).contains($0.time) }
             guard wasCutOff || connectsOften else { continue }
             // A client that is merely slow to reconnect must not pass for one that waits for its node.
             let usualDelay = connectsOften ? 0 : losses.compactMap(\.reconnected).min() ?? .infinity
-            let isLong = end - outage.began >= Self.stepTimeout
-            let isOverdue = isLong && end - outage.began >= usualDelay + 2
+            let isOverdue = end - outage.began >= max(Self.stepTimeout, usualDelay + 2)
             let circumstance =
                 "used only node \(node), and connected to no other in the \((end - outage.began).duration) for which "
                 + "that was down from \(moment(outage.began))"
             if next < connections.count {
-                guard isOverdue || isLong && connections[next].opened < end + 2 else { continue }
+                guard isOverdue, wasCutOff || connections[next].opened < end + 2 else { continue }
                 find(.singleAddress, "It \(circumstance). It came back only after the node did.")
                 return false
             } else if outage.ended == nil && (isOverdue && wasCutOff || hasFailed && usualDelay.isFinite) {
@@ -72,7 +80,7 @@ struct ClientReview: Sendable {
 
     private mutating func checkReconnection(explained: Bool) {
         guard let last = losses.last else {
-            return unobserved.append("Whether it reconnects: no fault ended one of its connections.")
+            return unobserved.append("Whether it reconnects: no fault ended a connection that it still needed.")
         }
         let loss = "its connection at \(moment(last.time)) (\(last.fault.kind))"
         guard last.successor == nil else { return checkAllReconnected() }
@@ -84,7 +92,14 @@ struct ClientReview: Sendable {
         let hasSpare = history.connections.contains {
             $0.end?.time ?? .infinity > last.time + 1 && $0.activity.lastMessage ?? 0 > last.time + 1
         }
-        if hasSpare {
+        // A pool opens a connection only when it needs one.
+        let wasIdle = last.lost.map(\.activity).allSatisfy {
+            $0.isDecoded && $0.unconfirmed + $0.lostPublishes == 0 && $0.subscriptions.values.sum(\.active) == 0
+                && $0.lastMessage ?? 0 < last.time - 1
+        }
+        if wasIdle && !hasFailed {
+            unobserved.append("Whether it reconnects: it was idle when it lost \(loss), and may have needed no other.")
+        } else if hasSpare {
             unobserved.append("Whether it reconnects: it lost \(loss), but went on with another. " + Self.advice)
         } else if waited >= Self.reconnectTimeout {
             find(.noReconnection, "It did not reconnect within \(waited.duration) of losing \(loss).\(left)")
@@ -125,8 +140,8 @@ struct ClientReview: Sendable {
 
     // MARK: Messages
 
-    private func named(_ queues: some Sequence<String>) -> String {
-        let names = Set(queues).sorted().map { $0 == ClientActivity.temporaryQueues ? "a temporary queue" : "'\($0)'" }
+    private func named(_ objects: [String], empty: String = "a temporary queue") -> String {
+        let names = Set(objects).sorted().map { $0.isEmpty ? empty : "'\($0)'" }
         return (names.prefix(5) + (names.count > 5 ? ["\(names.count - 5) more"] : [])).listed()
     }
 
@@ -139,6 +154,12 @@ struct ClientReview: Sendable {
             let missing = loss.lost.flatMap(\.activity.subscriptions)
                 .filter { $0.value.active > 0 && lastStarts[$0.key, default: 0] < loss.time }.map(\.key)
             guard !missing.isEmpty, let successor = loss.successor else { continue }
+            // The next test of a suite has the same name, and its own queues.
+            let former = Set(loss.lost.flatMap(\.activity.subscriptions.keys))
+            guard successor.activity.subscriptions.keys.allSatisfy(former.contains) else {
+                return unobserved.append(
+                    "Whether it subscribes to \(named(missing)) again: it went on with other queues. " + Self.advice)
+            }
             let waited = lastSeen - successor.opened
             guard waited >= Self.stepTimeout else {
                 return unobserved.append(
@@ -163,7 +184,12 @@ struct ClientReview: Sendable {
         }
         let dropped = history.connections.sum { run.unroutable[$0.id] ?? 0 }
         if dropped > 0 {
-            find(.unroutable, "The nodes dropped at least \(dropped.grouped) of its messages, which matched no queue.")
+            let exchanges = history.connections.filter { run.unroutable[$0.id] ?? 0 > 0 }.flatMap(
+                \.activity.uncheckedExchanges)
+            find(
+                .unroutable,
+                "The nodes dropped at least \(dropped.grouped) of its messages, which matched no queue. Those "
+                    + "connections published to \(named(exchanges, empty: "the default exchange")).")
         }
     }
 

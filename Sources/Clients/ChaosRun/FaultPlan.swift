@@ -31,7 +31,9 @@ package enum RunFaultKind: Hashable, Sendable {
             if let kind = forClients.first(where: { $0.name == (name == "disconnect" ? "reset" : name) }) {
                 kinds.append(kind)
             } else {
-                guard name != "all" else { throw .invalidOption("--faults takes 'all' only by itself") }
+                guard name != "all", name != "none" else {
+                    throw .invalidOption("--faults takes '\(name)' only by itself")
+                }
                 kinds += try FaultList(name).stormKinds(among: offered, besides: forClients.map(\.name)).map(node)
             }
         }

@@ -50,7 +50,9 @@ package struct FaultSequence: Sendable {
                 try await pause(seconds: calm ?? Self.defaultCalm)
             }
         } catch {
-            if !Task.isCancelled { Output.warn("no further faults: \(error)") }
+            guard !Task.isCancelled else { return }
+            Output.warn("no further faults: \(error)")
+            await watch.noteBreakdown(error)
         }
     }
 
@@ -74,7 +76,7 @@ package struct FaultSequence: Sendable {
             }
             let isEverywhere = [.killAll, .powerAll, .ring].contains(fault.kind)
             let nodes = isEverywhere ? [] : [fault.node, fault.peer].compactMap(\.self)
-            let record = FaultRecord(kind: fault.kind.rawValue, text: fault.text, nodes: nodes)
+            let record = FaultRecord(kind: fault.kind.rawValue, text: fault.text, nodes: nodes, isPlanned: true)
             announce(record, hitting: try relay.begin(record))
             if let problem = try await director.play(fault).problem, !Task.isCancelled { Output.warn(problem) }
             try await heal()
@@ -101,7 +103,8 @@ package struct FaultSequence: Sendable {
     }
 
     private mutating func keepDown(_ node: Int) async throws {
-        let fault = FaultRecord(kind: "down", text: "kill node \(node) and keep it down", nodes: [node])
+        let fault = FaultRecord(
+            kind: "down", text: "kill node \(node) and keep it down", nodes: [node], isPlanned: true)
         let hit = try relay.begin(fault)
         try cluster.node(node).kill(isFault: true)
         announce(fault, hitting: hit)

@@ -1,7 +1,7 @@
 /// A bug or a risk in one client.
-struct Finding: Sendable {
+package struct Finding: Sendable {
     /// The raw values are those of the JSON report.
-    enum Kind: String, Sendable {
+    package enum Kind: String, CaseIterable, Sendable {
         case noReconnection = "no_reconnection"
         case singleAddress = "single_address"
         case noResubscription = "no_resubscription"
@@ -27,7 +27,7 @@ struct Finding: Sendable {
         case .noConfirms: "Messages that are on their way when a connection fails are lost, and it cannot tell which."
         case .automaticAcknowledgement:
             "Messages that it has not yet processed are lost when it or its connection fails."
-        case .unroutable: "These messages are gone, even if they were confirmed."
+        case .unroutable: "They are gone, even if confirmed, which is harmless only for broadcasts."
         case .noHeartbeat: "If the node's machine or the network fails silently, it can wait for hours."
         case .noPrefetch: "It is sent a whole backlog at once, which fills its memory and leaves other consumers idle."
         }
@@ -36,7 +36,7 @@ struct Finding: Sendable {
     var remedy: String {
         switch kind {
         case .noReconnection: "Reconnect in a loop"
-        case .singleAddress: "Give it all addresses in AMQP_URLS, unless a load balancer does that in production"
+        case .singleAddress: "Give it the addresses of all nodes, unless production has a load balancer"
         case .noResubscription: "Subscribe again on each new connection"
         case .noConfirms: "Use publisher confirms, and resend what is unconfirmed"
         case .automaticAcknowledgement: "Acknowledge each message after processing it"

@@ -146,7 +146,9 @@ extension RunReview {
 }
 
 extension Finding {
-    fileprivate var text: String { "\(label.uppercased()): \(evidence) \(consequence) \(remedy): \(manual)" }
+    fileprivate var text: String {
+        "\(label.uppercased()) (\(kind.rawValue)): \(evidence) \(consequence) \(remedy): \(manual)"
+    }
 
     fileprivate var json: JSON {
         [

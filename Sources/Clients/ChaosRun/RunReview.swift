@@ -28,19 +28,20 @@ package struct RunReview: Sendable {
     /// By fault.
     let hits: [Int: [ConnectionRecord]]
 
-    package init(_ run: RunEvidence, outcome: Outcome) {
+    package init(_ run: RunEvidence, outcome: Outcome, ignoring ignored: [Finding.Kind]) {
         self.run = run
         self.outcome = outcome
         // A command that a signal or timeout(1) has ended says nothing about its error handling.
         let hasFailed = outcome == .exited(outcome.status) && ![0, 124, 130, 137, 143].contains(outcome.status)
         let histories = ClientHistory.all(in: run)
-        clients = histories.map { ClientReview($0, in: run, hasFailed: hasFailed) }
+        clients = histories.map { ClientReview($0, in: run, hasFailed: hasFailed, ignoring: ignored) }
         hits = Dictionary(grouping: histories.flatMap(\.recoveries), by: \.fault.id).mapValues { $0.flatMap(\.hit) }
-        let suspects = histories.filter { $0.total(\.publishedWithoutMandatory) > 0 }.map(\.name)
+        let suspects = histories.filter { $0.total(\.uncheckedExchanges.count) > 0 }.map(\.name)
         let evidence =
             "The nodes dropped \(run.unroutableTotal.counted("message")) that matched no queue: dead letters, or "
             + "messages from closed channels of \(suspects.count > 5 ? "any client" : suspects.listed("or"))."
-        let isUnexplained = run.unroutableTotal > 0 && run.unroutable.values.sum(\.self) == 0
+        let isUnexplained =
+            run.unroutableTotal > 0 && run.unroutable.values.sum(\.self) == 0 && !ignored.contains(.unroutable)
         otherFindings = isUnexplained ? [Finding(kind: .unroutable, hasHappened: true, evidence: evidence)] : []
     }
 
@@ -53,6 +54,7 @@ package struct RunReview: Sendable {
             clients.isEmpty
             ? "no client connected to the addresses in AMQP_URLS and the other variables" : "no fault hit a connection"
         return (hits.isEmpty ? ["How the application handles a fault: \(reason)."] : []) + run.gaps.sorted()
+            + (run.breakdown.map { ["The rest of the run: \($0)."] } ?? [])
     }
 
     /// The reasons to fail a run whose command has passed.
@@ -62,6 +64,7 @@ package struct RunReview: Sendable {
             reasons.append("\(hits.count.counted("fault")) hit a client, and at least \(minimum) had to")
         }
         guard isStrict else { return reasons }
+        if let breakdown = run.breakdown { reasons.append(breakdown) }
         if findingCount > 0 { reasons.append("the review has \(findingCount.counted("finding"))") }
         return reasons + run.crashedNodes.map { "node \($0) exited unexpectedly" }
     }

@@ -21,6 +21,8 @@ package struct RunEvidence: Sendable {
     var crashedNodes: [Int] = []
     /// What could not be observed.
     var gaps: Set<String> = []
+    /// Why the faults or the observation ended early.
+    var breakdown: String?
 }
 
 /// Collects the evidence of a run from the client relay and from the nodes' own counters.
@@ -57,7 +59,7 @@ package actor RunWatch {
     /// Takes the clients' history as it is now, ends all faults, and reads the nodes' last counts.
     package func finish() async -> RunEvidence {
         let ended = ClientJournal.now
-        do { try update() } catch { evidence.gaps.insert("The end of the run, because \(error).") }
+        do { try update() } catch { noteBreakdown(error) }
         let final = journal
         _ = newCrashes()
         // A node that is paused or cut off cannot be asked.
@@ -72,6 +74,8 @@ package actor RunWatch {
         result.unroutableTotal = unroutable.values.sum(\.self)
         return result
     }
+
+    func noteBreakdown(_ error: any Error) { evidence.breakdown = evidence.breakdown ?? "\(error)" }
 
     // MARK: The relay
 
@@ -146,7 +150,7 @@ package actor RunWatch {
                         library: item["protocol"]?.string.map { "\($0) client" },
                         heartbeat: item["timeout"]?.integer.map(Int.init))
                 }
-                guard connections.contains(where: { $0.activity.publishedWithoutMandatory > 0 }),
+                guard connections.contains(where: { !$0.activity.uncheckedExchanges.isEmpty }),
                     let total = Self.unroutableCount(in: try await client.metrics()), total > unroutable[process] ?? 0
                 else { continue }
                 unroutable[process] = total

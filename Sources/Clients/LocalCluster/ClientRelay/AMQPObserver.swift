@@ -58,6 +58,10 @@ struct AMQPObserver {
 
     var activity = ClientActivity()
     private(set) var understandsBlocked = false
+    /// Whether the node sent `connection.close` first. The client may still be the first to close its socket.
+    private(set) var isClosedByNode = false
+    /// A larger frame is passed on at once, so that the node can refuse it.
+    private(set) var frameLimit: UInt32 = 128 << 10
     /// Whether the client has asked to close the connection, or waits for one of the steps that lead up to that.
     var isClosing: Bool { hasSentClose || isWindingUp }
 
@@ -82,8 +86,10 @@ struct AMQPObserver {
         defer { channels[number] = channel }
         switch method {
         case .connectionStartOk(let start): identify(start.clientProperties)
-        case .connectionTuneOk(let tune): activity.heartbeat = Int(tune.heartbeat)
-        case .connectionClose: hasSentClose = true
+        case .connectionTuneOk(let tune):
+            activity.heartbeat = Int(tune.heartbeat)
+            frameLimit = min(tune.frameMax == 0 ? .max : tune.frameMax, 16 << 20)
+        case .connectionClose: hasSentClose = !isClosedByNode
         case .channelClose:
             close(&channel)
             isWindingUp = true
@@ -139,6 +145,7 @@ struct AMQPObserver {
         case .basicGetOk(let got): deliver(got.deliveryTag, to: channel.lastGet, isAgain: got.redelivered)
         case _ where isLost: break
         case .connectionOpenOk: activity.opened = now
+        case .connectionClose: isClosedByNode = !hasSentClose
         case .basicAck(let ack): confirm(ack.deliveryTag, multiple: ack.multiple)
         case .basicNack(let nack): confirm(nack.deliveryTag, multiple: nack.multiple)
         case .txCommitOk: noteMessage(at: now)
@@ -170,7 +177,9 @@ struct AMQPObserver {
 
     private mutating func published(_ publish: BasicPublish, on channel: inout Channel, isLost: Bool, at now: Double) {
         activity.published += 1
-        activity.publishedWithoutMandatory += publish.mandatory ? 0 : 1
+        if !publish.mandatory && activity.uncheckedExchanges.count < 16 {
+            activity.uncheckedExchanges.insert(publish.exchange)
+        }
         if channel.confirms {
             channel.unconfirmed.insert(channel.unconfirmed.highest + 1)
             activity.unconfirmed += 1

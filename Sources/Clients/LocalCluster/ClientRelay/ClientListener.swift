@@ -15,7 +15,14 @@ struct ClientListener {
         return NodeConfiguration.listeners.compactMap { listener in
             let address = [listener.addressKey, listener.key].compactMap(\.self)
                 .compactMap { NodeConfiguration.value($0, in: contents) }.joined(separator: ":")
-            guard listener.service != .http, address == node.address(listener.service) else { return nil }
+            // These keys turn the listener off or move it.
+            let section = listener.key.split(separator: ".").dropLast().joined(separator: ".")
+            let isOverridden = [section, section + ".listener"].contains {
+                NodeConfiguration.value($0, in: contents) != nil
+            }
+            guard listener.service != .http, !isOverridden, address == node.address(listener.service) else {
+                return nil
+            }
             return ClientListener(
                 node: node.number, port: node.cluster.ports[listener.service, node.number],
                 title: listener.title ?? (listener.service == .amqp ? "AMQP" : "AMQP over TLS"), key: listener)

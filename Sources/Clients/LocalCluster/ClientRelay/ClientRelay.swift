@@ -22,6 +22,8 @@ package final class ClientRelay {
     /// Those that have not ended.
     private var faults: [FaultRecord] = []
     private var accepted = 0
+    /// Keeps descriptors free for requests, and bounds the memory of all buffers.
+    private var connectionLimit = 10_000
     /// Only a temporary cluster has one, because it grows with every connection.
     private var journal: Int32?
     private var buffer = [UInt8](repeating: 0, count: 64 << 10)
@@ -38,6 +40,7 @@ package final class ClientRelay {
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         limit.rlim_cur = limit.rlim_max
         setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+        connectionLimit = min(connectionLimit, Int(clamping: limit.rlim_cur) / 2 - 200)
         if Files.exists(cluster.temporaryMarker) {
             journal = open(control.journal, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
             guard journal != -1 else { throw .system("write \(control.journal)") }
@@ -85,6 +88,10 @@ package final class ClientRelay {
 
     private func accept(from listener: ClientListener) {
         while let (file, _) = listener.file.flatMap(LoopbackSocket.accept) {
+            guard connections.count < connectionLimit else {
+                close(file)
+                continue
+            }
             accepted += 1
             let connection = TappedConnection(accepted: file, id: accepted, listener)
             connections.append(connection)
@@ -124,8 +131,8 @@ package final class ClientRelay {
     @discardableResult
     private func begin(_ fault: FaultRecord) -> [TappedConnection] {
         // A run announces its fault, and then calls the command for it, which would announce it again.
-        let isAnnounced = faults.contains { $0.connectionFault == nil && fault.nodes.allSatisfy($0.covers(node:)) }
-        guard fault.connectionFault != nil || !isAnnounced else { return [] }
+        let isAnnounced = faults.contains { $0.isPlanned && fault.nodes.allSatisfy($0.covers(node:)) }
+        guard fault.connectionFault != nil || fault.isPlanned || !isAnnounced else { return [] }
         if !faults.contains(where: { $0.id == fault.id }) {
             faults.append(fault)
             write(.fault(fault))

@@ -5,8 +5,6 @@ import AMQP
 package struct ClientTap {
     package enum Sender: Int, CaseIterable { case client, node }
 
-    private static let parser = FrameParser(maximumFrameSize: 16 << 20)
-
     /// Whose next message, and all that follows it, is to be lost.
     package var loses: Sender?
     package private(set) var isLosing = false
@@ -65,7 +63,8 @@ package struct ClientTap {
     ) -> Bool {
         var end = offset
         do {
-            guard let frame = try Self.parser.next(buffer, at: &end) else { return false }
+            let parser = FrameParser(maximumFrameSize: observer.frameLimit)
+            guard let frame = try parser.next(buffer, at: &end) else { return false }
             if frame.type == .method {
                 let method = try Method(payload: UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
                 if sender == .client, holdsPublishes, case .basicPublish = method {

@@ -15,7 +15,7 @@ package struct ConnectionRecord: Codable, Sendable {
         /// The fault that the connection was under.
         package let fault: Int?
         /// Whether the client closed it, or had begun to.
-        package let isByClient: Bool
+        package var isByClient: Bool
     }
 
     package let id: Int
@@ -60,7 +60,8 @@ package struct ClientActivity: Codable, Equatable, Sendable {
     package var published = 0
     /// With neither confirms nor a transaction. Direct replies do not count, because they are never stored.
     package var publishedWithoutConfirms = 0
-    package var publishedWithoutMandatory = 0
+    /// The first few exchanges to which it published without `mandatory`.
+    package var uncheckedExchanges: Set<String> = []
     package var delivered = 0
     package var redelivered = 0
     /// From queues that are not temporary.
@@ -107,15 +108,18 @@ package struct FaultRecord: Codable, Sendable {
     package let nodes: [Int]
     /// Part of the name of the clients that it is meant for; nil for all.
     package let client: String?
+    /// Whether it is a fault of nodes that `warren chaos run` is about to inject.
+    let isPlanned: Bool
     package let began: Double
     package var ended: Double?
 
-    package init(kind: String, text: String, nodes: [Int] = [], client: String? = nil) {
+    package init(kind: String, text: String, nodes: [Int] = [], client: String? = nil, isPlanned: Bool = false) {
         id = .random(in: 1..<1 << 50)
         self.kind = kind
         self.text = text
         self.nodes = nodes
         self.client = client
+        self.isPlanned = isPlanned
         began = ClientJournal.now
     }
 

@@ -19,11 +19,13 @@ final class TappedConnection {
     /// By the index of a hit: the longest time without a message so far.
     private var pauses: [Int: Double] = [:]
     private var resetTime: Double?
+    /// A node's reaction to a fault, such as to missed heartbeats, may be read only after that fault.
+    private var lastEnded: (fault: Int, time: Double)?
     private var lastHeartbeat = 0.0
 
     init(accepted file: Int32, id: Int, _ listener: ClientListener) {
         let direction = Direction(from: 1, to: ClientRelayControl.host(of: listener.node))
-        sockets = RelayedConnection(accepted: file, direction, targetPort: listener.port)
+        sockets = RelayedConnection(accepted: file, direction, targetPort: listener.port, capacity: 128 << 10)
         history = ConnectionRecord(id: id, node: listener.node, listener: listener.title)
         sockets.forward(&network)
         history.peerPort = sockets.sourcePort
@@ -32,6 +34,8 @@ final class TappedConnection {
     var record: ConnectionRecord {
         var record = history
         record.activity = tap.activity
+        // The client's own close may have been held back by a fault.
+        if tap.observer.isClosing { record.end?.isByClient = true }
         return record
     }
 
@@ -66,13 +70,17 @@ final class TappedConnection {
             sockets.receive(from: sender.rawValue, into: &buffer, &network) { filter($0, from: sender)[...] }
         } else {
             sockets.resumeOutput(to: sender.rawValue)
-            if sender == .client && events & ~Int16(POLLOUT | POLLIN) != 0 { recordEnd(isByClient: true) }
+            // A client that gives up has lost its connection. With other protocols, it may just have finished.
+            if sender == .client && events & ~Int16(POLLOUT | POLLIN) != 0 {
+                recordEnd(isByClient: !tap.activity.isDecoded)
+            }
         }
         // A failed write ends both directions, so the order of these checks decides whose end it was.
         for ended in [sender, sender == .client ? .node : .client] {
             if history.end == nil && sockets.hasEnded(ended.rawValue) {
-                if ended == .node && !tap.observer.isClosing { nodeClosed() }
-                recordEnd(isByClient: ended == .client)
+                let isByNode = ended == .node || tap.observer.isClosedByNode
+                if isByNode && !tap.observer.isClosing { nodeClosed() }
+                recordEnd(isByClient: !isByNode)
             }
             if ended == sender { sockets.forward(&network) }
         }
@@ -119,7 +127,7 @@ final class TappedConnection {
             return reset()
         }
         faults.removeAll { $0.id == fault.id }
-        if fault.isLoss { tap.loses = nil }
+        if fault.isLoss { tap.loses = nil } else { lastEnded = (fault.id, ClientJournal.now) }
         guard tap.holdsPublishes, !has(.block) else { return }
         tap.holdsPublishes = false
         sockets.insert(filter([], from: .client), from: ClientTap.Sender.client.rawValue, &network)
@@ -158,8 +166,10 @@ final class TappedConnection {
 
     func recordEnd(isByClient: Bool) {
         guard history.end == nil else { return }
+        let now = ClientJournal.now
+        let recent = lastEnded.flatMap { !isByClient && now < $0.time + 1 ? $0.fault : nil }
         history.end = ConnectionRecord.End(
-            time: ClientJournal.now, fault: history.hits.last { isUnder($0.fault) }?.fault,
+            time: now, fault: history.hits.last { isUnder($0.fault) }?.fault ?? recent,
             isByClient: isByClient || tap.observer.isClosing)
     }
 }

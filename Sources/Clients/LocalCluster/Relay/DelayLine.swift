@@ -20,9 +20,11 @@ package struct DelayLine {
     /// Whether the sender can send nothing more.
     package private(set) var hasEnded = false
 
-    package init() {}
+    private let capacity: Int
 
-    package var acceptsInput: Bool { !hasEnded && size < DelayLine.capacity }
+    package init(capacity: Int = DelayLine.capacity) { self.capacity = capacity }
+
+    package var acceptsInput: Bool { !hasEnded && size < capacity }
     /// When the first item may leave; nil if there is none.
     package var nextDue: Instant? { items.first?.due }
     /// Whether the end has left too.

@@ -8,7 +8,7 @@ final class RelayedConnection {
         /// Negative until the relay has connected to the node.
         var file: Int32 = -1
         let direction: Direction
-        var sent = DelayLine()
+        var sent: DelayLine
         /// Whether its socket has to accept more output first.
         var isFull = false
     }
@@ -18,8 +18,9 @@ final class RelayedConnection {
     private let targetPort: Int
     private(set) var isClosed = false
 
-    init(accepted file: Int32, _ direction: Direction, targetPort: Int) {
-        sides = [Side(file: file, direction: direction), Side(direction: direction.reversed)]
+    init(accepted file: Int32, _ direction: Direction, targetPort: Int, capacity: Int = DelayLine.capacity) {
+        let line = DelayLine(capacity: capacity)
+        sides = [Side(file: file, direction: direction, sent: line), Side(direction: direction.reversed, sent: line)]
         self.targetPort = targetPort
         LoopbackSocket.set(TCP_NODELAY, Int32(1), of: file, level: Int32(IPPROTO_TCP))
     }

@@ -29,14 +29,19 @@ struct ProcessStatus {
     /// The first thread exits before the others, which keep the process's sockets open until then.
     var hasThreads: Bool { ProcessStatus(identity: identity) != nil || Files.names(in: "/proc/\(id)/task").count > 1 }
 
-    /// This process and its descendants, parents first.
-    var family: [ProcessStatus] {
+    /// A process, those that have this entry in their environment, and the descendants of all of them.
+    static func family(of id: pid_t, orWith variable: String) -> [ProcessStatus] {
         let all = Files.names(in: "/proc").compactMap { pid_t($0).flatMap { ProcessStatus($0) } }
-        let children = Dictionary(grouping: all, by: \.parent)
-        func family(of process: ProcessStatus) -> [ProcessStatus] {
-            [process] + children[process.id, default: []].flatMap(family)
+        var children = Dictionary(grouping: all, by: \.parent)
+        var pending = all.filter {
+            $0.id == id || Files.text("/proc/\($0.id)/environ")?.split(separator: "\0").contains(variable[...]) == true
         }
-        return family(of: self)
+        var found: [pid_t: ProcessStatus] = [:]
+        while let process = pending.popLast() {
+            found[process.id] = process
+            pending += children.removeValue(forKey: process.id) ?? []
+        }
+        return found.values.sorted { $0.id < $1.id }
     }
 
     var identity: String { "\(id) \(startTime)" }

@@ -101,12 +101,14 @@ package struct Subprocess {
     func run() throws(LocalFailure) -> PipedProcess.Result { try open().finish() }
 
     /// Ends a child and its descendants with SIGTERM, and with SIGKILL if they are still there after five seconds.
-    package static func terminate(_ child: Int32) {
-        let family = ProcessStatus(child)?.family ?? []
+    ///
+    /// - Parameter variable: `NAME=value` that only the child was given. It finds descendants whose parents have exited.
+    package static func terminate(_ child: Int32, markedBy variable: String) {
+        let family = ProcessStatus.family(of: child, orWith: variable)
         var remaining: [ProcessStatus] { family.compactMap { ProcessStatus(identity: $0.identity) } }
         for process in family { kill(process.id, SIGTERM) }
         Interruption.poll(for: .seconds(5)) { remaining.isEmpty }
-        for process in remaining.flatMap(\.family) { kill(process.id, SIGKILL) }
+        for process in remaining + ProcessStatus.family(of: child, orWith: variable) { kill(process.id, SIGKILL) }
     }
 
     /// Returns the exit status of a child as a shell reports it, or nil if it is still running.

@@ -1,11 +1,13 @@
 import ArgumentParser
 import Bench
-import ChaosRun
+package import ChaosRun
 import FaultProbes
 import Foundation
 import LocalCluster
 import ManagementFormat
 import Primitives
+
+extension ChaosRun.Finding.Kind: ExpressibleByArgument {}
 
 struct ChaosRunCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -23,6 +25,9 @@ struct ChaosRunCommand: AsyncParsableCommand {
               MQTT_ADDRESSES, STOMP_ADDRESSES, STREAM_ADDRESSES   host:port
             It can also run 'warren' commands, which then address this cluster.
             """)
+
+    /// Marks the processes of the command. A name that begins with `WARREN_` would be a setting for a node.
+    private static let marker = "CHAOS_RUN_DIRECTORY"
 
     @Option(
         name: [.customLong("faults"), .customLong("fault")],
@@ -70,6 +75,9 @@ struct ChaosRunCommand: AsyncParsableCommand {
 
     @Flag(help: "Exit with 1 if the review has a finding, if no fault hit a client, or if a node crashed.")
     var strict = false
+
+    @Option(help: ArgumentHelp("Leave findings of this kind out of the review. May be repeated.", valueName: "finding"))
+    var ignore: [ChaosRun.Finding.Kind] = []
 
     @Option(help: ArgumentHelp("Write the faults and the review to this file as JSON.", valueName: "file"))
     var json: String?
@@ -193,9 +201,9 @@ struct ChaosRunCommand: AsyncParsableCommand {
         let outcome = try await wait(for: child)
         for task in tasks { task.cancel() }
         let evidence = await watch.finish()
-        if outcome == .timedOut { Subprocess.terminate(child) }
+        if outcome == .timedOut { Subprocess.terminate(child, markedBy: "\(Self.marker)=\(cluster.directory)") }
         for task in tasks { await task.value }
-        return RunReview(evidence, outcome: outcome)
+        return RunReview(evidence, outcome: outcome, ignoring: ignore)
     }
 
     /// Prints and writes the review, and returns the exit status.
@@ -224,7 +232,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         let addresses = [
             "AMQP_URL": cluster.members[0].amqpURL, "AMQP_URLS": list(\.amqpURL), "MANAGEMENT_URLS": list(\.httpURL),
             "MQTT_ADDRESSES": list { $0.address(.mqtt) }, "STOMP_ADDRESSES": list { $0.address(.stomp) },
-            "STREAM_ADDRESSES": list { $0.address(.stream) },
+            "STREAM_ADDRESSES": list { $0.address(.stream) }, Self.marker: cluster.directory,
         ]
         process.environment.merge(addresses.merging(cluster.variables) { $1 }) { $1 }
         return process

@@ -31,7 +31,8 @@ struct NetworkFaultOptions: ParsableArguments {
 struct FaultDuration: ParsableArguments {
     @Option(
         name: .customLong("for"),
-        help: "Heal after this many seconds, or on Ctrl-C. By default it lasts until you heal it.")
+        help: ArgumentHelp(
+            "Heal after this many seconds, or on Ctrl-C. By default it lasts until you heal it.", valueName: "seconds"))
     var seconds: Seconds?
 
     /// Begins a fault, and with `--for` also ends it.
