@@ -92,3 +92,36 @@ def test_another_protocol_gets_the_findings_about_connections(tmp_path):
     run = Run(tmp_path, "--faults kill --timeout 20", "sh", "-c", 'python -c "$0"; true', program)
     assert run.status == 124 and list(run.findings.values()) == [["no_reconnection", "no_heartbeat"]]
     assert run.review["faults"][0]["text"].startswith("kill node 3") and "--aim" in run.review["repeat"]
+
+
+@pytest.mark.long
+def test_only_clients_that_needed_their_connections_must_reconnect(tmp_path):
+    program = """if True:
+        import os, subprocess, threading, pika
+        def connect(name, node, heartbeat=60):
+            address = pika.URLParameters(os.environ["AMQP_URLS"].split(",")[node - 1])
+            address.client_properties, address.heartbeat = {"connection_name": name}, heartbeat
+            return pika.BlockingConnection(address).channel()
+        for channel in connect("stopped", 3), connect("silenced", 1, heartbeat=2):
+            channel.basic_qos(prefetch_count=1)
+            channel.basic_consume(channel.queue_declare("q", durable=True).method.queue, print)
+            threading.Thread(target=channel.start_consuming).start()
+        idle = connect("idle", 3)
+        for _ in range(4):
+            connect("fixture", 3).connection.close()
+        for words in "local node 3 stop", "chaos silence 1 --for 8", "local node 3 start":
+            subprocess.run(["warren", *words.split()], check=True)
+        connect("fixture", 3).connection.close()
+        os.system("sleep 1000 &")
+        threading.Event().wait()"""
+    run = Run(tmp_path, "--faults none --timeout 30", "python", "-c", program)
+    assert run.findings == {"stopped": ["no_reconnection"], "silenced": ["no_reconnection"]}
+
+
+@pytest.mark.long
+def test_a_listener_that_is_off_stays_off_and_a_broken_relay_fails_a_strict_run(tmp_path):
+    (tmp_path / "extra.conf").write_text("mqtt.listeners.tcp = none\n")
+    script = """! : 2>/dev/null >/dev/tcp/127.0.0.1/${MQTT_ADDRESSES##*:} &&
+        read -r pid _ <"$WARREN_CLUSTER_DIR/client-relay/relay.pid" && kill -9 "$pid" """
+    run = Run(tmp_path, "--faults none --strict --min-faults 0 --config extra.conf", "bash", "-c", script)
+    assert (run.status, run.review["command_exit_code"]) == (1, 0) and "the client relay has failed" in run.output
