@@ -14,6 +14,15 @@ struct ClientHistory: Sendable {
         /// The seconds until the next message. For a connection that has survived, the longest pause.
         let resumed: Double?
 
+        /// Whether the lost connections had nothing to do. A pool opens another only when it needs one.
+        var wasIdle: Bool {
+            let quietSince = fault.isLoss ? fault.began : time - 1
+            return lost.map(\.activity).allSatisfy {
+                $0.isDecoded && $0.unconfirmed + $0.lostPublishes == 0 && $0.subscriptions.values.sum(\.active) == 0
+                    && $0.lastMessage ?? 0 < quietSince
+            }
+        }
+
         var reconnected: Double? { successor.map { $0.opened - time } }
     }
 

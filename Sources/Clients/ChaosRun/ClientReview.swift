@@ -57,7 +57,9 @@ struct ClientReview: Sendable {
                 connections.firstIndex(openedAfter: outage.began - $0)
                     < connections.firstIndex(openedAfter: outage.began - $0 + 1)
             }
-            let wasCutOff = losses.contains { (outage.began - 0.5...max(end, outage.began)).contains($0.time) }
+            let wasCutOff = losses.contains {
+                !$0.wasIdle && (outage.began - 0.5...max(end, outage.began)).contains($0.time)
+            }
             guard wasCutOff || connectsOften else { continue }
             // A client that is merely slow to reconnect must not pass for one that waits for its node.
             let usualDelay = connectsOften ? 0 : losses.compactMap(\.reconnected).min() ?? .infinity
@@ -69,7 +71,7 @@ struct ClientReview: Sendable {
                 guard isOverdue, wasCutOff || connections[next].opened < end + 2 else { continue }
                 find(.singleAddress, "It \(circumstance). It came back only after the node did.")
                 return false
-            } else if outage.ended == nil && (isOverdue && wasCutOff || hasFailed && usualDelay.isFinite) {
+            } else if outage.ended == nil && (isOverdue && wasCutOff || hasFailed && end - outage.began >= usualDelay) {
                 find(.singleAddress, "It had reconnected before, but \(circumstance). Then the run ended.")
                 return true
             }
@@ -92,20 +94,19 @@ struct ClientReview: Sendable {
         let hasSpare = history.connections.contains {
             $0.end?.time ?? .infinity > last.time + 1 && $0.activity.lastMessage ?? 0 > last.time + 1
         }
-        // A pool opens a connection only when it needs one.
-        let wasIdle = last.lost.map(\.activity).allSatisfy {
-            $0.isDecoded && $0.unconfirmed + $0.lostPublishes == 0 && $0.subscriptions.values.sum(\.active) == 0
-                && $0.lastMessage ?? 0 < last.time - 1
-        }
-        if wasIdle && !hasFailed {
+        if last.wasIdle && !hasFailed {
             unobserved.append("Whether it reconnects: it was idle when it lost \(loss), and may have needed no other.")
         } else if hasSpare {
             unobserved.append("Whether it reconnects: it lost \(loss), but went on with another. " + Self.advice)
         } else if waited >= Self.reconnectTimeout {
-            find(.noReconnection, "It did not reconnect within \(waited.duration) of losing \(loss).\(left)")
+            find(
+                .noReconnection, hasHappened: !last.wasIdle,
+                "It did not reconnect within \(waited.duration) of losing \(loss).\(left)")
         } else if !hasReconnected && (hasFailed || unconfirmed > 0 && waited >= 2) {
             let end = "the command \(hasFailed ? "failed" : "ended") \(waited.duration) later"
-            find(.noReconnection, "It lost \(loss), and had not reconnected when \(end).\(left)")
+            find(
+                .noReconnection, hasHappened: !last.wasIdle,
+                "It lost \(loss), and had not reconnected when \(end).\(left)")
         } else if !hasReconnected {
             unobserved.append("Whether it reconnects: the run ended \(waited.duration) after it lost \(loss).\(left)")
         }

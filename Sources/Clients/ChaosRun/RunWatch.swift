@@ -136,7 +136,9 @@ package actor RunWatch {
             let ids = Dictionary(connections.map { (Int64($0.peerPort), $0.id) }) { first, _ in first }
             let client = node.client(timeout: 2)
             func own(_ kind: String) async throws(ManagementFailure) -> [(id: Int, item: JSON)] {
-                try await client.list([kind]).compactMap { item in
+                try await client.list([kind]).filter {
+                    $0["node"]?.string?.split(separator: "@").contains(node.name[...]) == true
+                }.compactMap { item in
                     let port = (item["connection_details"] ?? item)["peer_port"]?.integer
                     return port.flatMap { ids[$0] }.map { ($0, item) }
                 }
