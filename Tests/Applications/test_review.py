@@ -31,7 +31,7 @@ def test_the_default_faults_expose_each_bug_beside_the_others(tmp_path):
 @pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_the_default_faults_expose_a_bug_with_each_of_ten_seeds(tmp_path, bug):
-    with ThreadPoolExecutor(10) as pool:
+    with ThreadPoolExecutor(5) as pool:
         list(pool.map(lambda seed: check(tmp_path, seed, [bug]), range(1, 11)))
 
 

@@ -183,7 +183,7 @@ struct ClientReview: Sendable {
                 .noConfirms, hasHappened: lost > 0, "It published \(unsafe.counted("message")) without confirms.\(harm)"
             )
         }
-        let dropped = history.connections.sum { run.unroutable[$0.id] ?? 0 }
+        let dropped = history.connections.sum { min(run.unroutable[$0.id] ?? 0, $0.activity.published) }
         if dropped > 0 {
             let exchanges = history.connections.filter { run.unroutable[$0.id] ?? 0 > 0 }.flatMap(
                 \.activity.uncheckedExchanges)

@@ -20,7 +20,7 @@ package struct FaultSequence: Sendable {
     /// The clients whose node has stayed down.
     private var stranded: Set<String> = []
     private var isFirstFault = true
-    private var hasForcedRedelivery = false
+    private var hasRepeatedLoss = false
 
     /// - Parameters:
     ///   - calm: the seconds before each fault; nil for two, and less before the first of the default faults.
@@ -47,7 +47,9 @@ package struct FaultSequence: Sendable {
             }
             while true {
                 try await injectNext()
-                try await pause(seconds: calm ?? Self.defaultCalm)
+                let end = ClientJournal.now + (calm ?? Self.defaultCalm)
+                await watch.readFailovers()
+                try await pause(seconds: max(0, end - ClientJournal.now))
             }
         } catch {
             guard !Task.isCancelled else { return }
@@ -58,13 +60,12 @@ package struct FaultSequence: Sendable {
 
     private mutating func injectNext() async throws {
         if plan.isDefault { try await awaitClient() }
-        let isConsuming = try await watch.openConnections().contains { $0.activity.acknowledged > 0 }
         // A consumer that starts late would otherwise get no redelivery in a short run.
-        let isOverdue = plan.isDefault && isConsuming && !hasForcedRedelivery && !isFirstFault
+        let isOverdue = await watch.hasUntestedConsumer() && plan.isDefault && !hasRepeatedLoss && !isFirstFault
+        hasRepeatedLoss = hasRepeatedLoss || isOverdue
         isFirstFault = false
         switch isOverdue ? .connection(.loseAcks, seconds: 0) : plan.next() {
         case .connection(let kind, let seconds):
-            if kind == .loseAcks && isConsuming { hasForcedRedelivery = true }
             try await inject(kind, seconds: seconds)
         case .down(let drawn):
             try await keepDown(try await victim(preferring: watch.clientsOfOneNode().subtracting(stranded)) ?? drawn)
@@ -93,8 +94,12 @@ package struct FaultSequence: Sendable {
             try await pause(seconds: 0.02)
         } while try await watch.connections(hitBy: fault).isEmpty && ClientJournal.now < fault.began + 2
         if fault.isLoss {
-            // The command may end because of this fault, which still has to be printed.
-            try? await pause(seconds: 0.25)
+            // Busy connections get time to lose something. The fault is printed even if it ends the command.
+            try? await poll(for: 2) { connections in
+                !connections.contains {
+                    $0.end == nil && $0.opened < fault.began && $0.activity.lastMessage ?? $0.opened > fault.began - 2
+                }
+            }
             try relay.end(fault, resets: true)
         }
         announce(fault, hitting: try await watch.connections(hitBy: fault))
@@ -121,8 +126,18 @@ package struct FaultSequence: Sendable {
     private func heal() async throws {
         try Task.checkCancellation()
         for node in await watch.newCrashes() { Output.warn("node \(node) exited unexpectedly") }
-        for problem in try await director.heal() where !Task.isCancelled { Output.warn(problem) }
-        await watch.readFailovers()
+        try Healing(cluster).endFaults(isQuiet: true)
+        for node in cluster.members { try node.launch() }
+        let deadline = ClientJournal.now + 60
+        for node in cluster.members {
+            while let reason = await node.notReadyReason(timeout: 10), !reason.contains(ClusterNode.votelessReason) {
+                guard node.isRunning, ClientJournal.now < deadline else {
+                    Output.warn("node \(node.number) is not ready: \(reason)")
+                    break
+                }
+                try await pause(seconds: 0.1)
+            }
+        }
     }
 
     private mutating func announce(_ fault: FaultRecord, hitting connections: [ConnectionRecord]) {

@@ -118,6 +118,13 @@ package actor RunWatch {
         return Set(clients.filter { Set($0.value.map(\.node)).count == 1 }.keys)
     }
 
+    /// Whether a client acknowledges messages, and no fault has ended a connection on which it held one.
+    func hasUntestedConsumer() -> Bool {
+        let tested = Set(
+            journal.closed.filter { $0.end?.fault != nil && $0.activity.unacknowledged > 0 }.map(\.name.stem))
+        return journal.open.contains { $0.activity.acknowledged > 0 && !tested.contains($0.name.stem) }
+    }
+
     // MARK: The nodes
 
     func newCrashes() -> [Int] {

@@ -55,7 +55,7 @@ package struct StormDirector: Sendable {
     func endFaults() async throws -> String? { try await run(["Chaos/heal", "--quiet"]) }
 
     /// Ends all faults and brings all nodes back.
-    package func heal() async throws -> [String] {
+    func heal() async throws -> [String] {
         var problems: [String] = []
         if let why = try await endFaults() { problems.append(why) }
         // Start all nodes before waiting, because a node may need its peers to become ready.

@@ -13,6 +13,9 @@ package struct ClusterNode: Sendable {
     /// The contents of `endFile` after a graceful stop that healing undoes.
     private static let stoppedByFault = "fault\n"
 
+    /// Part of the reason of a node that serves clients, but will never be ready.
+    package static let votelessReason = " never votes again"
+
     package let number: Int
     let cluster: Cluster
 
@@ -204,7 +207,7 @@ package struct ClusterNode: Sendable {
     package func client(timeout seconds: Int) -> ManagementClient { cluster.client(of: [self], timeout: seconds) }
 
     /// Returns nil if the node is ready, and otherwise why it is not.
-    func notReadyReason(timeout seconds: Int) async -> String? {
+    package func notReadyReason(timeout seconds: Int) async -> String? {
         do {
             let verdict = try await client(timeout: seconds).check(["ready-to-serve-clients"])
             return verdict.isOk ? nil : verdict.reason
@@ -230,7 +233,7 @@ package struct ClusterNode: Sendable {
                 deadline = Instant.current + limit
                 progress = reason
             }
-            if reason.contains(" never votes again") { return "node \(number) serves clients, but \(reason)" }
+            if reason.contains(ClusterNode.votelessReason) { return "node \(number) serves clients, but \(reason)" }
             guard Instant.current < deadline else {
                 throw .notReady("node \(number) is not ready: \(reason); see \(log)", log: Files.tail(log, lines: 5))
             }
