@@ -164,7 +164,8 @@ struct ClientReview: Sendable {
             let waited = lastSeen - successor.opened
             guard waited >= Self.stepTimeout else {
                 return unobserved.append(
-                    "Whether it subscribes to \(named(missing)) again: it was last seen \(waited.duration) after it reconnected."
+                    "Whether it subscribes to \(named(missing)) again: "
+                        + "it was last seen \(waited.duration) after it reconnected."
                 )
             }
             return find(

@@ -4,7 +4,7 @@ package import LocalCluster
 import ManagementClient
 import ManagementFormat
 
-/// What is known about a run. Times are those of ``ClientJournal``.
+/// What is known about a run. Times are those of `ClientJournal`.
 package struct RunEvidence: Sendable {
     var began: Double
     var ended = 0.0

@@ -13,7 +13,7 @@ private func frames(_ methods: any MethodPayload...) -> [UInt8] {
 
 struct ClientTapTests {
     private let opening = ProtocolHeader.octets + frames(ChannelOpen(), ConfirmSelect())
-    private let publish = frames(BasicPublish(routingKey: "q"))
+    private let publish = frames(BasicPublish(exchange: "", routingKey: "q"))
 
     @Test func bytesPassUnchangedHoweverTheyAreCutOrDamaged() {
         for seed in 1...300 as ClosedRange<UInt64> {

@@ -109,7 +109,7 @@ final class RelayedConnection {
         guard file >= 0 else { return close(resets: true) }
         sides[1].file = file
         LoopbackSocket.set(TCP_NODELAY, Int32(1), of: file, level: Int32(IPPROTO_TCP))
-        // A port that `bind` has chosen cannot be reused during TIME_WAIT, so brief connections would use up all of them.
+        // A port that `bind` has chosen cannot be reused during TIME_WAIT, so brief connections would exhaust them.
         LoopbackSocket.set(IP_BIND_ADDRESS_NO_PORT, Int32(1), of: file, level: Int32(IPPROTO_IP))
         let isConnecting =
             LoopbackSocket.bind(file, host: direction.from, port: 0)
