@@ -13,6 +13,7 @@ from local_cluster import OFFSET, ask, exchange, run, wait_for
 from single import ROOT
 
 
+@pytest.mark.long
 def test_a_storm_passes(cluster, tmp_path):
     report = tmp_path / "storm.json"
     kinds = () if os.geteuid() == 0 else ("--faults", KINDS)

@@ -201,6 +201,7 @@ def test_the_last_message_of_an_idle_stream_is_no_gap(here, rabbitmq, name):
         assert bodies(here, f"{name}-copy", 1) == [b"old"]
 
 
+@pytest.mark.long
 def test_a_gap_needs_the_stream_listener_only_if_the_uri_names_it(here, rabbitmq, name):
     rabbitmq.declare(name, STREAM)
     sent = numbered(0, 4, 200_000)
