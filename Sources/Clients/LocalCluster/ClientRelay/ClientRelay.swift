@@ -23,7 +23,7 @@ package final class ClientRelay {
     private var faults: [FaultRecord] = []
     private var accepted = 0
     /// Keeps descriptors free for requests, and bounds the memory of all buffers.
-    private var connectionLimit = 10_000
+    private var connectionLimit = 100_000
     /// Only a temporary cluster has one, because it grows with every connection.
     private var journal: Int32?
     private var buffer = [UInt8](repeating: 0, count: 64 << 10)

@@ -206,14 +206,22 @@ struct ChaosRunCommand: AsyncParsableCommand {
         return RunReview(evidence, outcome: outcome, ignoring: ignore)
     }
 
+    private var asksForReview: Bool {
+        strict || minFaults != nil || timeout != nil || json != nil || output.report != nil
+    }
+
     /// Prints and writes the review, and returns the exit status.
     private func conclude(_ review: RunReview, seed: UInt64, _ environment: RunEnvironment) throws -> Int32 {
         let objections = review.objections(isStrict: strict, minimumFaults: minFaults)
         let status = review.outcome.status == 0 && !objections.isEmpty ? 1 : review.outcome.status
-        try? FileHandle.standardError.write(contentsOf: Data(review.text.utf8))
-        let end = review.outcome == .timedOut ? "was ended by --timeout" : "exited with \(review.outcome.status)"
-        let options = faults?.isNone == true ? "" : " (\(options(seed: seed).joined(separator: " ")))"
-        Output.warn("the command \(end) after \(review.faultCount.counted("fault"))\(options)")
+        // Scripts use a run without faults as a plain cluster, and read their command's output.
+        let isPlainRun = faults?.isNone == true && review.faultCount == 0 && !asksForReview
+        if !isPlainRun {
+            try? FileHandle.standardError.write(contentsOf: Data(review.text.utf8))
+            let end = review.outcome == .timedOut ? "was ended by --timeout" : "exited with \(review.outcome.status)"
+            let options = faults?.isNone == true ? "" : " (\(options(seed: seed).joined(separator: " ")))"
+            Output.warn("the command \(end) after \(review.faultCount.counted("fault"))\(options)")
+        }
         if !objections.isEmpty { Output.warn("the run has failed: \(objections.joined(separator: "; "))") }
         let repetition = repetition(seed: seed)
         if let json {
