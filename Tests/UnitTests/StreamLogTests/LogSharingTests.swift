@@ -154,6 +154,21 @@ private final class Node {
         #expect(try node.holdsAll() && node.links.isEmpty)
     }
 
+    @Test func aFileThatCouldNotBeScannedGoesOnceAllThatItMayHoldIsRepaired() throws {
+        let node = Node()
+        try node.publish(1, padding: 40_000)
+        try node.log.retireAll()
+        for name in ["stream-1-1-0.seg", "stream-1-1-0.idx"] { node.disk.files[name]?.isUnreadable = true }
+        node.store = StreamStore(disk: node.disk, policy: .eager)
+        let unreadable = node.chunks[first] ?? []
+        try node.store.append([node.nextChunk(of: first)], to: first, limits: limits)
+        _ = node.store.freeSpace()
+        #expect(node.links.count == 1)
+        try node.store.insert(unreadable, into: first, limits: limits)
+        _ = node.store.freeSpace()
+        #expect(try node.holdsAll() && node.links.isEmpty)
+    }
+
     @Test func aLostLinkIsNoticedWithoutReadingTheBlocks() throws {
         let node = Node()
         try node.publish(1)

@@ -115,9 +115,10 @@ final class SharedLogCompactor<D: Disk> {
     }
 
     /// A damaged segment stays until it is repaired, because a read error may pass and it may be the last copy.
+    /// The upper bound of one that could not be read to its end covers all that it may hold.
     private func isReplaceable(_ segment: StoredSegment) -> Bool {
         let stream = segment.stream
-        guard (try? stream.refresh(using: reader)) != nil, !segment.isIncomplete else { return false }
+        guard (try? stream.refresh(using: reader)) != nil else { return false }
         let start = max(segment.name.firstOffset, stream.trimOffset)
         return stream.inventory.firstGap(in: start..<max(start, segment.upperBound)) == nil
     }
