@@ -22,7 +22,6 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     // Accessed only by the writer thread.
     private var log: NodeLog<D>
-    private var pacer = SyncPacer()
     private var lastWrite = Instant.zero
     private var nextPreparation = Instant.zero
     /// A write that failed on a full disk. None of it was acknowledged, so it is retried at the same offset.
@@ -209,7 +208,6 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     private struct Round {
         var submissions: [Submission] = []
-        var oldest = Instant.zero
         var outcome: SegmentPreparer<D>.Outcome?
         var reclaimInput = ReclaimInput()
         var scrubStep: ScrubStep?
@@ -225,7 +223,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
                 process(round)
                 // Let compaction's next job run during the sync. Each of its steps would otherwise take two syncs.
                 if round.reclaimInput.outcome != nil && !round.isLast { reclaim?.dispatchNext(&log) }
-                try writeAll(oldest: round.submissions.isEmpty ? nil : round.oldest)
+                try writeAll()
                 noteSpace()
                 if round.isLast { break }
                 reclaim?.dispatchNext(&log)
@@ -277,7 +275,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     }
 
     /// Writes until nothing is left, or the disk is full.
-    private func writeAll(oldest: Instant?) throws(LogStoreFailure) {
+    private func writeAll() throws(LogStoreFailure) {
         retryAt = nil
         while let write = try nextWrite() {
             noteBegin()
@@ -287,7 +285,6 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
             let time = lastWrite - Instant(nanoseconds: writeBegan.exchange(0, ordering: .relaxed))
             syncTimes.withLock { $0.note(time) }
             bytes.add(UInt64(write.byteCount), ordering: .relaxed)
-            if let oldest { pacer.synced(at: lastWrite, latency: lastWrite - oldest) }
             let completions = log.frameDurable(write, after: time)
             frame.store(log.lastFrame, ordering: .relaxed)
             if !completions.isEmpty { onCompletion(completions) }
@@ -364,12 +361,8 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
             }
             sleep(untilBytes: retryAt == nil ? 1 : .max, deadline: deadline)
         }
-        if !queue.isEmpty {
-            waitForMore()
-            pacer.record(submissions: queue.count)
-        }
+        if !queue.isEmpty { gatherElectionRecords() }
         round.submissions = queue
-        round.oldest = oldestQueued
         round.outcome = outcome
         round.reclaimInput = reclaimInput
         round.scrubStep = scrubStep
@@ -383,13 +376,12 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         return round
     }
 
-    private func waitForMore() {
-        var now = Instant.now
-        let gathered = oldestQueued + log.gatheringTime(addsVote: queue.contains(where: \.hasVote))
-        let deadline = max(now + pacer.wait(at: now, bytes: queuedBytes), gathered)
-        while now < deadline && queuedBytes < SyncPacer.enoughBytes && !isStopping {
-            sleep(untilBytes: SyncPacer.enoughBytes, deadline: deadline)
-            now = .now
+    /// Waits only around a vote; see `ElectionPacer`.
+    private func gatherElectionRecords() {
+        let enoughBytes = 128 << 10
+        let deadline = oldestQueued + log.gatheringTime(addsVote: queue.contains(where: \.hasVote))
+        while queuedBytes < enoughBytes && !isStopping && Instant.now < deadline {
+            sleep(untilBytes: enoughBytes, deadline: deadline)
         }
     }
 
