@@ -104,6 +104,10 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// the socket drains, and later messages queue up behind it.
     func send(_ payload: Bytes, _ parts: [Bytes], count: Int) {
         if backlog.isEmpty && count <= PeerFrame.wholeMessage {
+            // Growing the buffer would copy all that it has.
+            if pending.readableBytes >= 32 << 10 && pending.writableBytes < PeerFrame.headerSize + count {
+                writePending()
+            }
             encode([payload] + parts, count: count, isContinued: false, total: nil)
             if pending.readableBytes >= PeerChannelHandler.bufferSize { writePending() }
             return

@@ -74,6 +74,7 @@ package struct PeerOutbox: ~Copyable {
 
     /// A new payload is started at this size, so that the frames of the peer link stay small.
     private static let payloadLimit = 1 << 20
+    private static let largeMessage = 32 << 10
 
     package init() {}
 
@@ -85,6 +86,8 @@ package struct PeerOutbox: ~Copyable {
     package mutating func append(
         _ kind: PeerMessageKind, group: GroupID, sizeHint: Int = 64, _ content: (inout ByteWriter) -> Void
     ) {
+        // A large message gets its own payload. A growing buffer would copy it, as would a receiver that keeps it.
+        if sizeHint >= PeerOutbox.largeMessage { closePayload() }
         if writer.isEmpty { writer = ByteWriter(capacity: max(4_096, sizeHint + 64)) }
         if kind != .gateway && kind != .gatewayToLoop { hasShardMessages = true }
         writer.write(kind.rawValue)
@@ -93,14 +96,18 @@ package struct PeerOutbox: ~Copyable {
         let start = writer.count
         content(&writer)
         writer.overwrite(at: start - 4, with: UInt32(writer.count - start))
-        guard writer.count >= PeerOutbox.payloadLimit else { return }
+        if writer.count >= PeerOutbox.payloadLimit || sizeHint >= PeerOutbox.largeMessage { closePayload() }
+    }
+
+    private mutating func closePayload() {
+        guard !writer.isEmpty else { return }
         closedBytes += writer.count
         closed.append(writer.take())
     }
 
     /// Returns the tick's payloads and empties the outbox.
     package mutating func take() -> [Bytes] {
-        if !writer.isEmpty { closed.append(writer.take()) }
+        closePayload()
         defer {
             closed = []
             closedBytes = 0
