@@ -90,8 +90,7 @@ package struct QueueDefaults: Sendable {
     package var type: QueueType?
     /// The number of replicas of a quorum queue.
     package var groupSize = 3
-    /// `adaptive_batching`: whether a steady stream of publishes may wait longer, to form fewer batches.
-    package var batchesAdaptively = true
+
 }
 
 /// A value that is either its default or was written in the configuration.

@@ -14,8 +14,6 @@ struct Flushing {
     fileprivate var heldUp: [QueueHandle] = []
     /// Connections that sent direct replies to another node and are not read until a peer link has drained.
     var waitingForPeerLink: [GatewayConnection] = []
-    /// Queues whose commands are deferred, to be batched with later ones.
-    var deferring = PerDeferral<[QueueHandle]>([])
     /// The work that publishers may still cause before the next flush.
     var turn = TurnBudget()
     /// The bytes of large bodies that may still be copied to sockets before the next flush ends.
@@ -98,20 +96,12 @@ extension GatewayLoop {
         guard let leader = handle.client.leader else { return }
         handle.withdrawUnawaited()
         let budget = node.commandBudget(to: leader)
-        let mayDefer = !handle.isDeferralOver && !handle.hasUrgentSettlements
-        handle.client.flush(budget: budget ?? 0, mayDefer: mayDefer, into: &messages)
-        handle.isDeferralOver = false
+        handle.client.flush(budget: budget ?? 0, into: &messages)
         for (node, message) in messages { self.node.send(message, group: handle.group, to: node) }
         messages.removeAll(keepingCapacity: true)
         if !handle.pendingTraces.isEmpty { handle.reportTraces() }
         guard handle.client.needsFlush else { return }
-        if mayDefer, let deferral = handle.client.deferral {
-            wait(handle, deferral)
-        } else if budget != nil {
-            handle.markDirty()
-        } else {
-            flushing.holdUp(handle)
-        }
+        if budget != nil { handle.markDirty() } else { flushing.holdUp(handle) }
     }
 
     func enlist(_ connection: GatewayConnection) {

@@ -253,6 +253,7 @@ final class HostedQueue: HostedMachine {
     /// links have capacity.
     func flush() -> Bool {
         guard let leadership else { return false }
+        sendAhead(leadership)
         if leadership.port.needsFlush {
             let service = service
             var source = QueueBodies(queue: self, leadership: leadership)
@@ -265,9 +266,24 @@ final class HostedQueue: HostedMachine {
         return leadership.port.isPostponed
     }
 
-    /// Settlements can wait as long as no message needs the consumer capacity that they free.
+    private func sendAhead(_ leadership: QueueLeadership) {
+        var isAhead = false
+        if isBacklogged, var forecast = readMachine({ DeliveryForecast(&$0) }), replica.isServing {
+            isAhead = replica.scanUnapplied { forecast.add($0) } && forecast.hasSlack
+            leadership.port.sendAhead(forecast)
+        }
+        // Deferred settlements are due now.
+        if leadership.isAheadOfSettlements && !isAhead { replica.setNeedsFlush() }
+        leadership.isAheadOfSettlements = isAhead
+    }
+
+    /// Settlements can wait as long as no message needs the consumer capacity that they free. An entry that
+    /// is on its way may bring one.
     func mayDefer(_ proposal: Proposal) -> Bool {
-        proposal.hasOnlySettlements && readMachine { $0.messagesReady == 0 && $0.messagesDead == 0 }
+        guard proposal.hasOnlySettlements else { return false }
+        if leadership?.isAheadOfSettlements == true { return true }
+        let isIdle = !replica.hasUnappliedEntries
+        return readMachine { $0.messagesReady == 0 && $0.messagesDead == 0 && (isIdle || $0.hasEligibleConsumer) }
     }
 
     /// Proposes commands of the leader itself.

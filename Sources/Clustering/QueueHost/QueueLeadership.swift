@@ -18,6 +18,8 @@ final class QueueLeadership {
     /// `QueueTraffic.stored` when this leader began to serve; nil until then.
     var storedAtStart: UInt64?
     var hasConfirmed = false
+    /// Whether the consumer has been sent its next messages ahead, and can be sent more.
+    var isAheadOfSettlements = false
     /// For each silent node with consumers, the time from which other consumers may replace them.
     var takeovers: [NodeID: Instant] = [:]
     var waste = ReadAheadWaste()

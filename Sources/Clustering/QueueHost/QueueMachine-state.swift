@@ -22,7 +22,7 @@ extension Proposal {
     }
 
     var hasOnlySettlements: Bool {
-        guard bodies.isEmpty else { return false }
+        guard bodies.isEmpty, !headers.isEmpty else { return false }
         return headers.withUnsafeBytes { buffer in
             var reader = CommandReader(buffer)
             while let command = try? reader.next() {

@@ -14,8 +14,8 @@ struct ClientSession: Sendable {
     var lastOutcome: UInt64 = 0
     /// The sequence number of the newest publish; 0 without any.
     var lastPublish: UInt64 = 0
-    /// The recent peak of unanswered commands. It estimates the publisher's window of unconfirmed messages.
-    var peakUnanswered: UInt64 = 0
+    /// The same for settlements.
+    var lastSettlement: UInt64 = 0
     /// The sequence number of the session's `close` command; 0 while the session is open.
     var closeSequence: UInt64 = 0
     /// The session's consumers by ascending number. The first is number 0, which stands for `basic.get`.
@@ -24,8 +24,6 @@ struct ClientSession: Sendable {
     var hasDetaching = false
     /// The acknowledged deliveries that are not yet encoded as `settle` commands.
     var settling: [SettlementRange] = []
-    /// The number of buffered acknowledgements. Counting stops once there are enough to send without a batching delay.
-    var settlingCount: UInt64 = 0
 
     var isClosing: Bool { closeSequence != 0 }
 
@@ -71,8 +69,8 @@ struct ClientConsumer: Sendable {
     var detachSequence: UInt64 = 0
     /// All deliveries up to this number were received, or were requeued without being sent.
     var received: UInt64 = 0
-    /// The maximum number of unsettled messages; 0 selects the queue's default.
-    var prefetch: UInt32 = 0
+    /// How many messages the leader may send before the consumer's settlements are committed.
+    var lookahead: UInt32 = 0
     /// Whether the leader has been asked to withhold this consumer's deliveries.
     var isPaused = false
     /// Whether the consumer was ever paused, so that the leader may hold deliveries that were never sent.
@@ -80,8 +78,6 @@ struct ClientConsumer: Sendable {
     /// The highest delivery number that a leader has reported as withheld from this paused consumer.
     var heldThrough: UInt64 = 0
 
-    /// How many acknowledgements may be buffered before they must be sent, so that the prefetch limit is not reached.
-    var settlementThreshold: UInt64 { UInt64(prefetch == 0 ? 1_024 : prefetch) / 16 }
 }
 
 /// A range of a consumer's settled delivery numbers that is not yet encoded as a command.

@@ -35,7 +35,10 @@ extension LeaderPort {
                 gateways[index].replaced.append((id.session.number, id.number))
             case .deliver(let delivery):
                 guard let index = streaming(delivery.consumer.session) else { continue }
-                gateways[index].deliveries.append(delivery)
+                guard let unsent = delivery.after(gateways[index].lastSentAhead(to: delivery.consumer)) else {
+                    continue
+                }
+                gateways[index].deliveries.append(unsent)
             case .activity(let id, let isActive):
                 guard let index = streaming(id.session) else { continue }
                 gateways[index].events.append(
@@ -44,6 +47,15 @@ extension LeaderPort {
             case .stays: break
             }
         }
+    }
+
+    /// Buffers the deliveries of a forecast that have not been sent yet. `perform` then skips them.
+    package mutating func sendAhead(_ forecast: DeliveryForecast) {
+        guard isCaughtUp, let index = streaming(forecast.consumer.session) else { return }
+        let (count, sent) = (gateways[index].deliveries.count, gateways[index].lastSentAhead(to: forecast.consumer))
+        forecast.appendDeliveries(after: sent, to: &gateways[index].deliveries)
+        guard gateways[index].deliveries.count > count, let last = gateways[index].deliveries.last else { return }
+        gateways[index].sentAhead = (last.consumer, last.lastNumber)
     }
 
     private func streaming(_ session: SessionID) -> Int? {

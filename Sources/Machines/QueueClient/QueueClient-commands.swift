@@ -67,9 +67,7 @@ extension QueueClient {
     @inline(__always)
     private mutating func beginPublish(_ index: Int, length: Int) -> UInt64 {
         let sequence = begin(index, size: length)
-        encodedPublishes += 1
         sessions[index].lastPublish = sequence
-        sessions[index].peakUnanswered = max(sessions[index].peakUnanswered, sessions[index].unanswered)
         return sequence
     }
 
@@ -82,7 +80,7 @@ extension QueueClient {
         precondition(consumer != 0 && sessions[index].consumer(consumer) == nil)
         settleNow(index)
         let sequence = begin(index, size: options.tag.utf8.count)
-        sessions[index].insert(ClientConsumer(number: consumer, attachSequence: sequence, prefetch: options.prefetch))
+        sessions[index].insert(ClientConsumer(number: consumer, attachSequence: sequence))
         encoder.attach(consumer: consumer, options: options)
         return sequence
     }
@@ -114,25 +112,26 @@ extension QueueClient {
         guard let index = open(session) else { return 0 }
         settleNow(index)
         let sequence = begin(index, size: 0)
-        if let slot = sessions[index].consumer(consumer) { sessions[index].consumers[slot].prefetch = prefetch }
         encoder.setPrefetch(consumer: consumer, prefetch)
         return sequence
     }
 
-    /// Acknowledges deliveries. Acknowledgements are buffered and merged into ranges, until a flush sends them (see
-    /// `Deferral`) or the session issues another command. Publishes, `annotate`, `reread` and stream commands leave the
-    /// buffer alone, and may therefore reach the queue first.
+    /// Lets the leader send a consumer up to `limit` messages before its settlements are committed; see `Lookahead`.
+    public mutating func lookAhead(_ session: SessionID, consumer: UInt32, _ limit: UInt32) {
+        guard let index = open(session), let slot = sessions[index].consumer(consumer) else { return }
+        settleNow(index)
+        _ = begin(index, size: 0)
+        sessions[index].consumers[slot].lookahead = limit
+        encoder.lookAhead(consumer: consumer, limit)
+    }
+
+    /// Acknowledges deliveries. Acknowledgements are buffered and merged into ranges, until a flush sends them or the
+    /// session issues another command. Publishes, `annotate`, `reread` and stream commands leave the buffer alone,
+    /// and may therefore reach the queue first.
     public mutating func settle(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         guard let index = open(session) else { return }
-        if settlingSessions.isEmpty { areSettlementsDue = false }
         if sessions[index].settling.isEmpty { settlingSessions.append(session.number) }
         sessions[index].settling.add(consumer, numbers)
-        if !areSettlementsDue {
-            sessions[index].settlingCount += numbers.upperBound - numbers.lowerBound + 1
-            let share =
-                sessions[index].consumer(consumer).map { sessions[index].consumers[$0].settlementThreshold } ?? 0
-            areSettlementsDue = sessions[index].settlingCount >= share
-        }
         if sessions[index].settling.count >= QueueClient.settlementLimit { settleNow(index) }
     }
 
@@ -372,12 +371,12 @@ extension QueueClient {
         swap(&settling, &sessions[index].settling)
         settling.coalesce()
         for settlement in settling {
-            _ = begin(index, size: 0)
+            let sequence = begin(index, size: 0)
+            sessions[index].lastSettlement = sequence
             encoder.settle(consumer: settlement.consumer, settlement.lower...settlement.upper)
         }
         settling.removeAll(keepingCapacity: true)
         swap(&settling, &sessions[index].settling)
-        sessions[index].settlingCount = 0
         if settlingSessions.last == sessions[index].number {
             settlingSessions.removeLast()
         } else {
@@ -389,8 +388,6 @@ extension QueueClient {
     /// Finishes the current batch of commands, and keeps it for sending until it is answered.
     mutating func seal() {
         guard !encoder.isEmpty else { return }
-        endDeferral()
-        encodedPublishes = 0
         let batch = encoder.take()
         retainedCommands += batch.commandCount
         retainedBytes += batch.byteCount

@@ -38,6 +38,18 @@ extension QueueClient {
         return sessions[index].unanswered > 0 ? sessions[index].lastSequence : nil
     }
 
+    /// Keeps the leader from deferring the session's unanswered settlements, because somebody waits for their commit.
+    /// Requires the feature `orderedQueueCommands`.
+    public mutating func expedite(_ session: SessionID) {
+        guard let index = open(session) else { return }
+        settleNow(index)
+        guard sessions[index].unanswered > 0, sessions[index].lastSettlement == sessions[index].lastSequence else {
+            return
+        }
+        _ = begin(index, size: 0)
+        encoder.serve()
+    }
+
     /// An upper bound on the bytes of a batch that commands need besides their bodies.
     public static func overhead(ofCommands count: Int) -> Int { 96 * count + 2 * CommandLimits.tag }
 }

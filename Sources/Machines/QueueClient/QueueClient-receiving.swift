@@ -74,6 +74,12 @@ extension QueueClient {
             }
         }
         for session in reply.unlisted { forget(session) }
+        // A new leader has reserved messages for these consumers, until it knows that all settlements have been resent.
+        for session in sessions {
+            for consumer in session.consumers where consumer.lookahead > 0 {
+                lookAhead(id(session.number), consumer: consumer.number, consumer.lookahead)
+            }
+        }
     }
 
     /// The sessions with unanswered commands that are already in the leader's log, and so are not retransmitted.
@@ -112,8 +118,6 @@ extension QueueClient {
         encoder = CommandEncoder()
         encodingSpans.removeAll()
         encodingSession = 0
-        encodedPublishes = 0
-        publishWait.count = 0
         settlingSessions.removeAll()
         notices = EpochNotices()
         statuses.removeAll()

@@ -39,18 +39,10 @@ extension QueueClient {
     }
 
     /// Appends the messages for the leader to `out`. Call it after each event loop iteration. Unsent commands are kept.
-    /// - Parameters:
-    ///   - budget: the byte budget for batches, which the last batch may exceed. Attach and status requests are always
-    ///     sent. `needsFlush` reports whether anything remains.
-    ///   - mayDefer: whether a small batch may wait (`deferral`). The caller must then flush again with `false`.
-    public mutating func flush(
-        budget: Int = .max, mayDefer: Bool = false, into out: inout [(NodeID, ClientMessage)]
-    ) {
+    /// - Parameter budget: the byte budget for batches, which the last batch may exceed. Attach and status requests are
+    ///   always sent. `needsFlush` reports whether anything remains.
+    public mutating func flush(budget: Int = .max, into out: inout [(NodeID, ClientMessage)]) {
         guard let leader, !isGone else { return }
-        if mayDefer && deferral != nil {
-            if publishWait.count == 0 { publishWait.count = encodedPublishes }
-            return
-        }
         // Status requests follow the commands, so that the counts include the commands' effects.
         defer {
             for index in statuses.indices where !statuses[index].isSent {

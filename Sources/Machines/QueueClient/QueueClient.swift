@@ -22,8 +22,7 @@ public struct QueueClient: ~Copyable, Sendable {
     public static let answerTimeout = Interval.seconds(1)
     /// How long the client waits before it retries a node that answered `notLeader` without a usable hint.
     public static let leaderRetry = Interval.milliseconds(100)
-    /// A batch with this many publishes is sent without waiting for more.
-    static let enoughPublishes = 8
+
     /// The number of buffered acknowledgement ranges at which a session encodes them without waiting for a flush.
     static let settlementLimit = 1_024
 
@@ -45,14 +44,9 @@ public struct QueueClient: ~Copyable, Sendable {
     var encodingSession: UInt64 = 0
     /// The sessions with commands in the batch that is being built, with their last sequence numbers.
     var encodingSpans: [BatchSpan] = []
-    /// The number of publishes in the batch that is being built.
-    var encodedPublishes = 0
-    /// The state of the delay that collects more publishes into the current batch.
-    public var publishWait = PublishWait()
+
     /// The sessions with buffered acknowledgements, oldest first.
     var settlingSessions: [UInt64] = []
-    /// Whether so many acknowledgements are buffered that they must be sent without a batching delay.
-    var areSettlementsDue = false
 
     /// The batches with unanswered commands. Their ids are consecutive.
     var retained = Ring<RetainedBatch>()

@@ -24,4 +24,6 @@ package enum QueueBug: Hashable, Sendable {
     case ignoresReceipts
     /// The messages of an abandoned move vanish instead of returning.
     case lapsedReservationIsLost
+    /// A new leader does not reserve the messages that its predecessor may have sent ahead.
+    case forgetsLookahead
 }

@@ -102,6 +102,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case timedRequest = "requests whose wait was bounded"
     case forgottenCandidacy = "candidates that crashed before their vote was synced"
     case misplacedLeader = "leaderships moved away from the preferred node"
+    case deliveryAhead = "deliveries before the commit of an acknowledgement"
     case readAtDeposedLeader = "reads at a leader that has been replaced"
     case damagedLeader = "damaged entries met by a leader"
     case interruptedTransfer = "starts that found a part of a snapshot transfer"

@@ -169,7 +169,13 @@ extension ServerConfiguration {
             return nil
         },
         "event_loops": number(\.broker.eventLoops, 1...GatewayID.limit),
-        "adaptive_batching": flag(\.broker.queueDefaults.batchesAdaptively),
+        "adaptive_batching": { configuration, value in
+            guard let isOn = flag(value) else { return "true or false" }
+            if isOn {
+                configuration.warnings.append("adaptive_batching has no effect: publishes no longer wait for a timer")
+            }
+            return nil
+        },
         "shards": number(\.shard.shards, 1...ShardLayout.limit),
         "cluster.voter_replacement_delay": { configuration, value in
             guard let milliseconds = UInt64(value), 1_000...86_400_000 ~= milliseconds else {

@@ -60,7 +60,7 @@ final class FakeNode: BrokerNode {
     }
 
     func waitAMoment() {
-        let moment = TimeAmount.nanoseconds(Int64(2 * Deferral.settlements.delay.nanoseconds))
+        let moment = TimeAmount.milliseconds(4)
         for loop in [eventLoop] + clientLoops { loop.advanceTime(by: moment) }
         runLoops()
     }

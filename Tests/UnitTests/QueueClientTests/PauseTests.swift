@@ -12,7 +12,7 @@ import Testing
         _ = dialogue.flush()
         dialogue.say(.applied(session: 5, through: 2), deliver(5, 1, 1, ["a", "b"]))
         dialogue.client.setPaused(session, consumer: 1, true)
-        #expect(dialogue.patientFlush() == ["\(firstLeader) #3 s5 c1 paused"])
+        #expect(dialogue.flush() == ["\(firstLeader) #3 s5 c1 paused"])
         return (dialogue, session)
     }
 

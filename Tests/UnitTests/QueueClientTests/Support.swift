@@ -13,18 +13,15 @@ final class Dialogue {
     private var batchNumber: UInt64 = 0
 
     /// What a flush sends, as text.
-    func flush(capacity: Int = .max, isPatient: Bool = false) -> [String] {
+    func flush(capacity: Int = .max) -> [String] {
         var out: [(NodeID, ClientMessage)] = []
-        client.flush(budget: capacity, mayDefer: isPatient, into: &out)
+        client.flush(budget: capacity, into: &out)
         for case (_, .resume(let request)) in out {
             epoch = request.epoch
             batchNumber = 0
         }
         return out.map { "\($0.0) \(describe($0.1))" }
     }
-
-    /// The same, without what may wait for other commands.
-    func patientFlush() -> [String] { flush(isPatient: true) }
 
     /// What a tick and the flush behind it send, as text.
     func tick(_ milliseconds: UInt64) -> [String] {
@@ -79,7 +76,6 @@ final class Dialogue {
     var leader: NodeID? { client.leader }
     var term: Term { client.term }
     var needsFlush: Bool { client.needsFlush }
-    var deferral: Deferral? { client.deferral }
     var openBatch: UInt64 { client.openBatch }
     var needsTick: Bool { client.needsTick }
     var isIdle: Bool { client.isIdle }

@@ -62,6 +62,7 @@ extension CommandEncoder {
         case .edit(let change): edit(change)
         case .cancelJob(let key): cancelJob(key)
         case .share(let announced): share(announced)
+        case .lookAhead(let consumer, let limit): lookAhead(consumer: consumer, limit)
         case .take: takeMessage()
         case .pause(let time): pause(until: time)
         case .serve: serve()

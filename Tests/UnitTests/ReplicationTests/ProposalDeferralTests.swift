@@ -6,7 +6,7 @@ import Replication
 import Testing
 import Topology
 
-/// Acknowledgements that wait at the leader for the next burst of publishes.
+/// Acknowledgements that wait at the leader for the next publish.
 @Suite struct ProposalDeferralTests {
     private let nodes: ToyNodes
     private let queue: QueueRecord
@@ -51,9 +51,12 @@ import Topology
         #expect(unacknowledged == 0)
     }
 
-    @Test func theyDoNotWaitAfterAFewPublishes() {
+    @Test func theyDoNotWaitIfSomebodyAwaitsTheirCommit() {
         publish(3)
         settle(1...3)
+        #expect(unacknowledged == 3)
+        toy.client.expedite(toy.session)
+        toy.run()
         #expect(unacknowledged == 0)
     }
 

@@ -4,9 +4,8 @@ extension Rules {
     /// Exceptions to the limit. Each may shrink but not grow, and none may be added.
     static let largerTypes: [String: Int] = [
         "Checker": 38,
-        "DiskLogWriter": 32,
+        "DiskLogWriter": 31,
         "FaultPlan": 56,
-        "QueueClient": 33,
         "RaftCore": 34,
         "ServerConfiguration": 32,
         "SimulatedProcess": 45,

@@ -243,7 +243,11 @@ package final class SubscriptionTable {
         if let transaction = channel.transaction {
             transaction.add(taken, settlement)
         } else {
-            for run in taken { apply(settlement, to: run) }
+            for run in taken {
+                guard let subscription = self[slot: run.slot] else { continue }
+                subscription.apply(settlement, to: run.numbers)
+                if case .settle = settlement { subscription.noteAcknowledgements(run.numbers.count) }
+            }
         }
         taken.removeAll(keepingCapacity: true)
         swap(&taken, &runs)
@@ -367,11 +371,14 @@ package final class SubscriptionTable {
                 guard !channel.hasEnded else { return false }
             }
             subscription.requeueWithheld(now: now)
+            subscription.reviewLookahead()
             subscription.pace.sample(
                 at: now, delivered: subscription.deliveredCount, acknowledged: subscription.acknowledgedCount,
                 held: subscription.outstanding)
             if subscription.credit?.tick(now: now) == true { isActive = true }
-            if !subscription.withheld.isEmpty || subscription.pace.rate > 0 { isActive = true }
+            if !subscription.withheld.isEmpty || subscription.pace.needsSample {
+                isActive = true
+            }
         }
         for (_, pending) in cancellations.sorted(by: { $0.key < $1.key }) where now > pending.deadline {
             pending.done()

@@ -40,10 +40,6 @@ extension QueueHandle {
         mayBeWorkQueue = true
     }
 
-    /// Whether acknowledgements are waiting that let the queue deliver more, however large the prefetch counts are.
-    @inline(__always)
-    var hasUrgentSettlements: Bool { mayBeWorkQueue && workQueue?.mayBlock == true && client.deferral == .settlements }
-
     /// Enqueues an envelope, whose parts are copied once.
     ///
     /// - Parameter checksKey: false for a message that was confirmed before, and that deduplication must not discard.

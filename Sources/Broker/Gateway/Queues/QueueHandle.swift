@@ -17,10 +17,7 @@ final class QueueHandle {
     var isDirty = false
     /// Listed in `Flushing.heldUp`.
     var isHeldUp = false
-    /// For each kind of deferral, the batch that was open when it began. Set while listed in `Flushing.deferring`.
-    var deferredRounds = PerDeferral<UInt64?>(nil)
-    /// Whether the deferred commands are due to be sent.
-    var isDeferralOver = false
+
     /// False once `workQueue` is known to be nil, so that other queues test only this flag.
     var mayBeWorkQueue = true
     var knownTraits: WorkQueueTraits?
@@ -67,7 +64,7 @@ final class QueueHandle {
         client = QueueClient(
             group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
         if case .transient(let node, _, _)? = record?.placement { ownerWatch = OwnerWatch(self, owner: node) }
-        client.publishWait.isAdaptive = broker.configuration.queueDefaults.batchesAdaptively
+
     }
 
     // MARK: Sessions

@@ -224,6 +224,9 @@ final class QueueSession: QueueSessionDelegate {
     /// Calls `done` when all of the session's commands so far are committed, or the queue is deleted. If the session is
     /// lost instead, its channel is closed and `done` is not called.
     func whenCommitted(_ done: @escaping () -> Void) {
+        if !handle.isTransient && channel.access.topology.isEnabled(.orderedQueueCommands) {
+            handle.client.expedite(id)
+        }
         guard let sequence = handle.client.lastUnanswered(id) else { return done() }
         wait(for: sequence, isForCommit: true) { _ in done() }
         if let watch = handle.ownerWatch, watch.isSilent, watch.hasRoom { ownerIsSilent() }

@@ -17,8 +17,6 @@ extension QueueHandle {
     func follow(_ trace: String) {
         guard !client.isGone, broker.node.topology.isEnabled(.messageTracing) else { return }
         pendingTraces.append(PendingTrace(trace: trace, batch: client.openBatch))
-        // Send the batch without waiting for more messages, so that the notification directly follows this one.
-        isDeferralOver = true
     }
 
     /// Notifies the leader of traced messages that have been sent, and again when they are resent in a new epoch.

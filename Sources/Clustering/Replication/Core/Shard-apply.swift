@@ -75,12 +75,10 @@ extension Shard {
         replica.raft.recipients = recipients(replica)
         ready.removeAll()
         let waiting = leadership.pending.batchCount
-        let waitingCommands = leadership.pending.commandCount
         guard let index = replica.raft.propose(count: 1, into: &ready),
             let commands = leadership.pending.takeEntry(sizeLimit: sizeLimit)
         else { return nil }
-        leadership.deferral.entryProposed(
-            commands: waitingCommands - leadership.pending.commandCount, hasBodies: !commands.bodies.isEmpty)
+        leadership.deferredUntil = nil
         if wasIdle { leadership.lastProgress = now }
         if leadership.timed == nil { leadership.timed = (index, proposalWindow.sample(at: now)) }
         if !leadership.traced.isEmpty {

@@ -31,7 +31,7 @@ extension Shard {
         for group in pendingWork.spares.take(due: now) {
             guard let replica = replicas[group] else { continue }
             replica.listed.hasDeferred = false
-            if replica.leadership?.deferral.isActive == true { enqueue(replica) }
+            if replica.leadership?.deferredUntil != nil { enqueue(replica) }
             guard let since = replica.thrifty.heldSince else { continue }
             let isSlow = replica.raft.hasUncommitted && isQuorumLate(replica)
             guard isSlow || now - since >= ShardConfiguration.spareDelay else {

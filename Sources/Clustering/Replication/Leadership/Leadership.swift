@@ -20,7 +20,8 @@ final class Leadership {
     var awaitsSuccessor = false
     /// Commands to propose: those of this tick, and earlier ones that the in-flight limits held back.
     var pending = PendingCommands()
-    var deferral = ProposalDeferral()
+    /// Set while the pending commands wait for others; see `Replica.defersPending`.
+    var deferredUntil: Instant?
     /// Set if the last entry was larger than the shard's window.
     var pause: ProposalWindow.Pause?
     /// The uncommitted entries that the shard's window counts, with their sizes.

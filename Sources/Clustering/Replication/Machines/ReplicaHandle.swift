@@ -29,7 +29,8 @@ package final class ReplicaHandle {
     package var isReplaying: Bool { replica.isCatchingUp }
     package var applied: LogIndex { replica.applied }
     /// Whether commands have been proposed or appended that are not applied yet.
-    package var hasUnapplied: Bool { replica.hasPending || replica.applied < replica.raft.lastIndex }
+    package var hasUnapplied: Bool { replica.hasPending || hasUnappliedEntries }
+    package var hasUnappliedEntries: Bool { replica.applied < replica.raft.lastIndex }
 
     /// The timestamp that an entry would get now.
     package var time: WallTime { shard.clock.time(of: replica, now: shard.now) }
@@ -51,6 +52,21 @@ package final class ReplicaHandle {
 
     /// Queues commands for the next entry. They are dropped if this replica does not lead or loses the leadership.
     package func propose(_ proposal: Proposal) { shard.submit(proposal, to: replica) }
+
+    /// Visits the command headers that this leader will apply next, in order, until `visit` returns false. It also ends
+    /// at an entry that is not in memory or has no commands.
+    ///
+    /// - Returns: whether it has reached the end.
+    package func scanUnapplied(_ visit: (Bytes) -> Bool) -> Bool {
+        var index = replica.applied.next
+        while index <= replica.raft.lastIndex {
+            guard let entry = replica.tail[index], entry.header.kind == .commands, visit(entry.headers) else {
+                return false
+            }
+            index = index.next
+        }
+        return replica.leadership?.pending.allSatisfy { visit($0.headers) } ?? false
+    }
 
     /// Asks the shard to call `answerRead` and `flush` at the end of this tick.
     package func setNeedsFlush() { shard.enqueue(replica) }

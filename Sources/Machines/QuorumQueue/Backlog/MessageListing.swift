@@ -113,11 +113,16 @@ private struct MessageListing {
 extension [Consumer] {
     /// The held messages of a status, ascending.
     fileprivate func held(_ status: MessageStatus) -> [ListedRange] {
+        if status == .ready {
+            return first { $0.lookahead.reserved > 0 }?.reservedRuns.map { ListedRange($0, isReserved: true) } ?? []
+        }
         guard status == .unacknowledged || status == .parked else { return [] }
         var ranges: [ListedRange] = []
         for consumer in self where consumer.options.takesDeadLetters == (status == .parked) {
             let id = status == .parked ? nil : consumer.id
-            consumer.unsettled.forEach { ranges.append(ListedRange($0.messages, consumer: id)) }
+            consumer.unsettled.forEach(in: 0...consumer.firstReserved - 1) {
+                ranges.append(ListedRange($0.messages, consumer: id))
+            }
         }
         ranges.sort { $0.first < $1.first }
         return ranges
@@ -131,7 +136,7 @@ extension QueueMachine {
             switch status {
             case .ready: messagesReady
             case .delayed: messagesDelayed
-            case .unacknowledged: unsettledCount - deadLettersInFlight
+            case .unacknowledged: unsettledCount - messagesReservedAhead - deadLettersInFlight
             case .parked: messagesDead + deadLettersInFlight
             }
         backlog.reserved.all.forEach { if $0.message.status == status { count += 1 } }

@@ -44,6 +44,7 @@ enum CommandTag: UInt8 {
     case sealUnused = 39
     case leaderStream = 40
     case forgetKeys = 41
+    case lookAhead = 42
 }
 
 /// The reason why a message is requeued.
@@ -115,6 +116,8 @@ public enum Command: Hashable, Sendable {
     /// Removes the message that has this key and waits for its first delivery.
     case cancelJob(JobKey)
     case share(TransactionShare)
+    /// Lets the leader send a consumer so many messages before its settlements are committed. Requires `queue_rules_7`.
+    case lookAhead(consumer: UInt32, UInt32)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)

@@ -139,6 +139,14 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(UInt64(prefetch))
     }
 
+    /// Sets how many messages the leader may send a consumer before its settlements are committed.
+    public mutating func lookAhead(consumer: UInt32, _ limit: UInt32) {
+        precondition(consumer != 0)
+        sessionCommand(.lookAhead)
+        headers.writeVarint(UInt64(consumer))
+        headers.writeVarint(UInt64(limit))
+    }
+
     /// Acknowledges the messages with these delivery numbers. Those that the consumer no longer holds are ignored.
     public mutating func settle(consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         sessionCommand(.settle)

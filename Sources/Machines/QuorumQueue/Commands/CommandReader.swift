@@ -33,6 +33,7 @@ public struct CommandReader {
         case .prefetch:
             let consumer = try readConsumer()
             return .setPrefetch(consumer: consumer, try reader.readVarint32("prefetch"))
+        case .lookAhead: return .lookAhead(consumer: try readConsumer(), try reader.readVarint32("lookahead"))
         case .settle:
             let consumer = try reader.readVarint32("consumer number")
             return .settle(consumer: consumer, try readNumbers())

@@ -110,7 +110,11 @@ extension MessageEdit {
         }
         guard case .beginMove = action else { return .edited(mask: mask) }
         guard let reservation = machine.backlog.reserved[Position(ids[0])] else {
-            return machine.backlog.find(Position(ids[0])) == nil ? .getEmpty : .edited(mask: 0)
+            // A message that a lookahead has reserved is not in the backlog, but may return to it.
+            let isWaiting =
+                machine.backlog.find(Position(ids[0])) != nil
+                || machine.messagesReservedAhead > 0 && !machine.messages(.ready, among: [ids[0]]).isEmpty
+            return isWaiting ? .edited(mask: 0) : .getEmpty
         }
         return mask & 1 == 0 ? .edited(mask: 0) : .moving(number: reservation.number)
     }

@@ -97,7 +97,7 @@ struct JobPublish {
             if ofDeadLetters { return machine.backlog.deadLetters.runs.message(at: position) != nil }
             guard machine.backlog.reserved[position] == nil else { return false }
             return machine.backlog.delayed.runs.message(at: position) != nil
-                || !machine.messages(.ready, among: [position.messageID]).isEmpty
+                || machine.messages(.ready, among: [position.messageID]).contains { !$0.isReserved }
         }
         for position in purged { machine.publishers.receipts.forget(at: position) }
     }

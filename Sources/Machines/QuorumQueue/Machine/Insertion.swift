@@ -15,15 +15,20 @@ struct Insertion {
     }
 
     func fits(in machine: inout QueueMachine, into effects: inout [QueueEffect]) -> Bool {
-        guard machine.rules.overflow == .dropHead, !fits(machine.backlog, machine.rules) else { return true }
+        guard machine.rules.overflow == .dropHead, !fits(machine.backlog, machine.runsReservedAhead, machine.rules)
+        else { return true }
         // Messages that consumers can take now do not count against the limit.
         machine.serve(into: &effects)
-        return fits(machine.backlog, machine.rules)
+        return fits(machine.backlog, machine.runsReservedAhead, machine.rules)
     }
 
-    private func fits(_ backlog: borrowing Backlog, _ rules: QueueRules) -> Bool {
-        let messages = backlog.ready.count + count + (isDelayed ? backlog.delayed.count : 0)
-        let bytes = backlog.ready.bytes + count * length + (isDelayed ? backlog.delayed.bytes : 0)
+    private func fits(_ backlog: borrowing Backlog, _ reserved: [MessageRun], _ rules: QueueRules) -> Bool {
+        var messages = backlog.ready.count + count + (isDelayed ? backlog.delayed.count : 0)
+        var bytes = backlog.ready.bytes + count * length + (isDelayed ? backlog.delayed.bytes : 0)
+        for run in reserved {
+            messages += Int(run.count)
+            bytes += Int(run.count) * Int(run.state.length)
+        }
         return messages <= rules.maxLength.map(Int.init(clamping:)) ?? .max
             && bytes <= rules.maxLengthBytes.map(Int.init(clamping:)) ?? .max
     }

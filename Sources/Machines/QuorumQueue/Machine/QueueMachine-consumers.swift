@@ -18,7 +18,16 @@ extension QueueMachine {
                 addToRotation(slot)
             }
         case .settle(let number, let numbers):
-            if let slot = sessions[index].slot(of: number) { settle(slot, numbers) }
+            guard let slot = sessions[index].slot(of: number) else { break }
+            if consumers[slot].lookahead == Lookahead() {
+                settle(slot, numbers)
+            } else {
+                Lookahead.settle(numbers, of: slot, in: &self, into: &effects)
+            }
+        case .lookAhead(let number, let limit):
+            if let slot = sessions[index].slot(of: number) {
+                consumers[slot].lookahead.limit = UInt16(min(limit, Lookahead.largestLimit))
+            }
         case .discard(let number, let numbers):
             if let slot = sessions[index].slot(of: number) { discard(slot, numbers) }
         case .return(let number, let numbers, .lost):
@@ -201,7 +210,7 @@ extension QueueMachine {
 
     // MARK: Messages
 
-    private mutating func settle(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
+    mutating func settle(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
         let before = consumers[slot].unsettled.count
         if backlog.hasNotes {
             for run in consumers[slot].unsettled.runs(in: numbers) { backlog.forget(run) }
@@ -239,6 +248,7 @@ extension QueueMachine {
     /// Takes unsettled messages from a consumer and collects them in `scratch.returning` for requeueing. Those of a
     /// shovel or federation link are requeued directly.
     mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason, isLost: Bool = false) {
+        Lookahead.consumerLost(slot, in: &self)
         if backlog.ready.hasGroups { backlog.ready.groups.release(numbers, of: consumers[slot].unsettled) }
         guard consumers[slot].options.link == 0 else { return requeue(numbers, fromLink: slot) }
         // Use a local array: exclusive access forbids the closure to use `self` while a consumer is mutated.

@@ -37,7 +37,7 @@ extension QueueMachine {
             service.throttle.wakeAt = min(service.throttle.wakeAt, backlog.ready.groups.nextCleanUp)
         }
         guard pausedUntil == nil, !backlog.ready.isEmpty, unacknowledgedAllowance > 0,
-            activeSlot.map({ consumers[$0].isEligible }) ?? (firstEligible != nil),
+            hasEligibleConsumer,
             let groupDue = backlog.ready.hasDeliverable ? 0 : backlog.ready.groups.throttled.first?.key
         else { return }
         let due = max(groupDue, rules.limits.queuePace.map { service.throttle.bucket.nextDue($0) } ?? 0)

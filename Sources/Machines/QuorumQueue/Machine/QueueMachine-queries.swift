@@ -26,9 +26,9 @@ public struct ConsumerStatus: Hashable, Sendable {
 }
 
 extension QueueMachine {
-    public var messagesReady: Int { backlog.ready.count }
+    public var messagesReady: Int { backlog.ready.count + messagesReservedAhead }
     /// The number of messages that are delivered but not settled, or reserved for a move.
-    public var messagesUnacknowledged: Int { unsettledCount + backlog.reserved.count }
+    public var messagesUnacknowledged: Int { unsettledCount - messagesReservedAhead + backlog.reserved.count }
     /// The number of messages that wait for a publish delay or retry delay to end.
     public var messagesDelayed: Int { backlog.delayed.count }
     /// Whether the queue has no messages in any state.
@@ -83,9 +83,9 @@ extension QueueMachine {
         guard let index = known(consumer.session), let slot = sessions[index].slot(of: consumer.number) else {
             return []
         }
-        var found: [Delivery] = []
-        consumers[slot].unsettled.forEach(after: number) { found.append(consumers[slot].delivery(of: $0)) }
-        return found
+        let end = consumers[slot].firstReserved
+        guard number < end - 1 else { return [] }
+        return consumers[slot].unsettled.parts(in: number + 1...end - 1).map(consumers[slot].delivery)
     }
 
     /// The recorded results of the session's commands with sequence numbers above `sequence`, ascending.
@@ -103,7 +103,7 @@ extension QueueMachine {
                 guard consumer.isAttached && !consumer.options.takesDeadLetters else { return nil }
                 return ConsumerStatus(
                     id: consumer.id, options: consumer.options, prefetch: consumer.prefetch,
-                    unacknowledged: consumer.unsettled.count,
+                    unacknowledged: consumer.unsettled.count - Int(consumer.lookahead.reserved),
                     isActive: !consumer.isSuspended && (activeSlot.map { $0 == Int(known.slot) } ?? true))
             }
         }

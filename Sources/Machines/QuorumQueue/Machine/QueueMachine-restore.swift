@@ -113,7 +113,7 @@ extension QueueMachine {
         let id = ConsumerID(session: session.id, number: try reader.readVarint32("consumer number"))
         var consumer = Consumer(id: id, options: ConsumerOptions(), prefetch: 1, isAttached: false)
         if id.number != 0 {
-            let flags = try reader.readFlags(below: 128)
+            let flags = try reader.read(UInt8.self)
             consumer.options.autoAck = flags & 1 != 0
             consumer.options.exclusive = flags & 2 != 0
             consumer.options.takesDeadLetters = flags & 4 != 0
@@ -134,6 +134,7 @@ extension QueueMachine {
             consumer.options.usesCredit = flags & 64 != 0
             if consumer.options.usesCredit { consumer.creditLimit = try reader.readVarint() }
             guard consumer.creditLimit <= CommandLimits.number else { throw .invalid("credit") }
+            if flags & 128 != 0 { consumer.lookahead = try Lookahead(decoding: &reader) }
         }
         consumer.isSuspended = session.isSuspended
         if version >= 6 {
@@ -153,6 +154,12 @@ extension QueueMachine {
 
     /// Adds a restored consumer to `consumers`, checks exclusivity and updates the counters.
     private mutating func admit(_ consumer: Consumer) throws(DecodingFailure) {
+        if consumer.lookahead.reserved > 0 {
+            guard service.reservingSlot == nil, consumer.isAttached, consumer.lookahead.reserved < consumer.nextNumber,
+                consumer.holdsItsReservation
+            else { throw .invalid("lookahead") }
+            service.reservingSlot = consumers.count
+        }
         consumers.append(consumer)
         if consumer.isAttached && consumer.options.takesDeadLetters {
             guard deadLetterSlot == nil else { throw .invalid("consumer of dead letters") }

@@ -5,13 +5,13 @@ extension QueueMachine {
         let isFull = conditions.contains(.ifEmpty)
         let letters = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedLetters : 0
         let unready = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
-        let (waiting, others) = isFull ? (backlog.ready.count, unready) : (0, letters)
+        let (waiting, others) = isFull ? (messagesReady, unready) : (0, letters)
         let users = conditions.contains(.ifUnused) ? attachedConsumers : 0
         guard waiting + others + users == 0 else {
             return .inUse(ready: UInt64(waiting), others: UInt64(others), consumers: UInt64(users))
         }
         isSealed = true
-        return .sealed(ready: UInt64(backlog.ready.count))
+        return .sealed(ready: UInt64(messagesReady))
     }
 
     /// The number of dead letters whose publication to the dead-letter exchange is not yet confirmed.
@@ -28,7 +28,7 @@ extension QueueMachine {
     /// The number of delayed, dead-lettered and unsettled messages. From version 4 it includes those in flight to
     /// auto-ack consumers, because deleting the queue would lose them.
     private var otherCount: Int {
-        consumers.reduce(backlog.unreadyCount) {
+        consumers.reduce(backlog.unreadyCount - messagesReservedAhead) {
             $1.options.autoAck && version < 4 ? $0 : $0 + $1.unsettled.count
         }
     }

@@ -28,6 +28,7 @@ extension QueueMachine.CommandContext {
         }
         let accepted = admit(command.count, at: sessionIndex, of: &machine, into: &effects)
         if accepted == 0 { return }
+        if machine.service.reservingSlot != nil { Lookahead.prepare(for: command, from: id, in: &machine) }
         machine.prepare(for: command, into: &effects)
         switch command {
         case .enqueue(var run) where run.options.isLinked:

@@ -75,13 +75,16 @@ extension QueueMachine {
         if consumer.id.number != 0 {
             let options = consumer.options
             let isActive = activeSlot.map { consumers[$0].id == consumer.id } ?? false
-            writer.write(options.flags | (consumer.isAttached ? 8 : 0) | (isActive ? 16 : 0))
+            let looksAhead = consumer.lookahead != Lookahead()
+            let state: UInt8 = (consumer.isAttached ? 8 : 0) | (isActive ? 16 : 0)
+            writer.write(options.flags | state | (looksAhead ? 128 : 0))
             writer.writeVarint(UInt64(options.prefetch))
             writer.writeVarint(UInt64(consumer.prefetch))
             writer.write(options.priority)
             writer.writeLengthPrefixed(options.tag)
             if options.link != 0 { writer.write(options.link) }
             if options.usesCredit { writer.writeVarint(consumer.creditLimit) }
+            if looksAhead { consumer.lookahead.encode(into: &writer) }
         }
         if version >= 6 {
             writer.writeVarint(consumer.suspect)

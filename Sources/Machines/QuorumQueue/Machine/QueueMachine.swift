@@ -115,6 +115,7 @@ public struct QueueMachine: Sendable {
         stream?.begin(time: time, term: entry.term, version: version)
         guard entry.header.kind == .commands else {
             if version >= 7 { letterNumbers.skip(at: entry, time: time) }
+            if entry.header.kind == .noop { Lookahead.reserve(in: &self) }
             return
         }
         let formerlyActive = activeCreditConsumer
@@ -273,6 +274,7 @@ public struct QueueMachine: Sendable {
             if backlog.jobs.count > 0 && !planted(.deliveryKeepsKey) {
                 backlog.jobs.endWait(of: messages, remembering: true)
             }
+            if let other = service.reservingSlot { consumers[other].lookahead.isOvertaken = true }
             traffic.delivered += UInt64(run.count)
             if consumers[slot].options.autoAck { traffic.toAutoAckConsumers += UInt64(run.count) }
             if messages.state.redelivered { traffic.redelivered += UInt64(run.count) }

@@ -23,6 +23,7 @@ struct Consumer: Sendable {
     var isGone = false
     /// The number of auto-ack `basic.get` messages that are not settled yet. For statistics only, and not replicated.
     var autoAckGets: UInt32 = 0
+    var lookahead = Lookahead()
 
     /// How many more messages the consumer may receive.
     var credit: Int { pausedUntil == 0 ? credit(exempting: 0) : 0 }

@@ -132,15 +132,18 @@ extension Checker {
         _ group: GroupID, by process: SimulatedProcess, _ consumer: SimulatedConsumer, isRedelivered: Bool,
         _ body: Bytes
     ) -> UInt64? {
-        let model = models[group]
-        let takesLetters = model?.takesLetters ?? false
+        let takesLetters = models[group]?.takesLetters ?? false
         guard let stamp = body.withUnsafeBytes({ MessageStamp($0) }),
             let message = message(stamp, in: group, takesLetters: takesLetters)
         else {
             fail("no invention", "\(process.node) delivered a message that was never published")
             return nil
         }
-        guard model?.wasGiven(message, to: process.node, process.shard.incarnation) ?? false else {
+        let receiver = QueueModel.Receiver(node: process.node, incarnation: process.shard.incarnation)
+        let tag = consumer.tagInLog ?? consumer.tag
+        let isAhead = !isRedelivered && models[group]?.noteFirstDelivery(of: message, to: tag, at: receiver) == true
+        if isAhead { simulation.coverage.add(.deliveryAhead) }
+        guard isAhead || models[group]?.wasGiven(message, to: process.node, process.shard.incarnation) ?? false else {
             fail("exclusive assignment", "\(process.node) delivered message \(message), which \(group) never gave it")
             return nil
         }

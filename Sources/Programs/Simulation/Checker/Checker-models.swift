@@ -14,7 +14,8 @@ extension Checker {
             ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))
         let takesLetters = model.takesLetters
         if takesLetters { deadLetters.targets.insert(group) }
-        model.machine.planted.activeBug = simulation.plant?.workQueueBug
+        model.machine.planted.activeBug =
+            simulation.plant == .lookaheadForgotten ? .forgetsLookahead : simulation.plant?.workQueueBug
         if simulation.options.hasSingleMessages && model.applied == .zero { prepareForJobs(&model) }
         takeovers.check(entry, model, in: simulation)
         model.apply(entry) { message($0, in: group, takesLetters: takesLetters) }

@@ -76,6 +76,7 @@ extension PlantedBug {
         case .redeliveriesAreFree: "delivery rates"
         case .getIgnoresPause: "pauses"
         case .deliveryKeepsKey: "job keys"
+        case .lookaheadForgotten: "exclusive assignment"
         case .lettersRenumbered: "dead letters arrive once"
         case .receiptsIgnored: "moves store once"
         case .lapsedReservationLost: "no loss"

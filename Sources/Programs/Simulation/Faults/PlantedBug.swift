@@ -216,6 +216,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case receiptsIgnored = "receipts-ignored"
     /// The message of an abandoned move does not return to its queue.
     case lapsedReservationLost = "lapsed-reservation-lost"
+    /// A new leader ignores that its predecessor may have sent messages ahead.
+    case lookaheadForgotten = "lookahead-forgotten"
     /// A voter of the metadata keeps its vote however long it is away.
     case absentVoterKept = "absent-voter-kept"
     /// The metadata's voters are chosen without regard to their zones.
@@ -395,6 +397,7 @@ extension PlantedBug {
         case .shovelRepeatStored: .storesRepeatsOfLinks
         case .refusedMessageOvertaken: .letsLinksOvertake
         case .oldShovelConsumerKept: .keepsOldLinkConsumers
+        case .lookaheadForgotten: .forgetsLookahead
         default: workQueueBug
         }
     }

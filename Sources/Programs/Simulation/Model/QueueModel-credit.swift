@@ -69,7 +69,9 @@ extension QueueModel {
 
     /// Checks the state after an entry.
     mutating func checkCredit() {
-        if !work.isUsed, machine.messagesReady > 0, let id = credit.attached.values.filter(isServed).min() {
+        if !work.isUsed, machine.messagesReady > machine.messagesReservedAhead,
+            let id = credit.attached.values.filter(isServed).min()
+        {
             fail("credit is used", "\(id) has credit while \(machine.messagesReady) messages are ready")
         }
         if live.isEmpty && !machine.backlog.annotations.isEmpty {

@@ -3,6 +3,7 @@ import QuorumQueue
 
 /// What a queue's log says about its groups, delivery limits and pause.
 struct WorkRecords {
+    var lookahead = LookaheadRecords()
     /// Whether the queue has ever had any of them.
     var isUsed = false
     var pausedUntil: UInt64 = 0

@@ -145,6 +145,13 @@ extension QueueModel {
         checkLength(hasDropped: hasDropped)
     }
 
+    /// Compares all message positions with the state machine's, in time proportional to the queue's length.
+    mutating func compareAll() {
+        let expected = live.keys.sorted()
+        let found = machine.liveMessages().map { QueueModel.position($0.index, Int($0.ordinal)) }
+        if expected != found { fail("no loss", "the machine's messages are not the model's") }
+    }
+
     private func note(
         _ invariant: String, _ detail: String, _ position: UInt64,
         _ worst: inout (position: UInt64, invariant: String, detail: String)?
@@ -155,7 +162,7 @@ extension QueueModel {
     /// Checks that a `drop-head` queue keeps its length limit, and drops no more than necessary.
     private mutating func checkLength(hasDropped: Bool) {
         guard rules.overflow == .dropHead, let limit = rules.maxLength else { return }
-        let ready = UInt64(machine.messagesReady)
+        let ready = UInt64(machine.messagesReady - machine.messagesReservedAhead)
         if ready > limit || hasDropped && !isStepwise && rules.maxLengthBytes == nil && ready < limit {
             fail(
                 "length limits",
@@ -203,6 +210,8 @@ extension QueueModel {
             if case .held(let holder, _) = message.location {
                 return fail("exclusive assignment", "\(id) was given message \(message.stamp.message) of \(holder)")
             }
+            keepPromise(of: position, to: id)
+            if !consumer.takesDeadLetters { work.lookahead.isOvertaken = true }
             check(message, delivery.history)
             if id.number != 0 && !consumer.takesDeadLetters { checkRetry(of: message, number: number, to: id) }
             if !consumer.takesDeadLetters { checkAssignment(of: message, at: position, toOperator: toOperator) }

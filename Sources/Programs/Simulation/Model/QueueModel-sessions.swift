@@ -88,6 +88,7 @@ extension QueueModel {
 
     private mutating func detach(_ consumer: ConsumerID) {
         consumers[consumer]?.isAttached = false
+        work.lookahead.limits[consumer] = nil
         if let tag = consumers[consumer]?.tag, credit.attached[tag] == consumer { credit.attached[tag] = nil }
         if deadLetterConsumer == consumer { deadLetterConsumer = nil }
     }
@@ -130,6 +131,8 @@ extension QueueModel {
             let consumer = ConsumerID(session: session, number: 0)
             if consumers[consumer] == nil { attach(consumer, ConsumerOptions(prefetch: .max)) }
             if let get { deliver(get, isLast: false, toOperator: command == .take) }
+        case .lookAhead(let number, let limit):
+            work.lookahead.limits[ConsumerID(session: session, number: number)] = limit == 0 ? nil : Int(limit)
         case .purge: purge()
         case .purgeDeadLetters, .reviveDeadLetters: unpark(revives: command == .reviveDeadLetters)
         case .pause(let end):
@@ -209,6 +212,7 @@ extension QueueModel {
     /// one. Every message from `basic.get` counts as failed.
     private mutating func requeueRemaining(_ numbers: ClosedRange<UInt64> = 1...UInt64.max, by consumer: ConsumerID) {
         if version >= 2, consumers[consumer]?.takesDeadLetters ?? false { return requeueAll(of: consumer, .unused) }
+        if work.lookahead.reserved?.consumer == consumer { releaseReserved(isLost: true) }
         let held = take(numbers, from: consumer)
         let suspects = Set(held.filter { live[$0].map(isSuspect) ?? false })
         let hasTriedAll = version < 2 || consumer.number == 0

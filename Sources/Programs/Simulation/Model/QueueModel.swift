@@ -162,7 +162,7 @@ struct QueueModel {
         if fault == nil { fault = (invariant, "\(group) at \(machine.appliedIndex): \(detail)") }
     }
 
-    private static func position(_ index: LogIndex, _ ordinal: Int) -> UInt64 {
+    static func position(_ index: LogIndex, _ ordinal: Int) -> UInt64 {
         Position(index: index, ordinal: ordinal).rawValue
     }
 
@@ -186,8 +186,8 @@ struct QueueModel {
         machine.apply(entry, into: &effects)
         counts.append((machine.messagesReady, machine.messagesUnacknowledged))
         if machine.ignoredCount > 0 { fail("well-formed commands", "the machine ignored a command") }
-        guard entry.header.kind == .commands else { return }
         waits = nil
+        guard entry.header.kind == .commands else { return reserveAhead() }
         isStepwise = false
         order.forgetGiven()
         var reported = EntryEffects(effects, applied: sessions)
@@ -224,17 +224,25 @@ struct QueueModel {
                     // Before version 7, a delayed message was accepted without a look at the length limit.
                     if run.options.delay ?? 0 == 0 || version >= 7 { deliverEarly(&reported) }
                 default:
+                    let isNew = accept(command, &turn, &reported.closed) > 0
+                    if isNew, let session = turn.session { reviewReserved(before: command, of: session) }
                     // The messages before an ordered command are delivered before it runs.
                     if version >= 2, command.isOrdered {
                         deliverEarly(&reported)
                         isStepwise = true
                     }
                     if command.isLeaderOnly { perform(leaders: command, &reported.closed) }
-                    guard accept(command, &turn, &reported.closed) > 0, let session = turn.session else { continue }
+                    guard isNew, let session = turn.session else { continue }
                     let name = CommandName(session: session, sequence: turn.sequence - 1)
                     if reported.gets[name] != nil { reported.answersDone += 1 }
                     perform(command, session, get: reported.gets[name], isRefused: reported.refused.contains(name))
                     perform(edit: command, mask: reported.edits[name] ?? 0, number: reported.moveNumbers[name] ?? 0)
+                    if case .settle(let number, _) = command {
+                        deliverReserved(&reported)
+                        if work.lookahead.limits[ConsumerID(session: session, number: number)] != nil {
+                            deliverEarly(&reported)
+                        }
+                    }
                     if reported.sealed.contains(name) { seal(command) }
                     if case .credit(let number, _, _) = command, let (through, ready) = reported.drains[name] {
                         replaceSuspendedActive()
@@ -407,6 +415,7 @@ struct QueueModel {
 
     mutating func end(_ position: UInt64, as fate: Fate) {
         guard let message = live.removeValue(forKey: position) else { return }
+        keepPromise(of: position, to: nil)
         fates[message.stamp.message] = fate
         if fate == .purged { work.jobs.erased.insert(message.stamp.message) }
         if fate == .deadLettered { letters.noteSettled(message) }
@@ -415,7 +424,8 @@ struct QueueModel {
     /// The oldest message that makes the queue non-empty. Auto-ack deliveries count from machine version 4 on.
     var oldestNeeded: Message? {
         live.sorted { $0.key < $1.key }.map(\.value).first { message in
-            guard case .held(let consumer, _) = message.location else { return true }
+            guard case .held(let consumer, let number) = message.location else { return true }
+            if work.lookahead.countsAsReady(number, of: consumer) { return true }
             if sealConditions?.contains(.ignoringHeld) == true { return message.death != nil }
             return version >= 4 || !(consumers[consumer]?.isAutoAck ?? false)
         }
@@ -430,12 +440,5 @@ struct QueueModel {
         return
             "\(machine.messagesReady) ready, \(machine.messagesDelayed) delayed, \(machine.messagesDead) dead and "
             + "\(machine.messagesUnacknowledged) held messages (\(held)); suspended \(machine.suspendedNodes)"
-    }
-
-    /// Compares all message positions with the state machine's, in time proportional to the queue's length.
-    mutating func compareAll() {
-        let expected = live.keys.sorted()
-        let found = machine.liveMessages().map { QueueModel.position($0.index, Int($0.ordinal)) }
-        if expected != found { fail("no loss", "the machine's messages are not the model's") }
     }
 }

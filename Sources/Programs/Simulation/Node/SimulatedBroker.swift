@@ -38,7 +38,6 @@ final class SimulatedBroker {
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
         if process.simulation.mqtt != nil { configuration.topicBridge = MQTTRouter.self }
         configuration.mqtt.maxSessionExpiry = .max
-        configuration.queueDefaults.batchesAdaptively = process.simulation.options.shards > 1
         configuration.eventLoops = executors.count
         let brokers = GatewayLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),

@@ -31,6 +31,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case boundedWaits = "bounded-waits"
     case slowSyncs = "slow-syncs"
     case slowFollowers = "slow-followers"
+    case fastWorker = "fast-worker"
 
     /// The coverage point that shows that a run has produced the intended situation.
     package var goal: CoveragePoint {
@@ -55,6 +56,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .lostZone: .suspendedHealing
         case .lostNode: .replacedVoter
         case .growth: .joinedNode
+        case .fastWorker: .deliveryAhead
         case .forgottenCandidacy: .forgottenCandidacy
         case .boundedWaits, .slowSyncs, .slowFollowers: .timedRequest
         }
@@ -71,6 +73,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .boundedWaits: try WaitScenarios(script: script).timeRequestsAfterFaults()
         case .slowSyncs: try WaitScenarios(script: script).countSyncsOfFailover()
         case .slowFollowers: try WaitScenarios(script: script).timeQuietQueueBesideBusyOnes()
+        case .fastWorker: try WorkerScenarios(script: script).failLeadersOfFastWorkers()
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
         case .mqttCutLink: try NetworkScenarios(script: script).separateMQTTGateways()
         case .mqttIsolatedNode: try NetworkScenarios(script: script).isolateMQTTSubscriber()
@@ -101,6 +104,7 @@ extension PlantedBug {
         case .leadershipNotClaimed: .misplacedLeader
         case .unpacedElections: .massPause
         case .termReused: .forgottenCandidacy
+        case .lookaheadForgotten: .fastWorker
         case .leaseKeptAtStop: .boundedWaits
         case .firstEntrySyncedAlone: .slowSyncs
         case .slowCommitsIgnored: .slowFollowers
@@ -148,6 +152,7 @@ extension FaultPlan {
             layout.joiners = 6
             shard.voterReplacementDelay = .seconds(1)
         case .boundedWaits: prepareForTiming(sync: .milliseconds(1))
+        case .fastWorker: prepareForTiming(sync: .milliseconds(5))
         case .slowSyncs: prepareForTiming(sync: WaitScenarios.slowSync)
         case .slowFollowers:
             prepareForTiming(sync: .milliseconds(2))

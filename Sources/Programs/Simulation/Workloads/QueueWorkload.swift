@@ -216,6 +216,8 @@ final class QueueWorkload: CustomStringConvertible {
 /// A client's consumer; one without a tag stands for a `basic.get`.
 final class SimulatedConsumer {
     let tag: String
+    /// The tag in the queue's log, if the protocol's adapter derives another one.
+    var tagInLog: String?
     /// The highest prefetch limit that was ever requested.
     var prefetch: Int
     var isAutoAck = false

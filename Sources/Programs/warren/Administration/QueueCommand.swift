@@ -137,8 +137,9 @@ struct QueueCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "purge",
             abstract: """
-                Deletes a queue's ready and delayed messages; unacknowledged messages are kept. Exits with 1 if the \
-                queue does not exist or does not respond.
+                Deletes a queue's ready and delayed messages. It keeps unacknowledged messages, and those that are \
+                reserved for a move or for a failed node's worker. Exits with 1 if the queue does not exist or does \
+                not respond.
                 """)
 
         @OptionGroup var queue: Name

@@ -1,0 +1,44 @@
+import QueueClient
+import QuorumQueue
+import Topology
+
+/// How far a queue's leader may send ahead of a consumer's committed acknowledgements.
+///
+/// If the leader's node fails together with the consumer's, so many messages come again as redeliveries. A consumer
+/// therefore asks for only as much as its speed needs, and a slow one for nothing.
+struct LookaheadRequest {
+    fileprivate(set) var limit: UInt32 = 0
+    /// The acknowledgements since the last review, which comes about twice a second.
+    fileprivate var recent = 0
+}
+
+extension Subscription {
+    private func neededLookahead(for acknowledgements: Int) -> UInt32 {
+        acknowledgements >= 128
+            ? min(max(64, 8 &* options.prefetch), Lookahead.largestLimit) : acknowledgements >= 16 ? 8 : 0
+    }
+
+    @inline(__always)
+    func noteAcknowledgements(_ count: Int) {
+        guard (1...Lookahead.largestPrefetch).contains(options.prefetch) else { return }
+        pace.lookahead.recent &+= count
+        let needed = neededLookahead(for: pace.lookahead.recent)
+        if needed > pace.lookahead.limit { request(lookahead: needed) }
+    }
+
+    /// Lowers the limit once the consumer has fallen to half of the speed that earned it.
+    func reviewLookahead() {
+        let needed = neededLookahead(for: 2 &* pace.lookahead.recent)
+        pace.lookahead.recent = 0
+        if needed < pace.lookahead.limit { request(lookahead: needed) }
+    }
+
+    private func request(lookahead limit: UInt32) {
+        pace.lookahead.limit = limit
+        guard state == .active, !options.usesCredit, options.link == 0, let session, !session.handle.isTransient,
+            channel.access.topology.isEnabled(.numberedDeadLetters)
+        else { return }
+        session.handle.client.lookAhead(session.id, consumer: consumer, limit)
+        session.handle.markDirty()
+    }
+}

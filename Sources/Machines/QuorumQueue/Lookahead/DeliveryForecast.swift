@@ -1,0 +1,102 @@
+package import Primitives
+
+/// The deliveries that the commands after the applied state will cause, for a consumer with a ``Lookahead``.
+///
+/// It passes over that consumer's settlements and over publishes that go to the end of the queue. It ends at any other
+/// command, so the queue behaves exactly as if the leader had waited. Only messages that are committed are sent.
+package struct DeliveryForecast {
+    /// Bounds the work, which a leader repeats in every tick.
+    private static let commandLimit = 1_024
+
+    package let consumer: ConsumerID
+    private let rules: QueueRules
+    private let level: ReadySet.Level
+    private let prefetch: Int
+    /// The delivery numbers that may be sent ahead.
+    private let allowed: Range<UInt64>
+    private var nextNumber: UInt64
+    private var unsettled: [UInt64] = []
+    /// The sequence number that the session's next command must have in order to be applied.
+    private var nextSequence: UInt64
+    private var commandCount = 0
+
+    /// Nil if no consumer may be sent ahead. The parameter is `inout` only to avoid a copy.
+    package init?(_ queue: inout QueueMachine) {
+        guard let slot = Lookahead.slot(in: &queue), let applied = queue.lastApplied(queue.consumers[slot].id.session)
+        else { return nil }
+        consumer = queue.consumers[slot].id
+        rules = queue.rules
+        level = queue.backlog.ready.firstLevel
+        prefetch = Int(queue.consumers[slot].prefetch)
+        nextNumber = queue.consumers[slot].nextNumber
+        allowed = nextNumber..<nextNumber + UInt64(min(Int(queue.consumers[slot].lookahead.limit), level.fresh.count))
+        nextSequence = applied + 1
+        queue.consumers[slot].unsettled.forEach { unsettled += $0.number..<$0.end }
+    }
+
+    /// Whether the consumer can go on for a while without a commit.
+    package var hasSlack: Bool { 2 * Int(nextNumber - allowed.lowerBound) < allowed.count }
+
+    /// Takes the next entry or batch into account.
+    ///
+    /// - Returns: false if the forecast has ended, and must be given no further commands.
+    package mutating func add(_ headers: Bytes) -> Bool {
+        headers.withUnsafeBytes { buffer in
+            var reader = CommandReader(buffer)
+            var isOwn = false
+            while reader.offset < buffer.count {
+                commandCount += 1
+                guard commandCount <= Self.commandLimit, let command = try? reader.next() else { return false }
+                switch command {
+                case .session(let id, let first, _):
+                    isOwn = id == consumer.session
+                    guard !isOwn || first == nextSequence else { return false }
+                case .enqueue(let run) where goesToTheEnd(run): break
+                case .settle(consumer.number, let numbers) where isOwn:
+                    unsettled.removeAll(where: numbers.contains)
+                    while unsettled.count < prefetch {
+                        guard nextNumber < allowed.upperBound else { return false }
+                        unsettled.append(nextNumber)
+                        nextNumber += 1
+                    }
+                default: return false
+                }
+                if isOwn { nextSequence += UInt64(command.count) }
+            }
+            return true
+        }
+    }
+
+    private func goesToTheEnd(_ run: EnqueueRun) -> Bool {
+        let options = run.options
+        return options.expiration == nil && options.delay == nil && run.jobOffset == 0 && !run.isGrouped
+            && !options.isInShare && rules.rank(of: options.priority) <= level.priority
+    }
+
+    /// Appends the deliveries with numbers above `sent`.
+    package func appendDeliveries(after sent: UInt64, to deliveries: inout [Delivery]) {
+        guard max(sent + 1, allowed.lowerBound) < nextNumber else { return }
+        var number = allowed.lowerBound
+        level.fresh.scan(from: Position(rawValue: 0)) { first, count in
+            let delivery = Delivery(
+                consumer: consumer, firstNumber: number, index: first.index, firstOrdinal: first.ordinal,
+                count: UInt16(min(count, Int(nextNumber - number))), history: MessageState.plain.history)
+            if let unsent = delivery.after(sent) { deliveries.append(unsent) }
+            number += UInt64(count)
+            return number < nextNumber
+        }
+    }
+}
+
+extension Delivery {
+    /// The part with delivery numbers above `number`; nil if there is none.
+    package func after(_ number: UInt64) -> Delivery? {
+        guard number >= firstNumber else { return self }
+        guard number < lastNumber else { return nil }
+        var rest = self
+        rest.firstNumber = number + 1
+        rest.count = UInt16(lastNumber - number)
+        rest.firstOrdinal += count - rest.count
+        return rest
+    }
+}

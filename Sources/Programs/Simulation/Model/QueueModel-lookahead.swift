@@ -1,0 +1,114 @@
+import Primitives
+import QuorumQueue
+
+/// The messages that reach a consumer before the log assigns them.
+struct LookaheadRecords {
+    var limits: [ConsumerID: Int] = [:]
+    /// By position: the consumer whose client has got a message that is waiting or reserved. The log has to agree.
+    var promised: [UInt64: ConsumerID] = [:]
+    /// The consumer that holds messages since a change of leader, and the numbers of those that it was not sent since.
+    var reserved: (consumer: ConsumerID, numbers: Range<UInt64>)?
+    var isOvertaken = false
+
+    func countsAsReady(_ number: UInt64, of consumer: ConsumerID) -> Bool {
+        reserved?.consumer == consumer && reserved?.numbers.contains(number) == true
+    }
+}
+
+extension QueueModel {
+    /// Records that a client has got a message for the first time.
+    ///
+    /// - Returns: whether the message is still waiting, and its consumer may have been sent it ahead.
+    mutating func noteFirstDelivery(of message: UInt64, to tag: String, at receiver: Receiver) -> Bool {
+        func isMeant(_ id: ConsumerID) -> Bool {
+            consumers[id]?.tag == tag && consumers[id]?.isAttached == true
+                && Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation) == receiver
+        }
+        if let (id, numbers) = work.lookahead.reserved, isMeant(id) {
+            for position in numbers.compactMap({ consumers[id]?.held[$0] })
+            where live[position]?.stamp.message == message {
+                work.lookahead.promised[position] = id
+            }
+        }
+        guard receivers[message] == nil,
+            let (id, limit) = work.lookahead.limits.first(where: {
+                isMeant($0.key) && (!rules.singleActiveConsumer || active.id == $0.key)
+            }),
+            rules.singleActiveConsumer || attachedConsumers.count == 1,
+            let position = nextWaiting(limit).first(where: { live[$0]?.stamp.message == message })
+        else { return false }
+        work.lookahead.promised[position] = id
+        return true
+    }
+
+    private func nextWaiting(_ count: Int) -> [UInt64] {
+        let waiting = live.compactMap { $1.isHeld || $1.hasEnded ? nil : (UInt8.max - $1.priority, $0) }
+        return waiting.sorted(by: <).prefix(count).map(\.1)
+    }
+
+    /// Fails if a message that a client has goes anywhere but to its consumer.
+    mutating func keepPromise(of position: UInt64, to consumer: ConsumerID?) {
+        guard let promised = work.lookahead.promised.removeValue(forKey: position), promised != consumer else { return }
+        fail("exclusive assignment", "\(promised) was sent a message ahead that the queue did not give it")
+    }
+
+    /// Follows the reservation of a new leader's first entry.
+    mutating func reserveAhead() {
+        for (id, limit) in work.lookahead.limits {
+            let positions = nextWaiting(limit).prefix { wait(of: $0) == .held(id) }
+            guard !positions.isEmpty, let first = consumers[id]?.nextNumber else { continue }
+            for (number, position) in zip(first..., positions) {
+                guard let message = live[position] else { continue }
+                live[position]?.location = .held(id, number: number)
+                live[position]?.wasDelivered = true
+                consumers[id]?.held[number] = position
+                receivers[message.stamp.message, default: []].append(
+                    Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation))
+            }
+            consumers[id]?.nextNumber += UInt64(positions.count)
+            work.lookahead.limits[id] = nil
+            work.lookahead.reserved = (id, first..<first + UInt64(positions.count))
+            work.lookahead.isOvertaken = false
+        }
+    }
+
+    /// Requires the deliveries of the reserved messages for which a settlement has made room.
+    mutating func deliverReserved(_ reported: inout EntryEffects) {
+        while let (id, numbers) = work.lookahead.reserved, let consumer = consumers[id],
+            consumer.capacity + numbers.count > 0
+        {
+            guard
+                let index = reported.early.firstIndex(where: {
+                    $0.delivery.consumer == id && $0.delivery.firstNumber == numbers.first
+                }),
+                case let delivery = reported.early.remove(at: index).delivery,
+                consumer.held[numbers.lowerBound] == delivery.position,
+                delivery.count <= consumer.capacity + numbers.count
+            else { return fail("credit", "\(id) was not sent as many reserved messages as it has room for") }
+            reported.earlyDone += Int(delivery.count)
+            for offset in 0..<UInt64(delivery.count) { keepPromise(of: delivery.position + offset, to: id) }
+            let rest = numbers.dropFirst(Int(delivery.count))
+            work.lookahead.reserved = rest.isEmpty ? nil : (id, rest)
+        }
+    }
+
+    /// Runs before a command that is not a publish.
+    mutating func reviewReserved(before command: Command, of session: SessionID) {
+        if case .settle = command { return }
+        if session == work.lookahead.reserved?.consumer.session { releaseReserved(isLost: false) }
+    }
+
+    /// - Parameter isLost: whether the consumer has gone, so that it may have got any of the messages.
+    mutating func releaseReserved(isLost: Bool) {
+        guard let (id, numbers) = work.lookahead.reserved.take() else { return }
+        for position in numbers.compactMap({ consumers[id]?.held.removeValue(forKey: $0) }) {
+            keepPromise(of: position, to: isLost ? id : nil)
+            guard var message = live[position] else { continue }
+            (message.location, message.isReturned) = (.waiting, true)
+            message.wasDelivered = isLost || work.lookahead.isOvertaken
+            live[position] = message
+            if !isLost { receivers[message.stamp.message] = nil }
+        }
+    }
+
+}

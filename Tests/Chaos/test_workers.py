@@ -1,0 +1,69 @@
+"""A fast worker is sent its next message before its acknowledgement is synced, and nothing else changes."""
+import itertools
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from channels import confirming
+from cluster_state import leader as leader_of
+from local_cluster import NODES, connect, ensure_up, run
+
+
+def fill(connection, queue, count):
+    channel = connection.channel()
+    channel.tx_select()
+    for number in range(count):
+        channel.basic_publish("", queue, str(number))
+    channel.tx_commit()
+
+
+def work(connection, queue):
+    """Yields each job's number and redelivered flag, and acknowledges the job when the next one is asked for."""
+    channel = connection.channel()
+    channel.basic_qos(prefetch_count=1)
+    for method, _, body in channel.consume(queue, inactivity_timeout=30):
+        assert method, "no job came"
+        assert channel.get_waiting_message_count() == 0
+        yield int(body), method.redelivered
+        channel.basic_ack(method.delivery_tag)
+
+
+def take(jobs, count):
+    return list(itertools.islice(jobs, count))
+
+
+def fresh(*bounds):
+    return [(number, False) for number in range(*bounds)]
+
+
+def test_the_next_messages_of_a_fast_worker_stay_ready_for_everybody(queue):
+    with connect(1) as connection:
+        fill(connection, queue, 400)
+        jobs, channel = work(connection, queue), confirming(connection)
+        assert take(jobs, 300) == fresh(300)
+        assert channel.queue_declare(queue, passive=True).method.message_count == 100
+        method, _, body = channel.basic_get(queue, auto_ack=True)
+        assert (body, method.redelivered) == (b"300", False)
+        assert channel.queue_purge(queue).method.message_count == 99
+        channel.basic_publish("", queue, b"1000")
+        assert next(jobs) == (1000, False)
+
+
+def test_a_worker_that_turns_slow_holds_one_job_while_another_does_the_rest(queue):
+    with connect(1) as first, connect(2) as second:
+        fill(first, queue, 400)
+        slow = work(first, queue)
+        assert take(slow, 300) == fresh(300)
+        assert take(work(second, queue), 100) == fresh(300, 400)
+
+
+@pytest.mark.parametrize("fault", ["kill", pytest.param("stop", marks=pytest.mark.long)])
+def test_a_change_of_leader_repeats_nothing_for_a_connected_worker(queue, fault):
+    leader = leader_of(queue)
+    with connect(next(node for node in NODES if node != leader)) as connection, ThreadPoolExecutor() as pool:
+        fill(connection, queue, 3_000)
+        jobs = work(connection, queue)
+        done = take(jobs, 300)
+        failure = pool.submit(run, "Cluster/node", leader, fault)
+        assert done + take(jobs, 2_700) == fresh(3_000)
+        failure.result()
+    ensure_up()
