@@ -14,6 +14,7 @@ import Topology
         /// Where the clients are: at the leader, or at followers of it.
         var publisher = 0
         var consumer = 0
+        var prefetch: UInt16 = 2_000
     }
 
     static let scenarios: [String: Scenario] = [
@@ -22,6 +23,7 @@ import Topology
         "followers": Scenario(window: 100, publisher: 1, consumer: 2),
         "ten-queues": Scenario(queues: 10, window: 100),
         "one-by-one": Scenario(window: 1),
+        "worker": Scenario(size: 200, prefetch: 1),
     ]
 
     static func main() {
@@ -37,6 +39,8 @@ import Topology
             }
             if let core = PureCore(rawValue: arguments[1]) {
                 try core.run(count)
+            } else if arguments[1] == "rpc" {
+                try call(count, directory: arguments[3])
             } else if let scenario = scenarios[arguments[1]] {
                 try run(scenario, count: count, directory: arguments[3])
             } else {
@@ -46,6 +50,28 @@ import Topology
             print("cost: \(error)")
             exit(1)
         }
+    }
+
+    /// Makes one call at a time through a durable queue, to a server on another node.
+    private static func call(_ count: Int, directory: String) throws {
+        let cluster = try CostCluster(directory: directory)
+        let (near, far) = (cluster[NodeID(1)], cluster[NodeID(2)])
+        let admin = try CostClient(of: cluster, at: near)
+        try admin.ask(.queueDeclare(QueueDeclare(queue: "requests", durable: true)), "queue.declare-ok")
+        try admin.ask(.queueDeclare(QueueDeclare(queue: "replies", autoDelete: true)), "queue.declare-ok")
+        try cluster.run("the queues to be known") { far.topology.queue("replies", vhost: "/") != nil }
+        let requests = try CostPublisher(of: cluster, at: near, to: "requests", window: 2, size: 200)
+        let replies = try CostPublisher(of: cluster, at: far, to: "replies", window: 2, size: 200)
+        let server = try CostConsumer(of: cluster, at: far, from: "requests", prefetch: 1)
+        let caller = try CostConsumer(of: cluster, at: near, from: "replies", prefetch: 0)
+        try cluster.run("all replies") {
+            try replies.publish(upTo: server.received)
+            try server.acknowledge()
+            try caller.acknowledge()
+            try requests.publish(upTo: min(count, caller.received + 1))
+            return caller.received == count
+        }
+        print("\(count) calls")
     }
 
     private static func run(_ scenario: Scenario, count: Int, directory: String) throws {
@@ -64,7 +90,7 @@ import Topology
             publishers.append(
                 try CostPublisher(
                     of: cluster, at: publishing, to: name, window: scenario.window, size: scenario.size))
-            consumers.append(try CostConsumer(of: cluster, at: consuming, from: name, prefetch: 2_000))
+            consumers.append(try CostConsumer(of: cluster, at: consuming, from: name, prefetch: scenario.prefetch))
         }
         let share = count / scenario.queues
         try cluster.run("all messages") {
