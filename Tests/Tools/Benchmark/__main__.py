@@ -20,6 +20,7 @@ from .runner import Runner
 
 def measure(options: argparse.Namespace, cases: dict[Case, list[str]], results: Results) -> None:
     brokers = {"warren"}.union(*cases.values())
+    brokers |= {"rabbitmq"} if "classic" in brokers else set()
     for directory in (options.data, options.results.parent):
         directory.mkdir(parents=True, exist_ok=True)
     servers = {broker: programs.find(broker, vars(options), options.peers.resolve()) for broker in brokers}

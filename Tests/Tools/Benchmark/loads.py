@@ -104,7 +104,7 @@ def quiet_latency(client: ConfirmingClient | nats.Client, queue: str, seconds: f
     return median(latencies) * 1000
 
 
-def measure(driver: Driver, contestant: Contestant, case: Case) -> Figures:
+def measure(driver: Driver, contestant: Contestant, case: Case, *further: str) -> Figures:
     figures, processes = {}, contestant.processes
     warmup = max(driver.warmup, 20 * case.sync_ms / 1000)
     options = [*case.options.split(), "--seconds", driver.seconds, "--warmup", warmup, "--json", driver.report]
@@ -118,7 +118,7 @@ def measure(driver: Driver, contestant: Contestant, case: Case) -> Figures:
         if case.network_ms:
             stack.enter_context(slow_network(contestant.cluster, driver.directory, case.network_ms))
         before = counter(processes, "io", "write_bytes")
-        load = stack.enter_context(background(*command, *options, output=driver.log))
+        load = stack.enter_context(background(*command, *options, *further, output=driver.log))
         if quiet:
             # The disks are slow only from the first messages on, because declaring queues would take long.
             wait_for(lambda: load.poll() is not None or counter([load.pid], "io", "wchar") > 200_000, 120, "the load")

@@ -3,8 +3,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
-BROKERS = {"warren": "Warren", "other": "Other Warren", "rabbitmq": "RabbitMQ", "nats-sync": "NATS, syncing",
-           "nats": "NATS, not syncing"}
+BROKERS = {"warren": "Warren", "other": "Other Warren", "rabbitmq": "RabbitMQ", "classic": "RabbitMQ, classic",
+           "nats-sync": "NATS, syncing", "nats": "NATS, not syncing"}
 AMQP = ("warren", "other", "rabbitmq")
 SYNCING = (*AMQP, "nats-sync")
 
@@ -24,9 +24,9 @@ class Setup(IntEnum):
 @dataclass(frozen=True)
 class Case:
     name: str
-    # For the load client, or for `warren failover`.
+    # For the load client or `warren failover`, or the name of an everyday program.
     options: str = ""
-    brokers: tuple[str, ...] = tuple(BROKERS)
+    brokers: tuple[str, ...] = (*SYNCING, "nats")
     setup: Setup = Setup.PLAIN
     # How the clients connect: "leader", "followers", "tls" or "stream".
     route: str = "leader"
@@ -34,6 +34,7 @@ class Case:
     backlog: int = 0
     sync_ms: float = 0
     network_ms: float = 0
+    is_everyday: bool = False
 
 
 @dataclass(frozen=True)
@@ -80,6 +81,23 @@ def requests(name: str) -> list[Row]:
     return [Row(f"`{name}`: {title}, ms", fault(name).case, figure) for figure, title in titles.items()]
 
 
+def everyday(sync_ms: int) -> Section:
+    def row(title: str, name: str, options: str = "", backlog: int = 0) -> Row:
+        case = Case(f"slow-{name}" if sync_ms else name, options or name, (*AMQP, "classic"),
+                    Setup.SLOW_DISKS if sync_ms else Setup.PLAIN, backlog=backlog, sync_ms=sync_ms, is_everyday=True)
+        return Row(title, case, "drained_per_s" if backlog else "confirmed_per_s" if options else "done_per_s")
+
+    jobs = "--size 200 --window 1000"
+    return Section([
+        row("One worker, prefetch 1", "worker-1", f"{jobs} --prefetch 1", 3_000),
+        row("One worker, prefetch 10", "worker-10", f"{jobs} --prefetch 10", 10_000),
+        row("Ten workers, prefetch 1", "workers", f"{jobs} --prefetch 1 --consumers 10", 1_500 if sync_ms else 6_000),
+        row("RPC round trips", "rpc"), row("One publish per transaction", "transactions"),
+        row("A connection for each message", "connections"),
+        row("Messages of 1 MiB", "large", "--size 1048576 --window 8 --prefetch 10"),
+        row("64 KiB to 20 queues", "fan-out")])
+
+
 PACED = Case("paced", "--rate 2000 --window 2000")
 LARGE = Case("stream-1024", "--size 1024 --window 10000", route="stream")
 SMALL = Case("stream-100", "--size 100 --window 10000", route="stream")
@@ -104,6 +122,8 @@ SECTIONS = {
         Row("Window 1,000 with TLS, messages/s", Case("tls", "--window 1000", AMQP, route="tls")),
         Row("Window 1,000 with 10,000 groups, messages/s", Case("groups", "--window 1000 --keys 10000", ("warren",))),
         *QUEUES, Row("2,000 messages/s: 99th percentile, ms", PACED, "p99_ms")]),
+    "everyday": everyday(0),
+    "everyday-slow": everyday(5),
     "streams": Section([*STREAMS, Row("Replay, 1 KiB, messages/s", REPLAY, "drained_per_s")]),
     "disks": Section([row for milliseconds in (1, 5, 20, 50) for row in slow_disk(milliseconds)]),
     "network": Section([

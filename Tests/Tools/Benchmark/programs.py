@@ -32,7 +32,7 @@ class Server:
         return hashlib.sha256(file.read_bytes()).hexdigest()[:16]
 
     def version(self, broker: str) -> str:
-        if broker == "rabbitmq":
+        if broker in ("rabbitmq", "classic"):
             script = Path(run("chroot", self.root or "/", "realpath", self.path).strip())
             home = (self.root or Path("/")) / script.parent.parent.relative_to("/")
             found = (plugin.name.removeprefix("rabbit-") for plugin in home.glob("plugins/rabbit-*"))
@@ -65,7 +65,7 @@ def install_peers(root: Path) -> None:
 
 
 def find(broker: str, given: dict[str, Path | None], peers: Path) -> Server:
-    product = broker.removesuffix("-sync")
+    product = "rabbitmq" if broker == "classic" else broker.removesuffix("-sync")
     if path := given[product]:
         return Server(path.resolve(strict=True))
     if product == "warren":

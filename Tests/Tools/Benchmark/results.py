@@ -24,6 +24,11 @@ class Run:
     # The kind of build that a Warren server reports.
     build: str = ""
 
+    @property
+    def cluster(self) -> str:
+        """Both of RabbitMQ's queue types run in one cluster."""
+        return "rabbitmq" if self.broker == "classic" else self.broker
+
     def is_like(self, other: "Run") -> bool:
         return (self.version, self.machine, self.settings) == (other.version, other.machine, other.settings)
 

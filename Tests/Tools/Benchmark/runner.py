@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from builds import build_at
 from peers import WarrenCluster
 
-from . import failover, loads, scale, shovel, system
+from . import everyday, failover, loads, scale, shovel, system
 from .clusters import Clusters, Contestant
 from .plan import SECTIONS, Case, Setup, turns
 from .results import Figures, Results, Run
@@ -39,7 +39,7 @@ class Runner:
             self.keep_logs(run)
         self.results.add(run)
         if run.failure or case.setup in (Setup.MANY_QUEUES, Setup.ZONES):
-            self.clusters.stop(run.broker)
+            self.clusters.stop(run.cluster)
         shown = {row.figure for section in SECTIONS.values() for row in section.rows if row.case == case}
         text = ", ".join(f"{name} {number(value)}" for name, value in run.figures.items() if name in shown)
         print(f"{case.name:19}{run.broker:10}{time.monotonic() - began:5.1f} s  {text or 'FAILED: ' + run.failure}",
@@ -48,12 +48,12 @@ class Runner:
     def keep_logs(self, run: Run) -> None:
         with open(f"{self.results.path}.log", "a") as file:
             print(f"==== {run.date} {run.case} {run.broker}\n{traceback.format_exc()}", file=file)
-            for pattern in (self.driver.log.name, f"{run.broker}-source/*/log"):
+            for pattern in (self.driver.log.name, f"{run.cluster}-source/*/log"):
                 for log in self.driver.directory.glob(pattern):
                     print(f"---- {log}\n{log.read_text(errors='replace')[-10_000:]}", file=file)
 
     def take_turn(self, case: Case, run: Run) -> Figures:
-        contestant = self.clusters.get(run.broker, case.setup)
+        contestant = self.clusters.get(run.cluster, case.setup)
         waiting = [one for one in self.clusters.running.values() if one is not contestant]
         if case.setup in (Setup.PLAIN, Setup.SLOW_DISKS, Setup.SHOVEL):
             for one in waiting:
@@ -67,11 +67,13 @@ class Runner:
         others = [process for one in waiting for process in one.processes]
         system.await_rest(others + contestant.processes, self.driver.directory)
         before, began = system.cpu_seconds(others), time.monotonic()
-        figures = self.measure(case, contestant)
+        figures = self.measure(case, contestant, run.broker)
         return figures | {"cores_of_other_brokers": (system.cpu_seconds(others) - before) / (time.monotonic() - began)}
 
-    def measure(self, case: Case, contestant: Contestant) -> Figures:
+    def measure(self, case: Case, contestant: Contestant, broker: str) -> Figures:
         match case.setup:
+            case _ if case.is_everyday:
+                return everyday.measure(self.driver, contestant, case, is_quorum=broker == "rabbitmq")
             case Setup.PLAIN | Setup.SLOW_DISKS:
                 return loads.measure(self.driver, contestant, case)
             case Setup.FAULTS | Setup.OWN_DISKS:
