@@ -298,7 +298,7 @@ def commands():
 
 
 def test_the_manual_has_an_example_of_every_command():
-    manual = pathlib.Path(ROOT, "docs/commands.md").read_text()
+    manual = pathlib.Path(ROOT, "docs/reference/commands.md").read_text()
     known, shown = commands(), set()
     for example in re.findall(r"^    warren (.*)$", manual, re.MULTILINE):
         words = shlex.split(example.partition(" -- ")[0])

@@ -12,8 +12,8 @@ from manual import DOCS, blocks, page, sections
 from single import BINARY, ROOT
 
 CONFIGURATIONS = {
-    f"{file.stem}-{number}": text
-    for file in sorted(DOCS.glob("*.md")) for number, text in enumerate(blocks(file.read_text(), "ini"), 1)}
+    f"{file.parent.name}-{file.stem}-{number}": text
+    for file in sorted(DOCS.rglob("*.md")) for number, text in enumerate(blocks(file.read_text(), "ini"), 1)}
 
 
 def sources(folder):
@@ -78,7 +78,7 @@ def test_every_metric_is_listed():
 
 
 def documented_routes():
-    rows = re.findall(r"(?m)^\| ([^|]*) \| ((?:GET|PUT|POST|DELETE)[A-Z, ]*) \|", page("http-api"))
+    rows = re.findall(r"(?m)^\| ([^|]*) \| ((?:GET|PUT|POST|DELETE)[A-Z, ]*) \|", page("reference/http-api"))
     return {(method, path) for paths, methods in rows
             for path in re.findall("`(.*?)`", paths) for method in methods.split(", ")}
 

@@ -31,7 +31,7 @@ from proton import (
 )
 from single import free_port
 
-ARTICLE = "../Sources/Formats/Messages/Messages.docc/ConversionTables"
+ARTICLE = "reference/message-conversion"
 AMQP091, AMQP10, STOMP, MQTT, STREAM = "AMQP 0-9-1", "AMQP 1.0", "STOMP", "MQTT", "stream protocol"
 CLIENTS = {
     AMQP091: clients.AMQP091Client, AMQP10: clients.AMQP10Client, STOMP: clients.STOMPClient, MQTT: clients.MQTTClient,

@@ -4,7 +4,7 @@ import re
 import textwrap
 
 DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
-ANSWERS = DOCS.parent / "Sources/Server/Management/Management.docc/RabbitMQAnswers.md"
+ANSWERS = DOCS / "reference/http-api-differences.md"
 FENCE = re.compile(r"^( *)```(\w*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
 
 

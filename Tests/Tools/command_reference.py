@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes each command's summary from the program's help above its example in docs/commands.md."""
+"""Writes each command's summary from the program's help above its example in docs/reference/commands.md."""
 import argparse
 import difflib
 import json
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-PAGE = ROOT / "docs/commands.md"
+PAGE = ROOT / "docs/reference/commands.md"
 COMMENT = "    # "
 EXAMPLE = "    warren "
 

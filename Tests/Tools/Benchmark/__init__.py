@@ -1,1 +1,1 @@
-"""The program behind Tests/benchmark. Sources/Clients/Bench/Bench.docc/Comparisons.md describes it."""
+"""The program behind Tests/benchmark. docs/benchmarks.md describes its method."""

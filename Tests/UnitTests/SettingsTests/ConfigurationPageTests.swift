@@ -5,7 +5,7 @@ import Testing
 
 /// The page *Configuration* and the code know the same keys and defaults.
 @Suite struct ConfigurationPageTests {
-    private static let path = "docs/configuration.md"
+    private static let path = "docs/reference/configuration.md"
     /// The sections that the page abbreviates as `WEB`.
     private static let webSections = ["web_stomp", "web_mqtt", "web_amqp"]
     /// The sections that have every key of `ssl_options`, and inherit its values.
