@@ -19,49 +19,31 @@ defaults:
 
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 360
-    container:
-      image: swift:6.3.1-bookworm
-      # The fault tests make network namespaces and mount file systems. Killed nodes need an init that reaps them.
-      options: --privileged --init
-    steps:
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-        with:
-          fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: Cluster/building/resolve
-      - name: Build the previous release, for the tests of rolling upgrades
-        run: |
-          binary=$(Tests/build-release | tail -n 1)
-          test -x "$binary"
-          echo "WARREN_OLD_BINARY=$binary" >>"$GITHUB_ENV"
-      # The image has no micromamba for Tests/install-helm, and skipped tests fail the run.
-      - uses: azure/setup-helm@b9e51907a09c216f16ebe8536097933489208112 # v4.3.0
-        with:
-          version: v4.2.0
-      - run: PIP_CONSTRAINT=$PWD/Tests/Clients/constraints.txt Tests/run --long
-      - if: failure()
-        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
-        with:
-          name: test-logs
-          path: .build/test-logs
-          include-hidden-files: true
-
-  # Only a debug build checks the assertions of Warren and of SwiftNIO.
-  debug:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    container:
-      image: swift:6.3.1-bookworm
-      options: --privileged --init
-    steps:
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: Cluster/building/resolve
-      - run: Cluster/build --debug --tests
-      - run: swift test
-      - run: PIP_CONSTRAINT=$PWD/Tests/Clients/constraints.txt Tests/run --debug conformance Tests/Chaos/test_chaos.py
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {name: unit, command: Tests/run --long unit cost}
+          - {name: simulation, command: Tests/run --long simulation}
+          - {name: clients, command: Tests/run --long clients}
+          - {name: applications, command: Tests/run --long conformance applications}
+          - {name: chaos, command: Tests/run --long chaos}
+          - name: upgrade
+            command: |
+              binary=$(Tests/build-release | tail -n 1)
+              test -x "$binary"
+              WARREN_OLD_BINARY=$binary Tests/run --long Tests/Chaos/test_upgrade.py Tests/Clients/test_pods.py
+          # Only a debug build checks the assertions of Warren and of SwiftNIO.
+          - name: debug
+            command: |
+              Cluster/build --debug --tests
+              swift test
+              Tests/run --debug conformance Tests/Chaos/test_chaos.py
+    uses: ./.github/workflows/test.yml
+    with:
+      name: ${{ matrix.name }}
+      command: ${{ matrix.command }}
 
   package:
     strategy:
@@ -129,8 +111,8 @@ jobs:
           path: image-*.tar
 
   publish:
-    if: github.ref_type == 'tag'
-    needs: [test, debug, package, image]
+    if: github.event_name == 'push' && github.ref_type == 'tag'
+    needs: [test, package, image]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
