@@ -105,7 +105,7 @@ metadata:
   labels: {app: "warren"}
 spec:
   serviceName: warren-nodes
-  # From 3 to 31. Without Helm, run `warren cluster forget` before a pod goes (see docs/installation.md).
+  # From 3 to 31. Without Helm, run `warren cluster forget` before a pod goes (see docs/reference/kubernetes.md).
   replicas: 3
   # A node is ready only when a majority is running, so the pods must start in parallel.
   podManagementPolicy: Parallel

@@ -9,7 +9,7 @@ metadata:
   {{- end }}
 spec:
   serviceName: {{ include "warren.fullname" . }}-nodes
-  # From 3 to 31. Without Helm, run `warren cluster forget` before a pod goes (see docs/installation.md).
+  # From 3 to 31. Without Helm, run `warren cluster forget` before a pod goes (see docs/reference/kubernetes.md).
   replicas: {{ .Values.replicas }}
   # A node is ready only when a majority is running, so the pods must start in parallel.
   podManagementPolicy: Parallel
