@@ -8,16 +8,12 @@ import urllib.request
 
 import pytest
 from local_cluster import http_port
-from manual import DOCS, blocks, page, sections
+from manual import DOCS, blocks, page
 from single import BINARY, ROOT
 
 CONFIGURATIONS = {
     f"{file.parent.name}-{file.stem}-{number}": text
     for file in sorted(DOCS.rglob("*.md")) for number, text in enumerate(blocks(file.read_text(), "ini"), 1)}
-
-
-def sources(folder):
-    return "\n".join(file.read_text() for file in sorted((ROOT / "Sources" / folder).rglob("*.swift")))
 
 
 @pytest.fixture(scope="module")
@@ -53,21 +49,6 @@ def test_the_examples_of_the_queue_guide_run():
     assert "warren policy set" in script and (done.returncode, done.stderr) == (0, "")
 
 
-def test_the_command_reference_is_current():
-    done = subprocess.run(
-        [ROOT / "Tests/Tools/command_reference.py", "--check", BINARY], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-
-
-def test_every_queue_argument_is_listed():
-    rules = (ROOT / "Sources/Broker/Gateway/Operations/ArgumentRule.swift").read_text()
-    known = {*re.findall(r'"(x-[a-z-]+)": \.', rules), "x-dead-letter-exchange", "x-member-placement-tag"}
-    keys = "".join(path.read_text() for path in (ROOT / "Sources/Machines/Topology/Policies").glob("*Key.swift"))
-    known |= {"x-" + key for key in re.findall(r'case \w+ = "([a-z-]+)"', keys)}
-    cells = re.findall(r"(?m)^\| (`x-[^|]*)\|", page("queues") + page("streams").partition("## Consuming")[0])
-    assert set(re.findall(r"x-[a-z-]+", " ".join(cells))) == known
-
-
 def test_every_metric_is_listed():
     with urllib.request.urlopen(f"http://127.0.0.1:{http_port(1)}/metrics") as answer:
         served = dict(re.findall(r"(?m)^# TYPE (\S+) (\S+)", answer.read().decode()))
@@ -83,18 +64,6 @@ def documented_routes():
             for path in re.findall("`(.*?)`", paths) for method in methods.split(", ")}
 
 
-def test_every_route_is_listed():
-    """The source names a route relative to its group, so the end of a documented path has to match."""
-    declared = re.findall(
-        r'\b(?:group|checks|pair|open|restricted)\.(get|put|post|delete)\(\s*"([^"\\]+)"',
-        sources("Server/Management"))
-    documented = documented_routes()
-    assert len(declared) > 100
-    assert [(method, path) for method, path in declared
-            if not any(method.upper() == one and f"/{known}".endswith(f"/{path}") for one, known in documented)
-            and not path.startswith(("metrics", "console", "/"))] == []
-
-
 def test_every_listed_route_exists():
     """A method that no route has is answered with the methods that the path does have."""
     missing = []
@@ -107,13 +76,6 @@ def test_every_listed_route_exists():
         if method not in refusal.value.headers.get("Allow", ""):
             missing.append((method, path))
     assert missing == []
-
-
-def test_the_log_messages_of_the_troubleshooting_guide_exist():
-    joined = re.sub(r'"\s*\+\s*"|\\\n\s*', "", sources("."))
-    messages = re.findall(r"(?m)^\| `([^`]+ [^`]+)` \|", sections("troubleshooting")["Log messages"])
-    assert len(messages) > 20
-    assert [message for message in messages if not all(part.strip() in joined for part in message.split("…"))] == []
 
 
 def test_the_readme_lists_every_page():

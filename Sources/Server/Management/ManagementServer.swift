@@ -13,6 +13,8 @@ package struct ManagementServer: Sendable {
         package let description: String
     }
 
+    /// The routes, such as `GET /api/nodes/{name}`, without the generated answers to other methods.
+    package let routes: [String]
     private let view: NodeView
     private let patterns: PatternWatch
     private let applications: [(listener: ManagementListener, application: any ApplicationProtocol)]
@@ -99,6 +101,7 @@ package struct ManagementServer: Sendable {
         Clients(view: view).addRoutes(to: restricted)
         Protocols(view: view).addRoutes(to: restricted)
         Definitions(view: view, passwordRule: logins.passwordRule).addRoutes(to: restricted)
+        routes = router.routes.map(\.description)
         AllowedMethods.addRoutes(to: router)
         let responder = PathSpelling(next: router.buildResponder())
         applications = listeners.map { listener in

@@ -3,7 +3,7 @@ import Primitives
 import Topology
 
 /// The valid values of a `queue.declare` argument.
-enum ArgumentRule {
+package enum ArgumentRule: Sendable {
     case number(ClosedRange<Int64>)
     case text
     /// An AMQP short string.
@@ -14,7 +14,7 @@ enum ArgumentRule {
     case age
 
     /// The rules by argument name. Unknown arguments are accepted and ignored.
-    static let all: [String: ArgumentRule] = [
+    package static let all: [String: ArgumentRule] = [
         "x-expires": .number(1...Int64.max),
         "x-message-ttl": .number(0...Int64.max),
         "x-max-length": .number(0...Int64.max),
@@ -56,7 +56,7 @@ enum ArgumentRule {
     ]
 
     /// The arguments that only streams understand. Queues that are declared without a type ignore them.
-    static let ofStreams: [String: ArgumentRule] = [
+    package static let ofStreams: [String: ArgumentRule] = [
         "x-max-age": .age,
         "x-stream-max-segment-size-bytes": .number(0...3_000_000_000),
         "x-stream-filter-size-bytes": .number(16...255),
