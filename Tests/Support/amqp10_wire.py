@@ -3,8 +3,6 @@
 Proton's codec encodes and decodes the values. A test module gets the fixture `wire_connect` from this plugin.
 """
 import contextlib
-import socket
-import ssl
 import struct
 import types
 
@@ -12,6 +10,7 @@ import pytest
 from amqp10 import TIMEOUT, data
 from local_cluster import OFFSET
 from proton import UNDESCRIBED, Array, Data, Described, Message, symbol, ubyte, uint, ulong, ushort
+from socket_client import SocketClient, open_socket
 
 SASL_HEADER, AMQP_HEADER = b"AMQP\3\1\0\0", b"AMQP\0\1\0\0"
 SENDER, RECEIVER = False, True
@@ -109,12 +108,12 @@ def frame(body, channel=0, kind=0):
     return struct.pack(">IBBH", 8 + len(body), 2, kind, channel) + body
 
 
-class Wire:
+class Wire(SocketClient):
     """A connection. `expect` keeps the frames that it skips, so a test can await frames in any order."""
 
     def __init__(self, stream):
-        self.stream, self.buffer, self.kept = stream, bytearray(), []
-        self.sessions, self.heartbeats, self.largest_frame = {}, 0, 0
+        super().__init__(stream)
+        self.kept, self.sessions, self.heartbeats, self.largest_frame = [], {}, 0, 0
 
     def authenticate(self, mechanism="PLAIN", response=b"\0guest\0guest"):
         """Returns the code of the SASL outcome."""
@@ -192,8 +191,7 @@ class Wire:
 
     def read(self):
         while True:
-            self._fill(8)
-            size, offset, _, channel = struct.unpack_from(">IBBH", self.buffer)
+            size, offset, _, channel = struct.unpack(">IBBH", self.peek_bytes(8))
             self.largest_frame = max(self.largest_frame, size)
             if body := self.read_bytes(size)[offset * 4:]:
                 break
@@ -203,22 +201,6 @@ class Wire:
         if found.kind == "transfer":
             self.sessions[channel].next_incoming_id += 1
         return found
-
-    def read_bytes(self, count):
-        self._fill(count)
-        part = bytes(self.buffer[:count])
-        del self.buffer[:count]
-        return part
-
-    def _fill(self, count):
-        while len(self.buffer) < count:
-            try:
-                part = self.stream.recv(1 << 18)
-            except (ConnectionError, ssl.SSLError):
-                part = b""
-            if not part:
-                raise EOFError("the server closed the connection")
-            self.buffer += part
 
 
 class Session:
@@ -367,9 +349,7 @@ def wire_connect():
     """Opens a `Wire` to a node of the cluster, or to `port`. It has not logged in."""
     with contextlib.ExitStack() as stack:
         def open_connection(node=1, port=None):
-            stream = socket.create_connection(("127.0.0.1", port or 5671 + node + OFFSET), TIMEOUT)
-            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return Wire(stack.enter_context(stream))
+            return Wire(stack.enter_context(open_socket(port or 5671 + node + OFFSET, TIMEOUT)))
 
         yield open_connection
 

@@ -7,9 +7,9 @@ import contextlib
 import dataclasses
 import io
 import itertools
-import socket
-import ssl
 import struct
+
+from socket_client import SocketClient, open_socket
 
 (CONNECT, CONNACK, PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP, SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK, PINGREQ,
  PINGRESP, DISCONNECT) = range(1, 15)
@@ -145,47 +145,26 @@ class Packet:
         return made
 
 
-class MQTT:
+class MQTT(SocketClient):
     """One connection. Packets that arrive while the test waits for another kind are kept for later."""
 
     def __init__(self, stream):
-        self.stream, self.buffer, self.version = stream, bytearray(), V5
+        super().__init__(stream)
+        self.version = V5
         self.kept = collections.deque()
         self.ids = itertools.cycle(range(1, 65_536))
 
     @classmethod
     def open(cls, port):
-        stream = socket.create_connection(("127.0.0.1", port), timeout=30)
-        stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return cls(stream)
-
-    def close(self):
-        self.stream.close()
-
-    def write(self, data):
-        """Sends bytes. The server may close the connection before it has read all of a bad packet."""
-        with contextlib.suppress(ConnectionError):
-            self.stream.sendall(data)
-
-    def _take(self, count):
-        while len(self.buffer) < count:
-            try:
-                part = self.stream.recv(1 << 18)
-            except (ConnectionError, ssl.SSLError):
-                part = b""
-            if not part:
-                raise EOFError(f"the server closed the connection after {list(self.kept)}")
-            self.buffer += part
-        return bytes(self.buffer[:count])
+        return cls(open_socket(port, timeout=30))
 
     def read(self):
         """Returns the next packet from the socket. A timeout leaves a partial packet in the buffer."""
         start = 2
-        while self._take(start)[-1] & 128:
+        while self.peek_bytes(start)[-1] & 128:
             start += 1
-        end = start + Reader(self._take(start)[1:]).variable()
-        whole = self._take(end)
-        del self.buffer[:end]
+        end = start + Reader(self.peek_bytes(start)[1:]).variable()
+        whole = self.read_bytes(end)
         return Packet.decode(whole[0], whole[start:], self.version)
 
     def expect(self, kind):

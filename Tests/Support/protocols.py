@@ -6,8 +6,6 @@ import collections
 import contextlib
 import dataclasses
 import functools
-import socket
-import ssl
 import struct
 
 import amqp10_wire
@@ -16,6 +14,7 @@ import pytest
 import rstream
 import stream_wire
 from local_cluster import OFFSET
+from socket_client import SocketClient, open_socket
 from stomp_wire import Stomp, WebSocketStream, encode, local_port
 from stream_wire import StreamWire, entry
 from wire import HEADER, frame, long, method, short
@@ -28,11 +27,11 @@ class Ended(Exception):
     """The server has refused a request, or ended a subscription or the connection. The text is its reason, if any."""
 
 
-class AMQPClient:
+class AMQPClient(SocketClient):
     """AMQP 0-9-1 on one confirming channel. A method that waits raises `Ended` or `TimeoutError`."""
 
     def __init__(self, stream):
-        self.stream, self.buffer = stream, bytearray()
+        super().__init__(stream)
         self.deliveries = collections.deque()
         self.sent, self.confirmed = 0, set()
 
@@ -90,23 +89,13 @@ class AMQPClient:
         while self._read_method() != wanted:
             pass
 
-    def _read(self, count):
-        while len(self.buffer) < count:
-            try:
-                part = self.stream.recv(1 << 18)
-            except (ConnectionError, ssl.SSLError):
-                part = b""
-            if not part:
-                raise Ended("")
-            self.buffer += part
-        part = bytes(self.buffer[:count])
-        del self.buffer[:count]
-        return part
+    def _closed_error(self):
+        return Ended("")
 
     def _read_payload(self):
         while True:
-            kind, _, size = struct.unpack(">BHI", self._read(7))
-            payload = self._read(size + 1)[:-1]
+            kind, _, size = struct.unpack(">BHI", self.read_bytes(7))
+            payload = self.read_bytes(size + 1)[:-1]
             if kind != 8:
                 return payload
 
@@ -505,9 +494,8 @@ class Protocol:
 
     def open_stream(self, port, tls=None, preamble=b"", path="/ws", **websocket_options):
         """`tls` is an SSL context, and `preamble` is sent before all else."""
-        stream = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT)
+        stream = open_socket(port, TIMEOUT)
         try:
-            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             stream.sendall(preamble)
             if tls:
                 stream = tls.wrap_socket(stream, server_hostname="localhost")

@@ -1,12 +1,10 @@
 """A STOMP client that sends exactly what a test tells it to, over TCP, TLS or a WebSocket."""
 import collections
-import contextlib
 import itertools
 import re
-import socket
-import ssl
 
 import websocket
+from socket_client import SocketClient, open_socket
 
 UNESCAPES = {"\\\\": "\\", "\\n": "\n", "\\c": ":", "\\r": "\r"}
 
@@ -70,28 +68,21 @@ class WebSocketStream:
         return data
 
 
-class Stomp:
+class Stomp(SocketClient):
     """One connection. Frames that arrive while the test waits for another kind are kept for later."""
 
+    read_size = 1 << 16
+
     def __init__(self, stream):
-        self.stream, self.buffer, self.heart_beats = stream, bytearray(), 0
+        super().__init__(stream)
+        self.heart_beats = 0
         self.kept = collections.deque()
         self.numbers = itertools.count(1)
         self.version = "1.2"
 
     @classmethod
     def open(cls, port, host="127.0.0.1"):
-        stream = socket.create_connection((host, port), timeout=15)
-        stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return cls(stream)
-
-    def close(self):
-        self.stream.close()
-
-    def write(self, data):
-        """Sends bytes. The server may close the connection before it has read all of a bad frame."""
-        with contextlib.suppress(ConnectionError):
-            self.stream.sendall(data)
+        return cls(open_socket(port, timeout=15, host=host))
 
     def send(self, command, headers=None, body=b"", **more):
         self.write(encode(command, headers, body, **more))
@@ -106,15 +97,6 @@ class Stomp:
         assert self.connected.command == "CONNECTED", self.connected
         self.version = self.connected.headers.get("version", "1.0")
         return self
-
-    def _fill(self):
-        try:
-            part = self.stream.recv(1 << 16)
-        except (ConnectionError, ssl.SSLError):
-            part = b""
-        if not part:
-            raise EOFError(f"the server closed the connection after {list(self.kept)}")
-        self.buffer += part
 
     def _read(self):
         while True:

@@ -1,8 +1,9 @@
 """The stream protocol frame by frame, for tests that need more control than a client library gives."""
 import collections
-import ssl
 import struct
 import zlib
+
+from socket_client import SocketClient
 
 (DECLARE_PUBLISHER, PUBLISH, CONFIRM, PUBLISH_ERROR, QUERY_SEQUENCE, DELETE_PUBLISHER, SUBSCRIBE, DELIVER, CREDIT,
  STORE_OFFSET, QUERY_OFFSET, UNSUBSCRIBE, CREATE, DELETE, METADATA, METADATA_UPDATE, PEER_PROPERTIES, SASL_HANDSHAKE,
@@ -51,11 +52,10 @@ def chunk(content):
     return Chunk(subscription, offset, records, entries)
 
 
-class StreamWire:
-    """Reading raises `EOFError` when the server has closed the socket."""
-
+class StreamWire(SocketClient):
     def __init__(self, stream):
-        self.stream, self.buffer, self.correlation = stream, bytearray(), 0
+        super().__init__(stream)
+        self.correlation = 0
         # The frames that arrived while another one was awaited.
         self.skipped = []
 
@@ -65,8 +65,8 @@ class StreamWire:
     def read(self):
         """Returns the key and the content of the next frame other than a heartbeat."""
         while True:
-            size, key = struct.unpack(">IH", self._read(6))
-            content = self._read(size - 2)[2:]
+            size, key = struct.unpack(">IH", self.read_bytes(6))
+            content = self.read_bytes(size - 2)[2:]
             if key != HEARTBEAT:
                 return key, content
 
@@ -126,16 +126,3 @@ class StreamWire:
 
     def chunk(self):
         return chunk(self.expect(DELIVER)[1])
-
-    def _read(self, count):
-        while len(self.buffer) < count:
-            try:
-                part = self.stream.recv(1 << 18)
-            except (ConnectionError, ssl.SSLError):
-                part = b""
-            if not part:
-                raise EOFError
-            self.buffer += part
-        part = bytes(self.buffer[:count])
-        del self.buffer[:count]
-        return part
