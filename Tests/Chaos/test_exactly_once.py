@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from channels import confirming
+from channels import confirming, publish_in_transaction
 from cluster_state import leader as leader_of
 from local_cluster import NODES, ask, connect, ensure_up, run, wait_for, warren
 
@@ -45,17 +45,9 @@ def test_a_queue_refuses_its_share_of_a_transaction_as_a_whole(queue, limit, siz
     arguments = {limit: 3 * size if limit.endswith("bytes") else 3, "x-overflow": "reject-publish"}
     with connect(1) as connection:
         connection.channel().queue_declare(name, durable=True, arguments=arguments)
-
-        def commit(count):
-            channel = connection.channel()
-            channel.tx_select()
-            for _ in range(count):
-                channel.basic_publish("", name, bytes(size))
-            channel.tx_commit()
-
         with pytest.raises(pika.exceptions.ChannelClosedByBroker):
-            commit(5)
-        commit(3)
+            publish_in_transaction(connection, name, [bytes(size)] * 5)
+        publish_in_transaction(connection, name, [bytes(size)] * 3)
         assert connection.channel().queue_delete(name).method.message_count == 3
 
 

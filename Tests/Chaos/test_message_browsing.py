@@ -12,6 +12,7 @@ import pytest
 
 import amqp10
 from api_users import User
+from channels import publish_and_close
 from cluster_state import leader
 from local_cluster import NODES, amqp_port, ask, connect, exchange, run, wait_for
 from traffic import count
@@ -39,11 +40,7 @@ def bodies(messages):
 
 
 def publish(queue, *payloads, **properties):
-    with connect(1) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for payload in payloads:
-            channel.basic_publish("", queue, payload, pika.BasicProperties(**properties))
+    publish_and_close(connect(1), queue, payloads, pika.BasicProperties(**properties))
 
 
 def test_every_node_lists_and_searches_without_a_trace(queue, make):

@@ -3,6 +3,8 @@ import json
 import subprocess
 import uuid
 
+from broker import x
+from channels import numbered, publish_in_transaction
 from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for
 from single import BINARY
 
@@ -11,17 +13,13 @@ pytest_plugins = ["browsing"]
 
 def declare(make, **arguments):
     name = f"operated-{uuid.uuid4().hex[:8]}"
-    make(f"queues/%2F/{name}", {"arguments": {"x-" + key.replace("_", "-"): value for key, value in arguments.items()}})
+    make(f"queues/%2F/{name}", {"arguments": x(**arguments)})
     return name
 
 
 def fill(name, count):
     with connect(2) as connection:
-        channel = connection.channel()
-        channel.tx_select()
-        for number in range(count):
-            channel.basic_publish("", name, b"%d" % number)
-        channel.tx_commit()
+        publish_in_transaction(connection, name, numbered(0, count))
 
 
 def test_the_console_shows_a_stream_and_replays_a_history(queue, make, page):

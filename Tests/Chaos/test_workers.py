@@ -3,17 +3,9 @@ import itertools
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from channels import confirming
+from channels import confirming, numbered, publish_in_transaction
 from cluster_state import leader as leader_of
 from local_cluster import NODES, connect, ensure_up, run
-
-
-def fill(connection, queue, count):
-    channel = connection.channel()
-    channel.tx_select()
-    for number in range(count):
-        channel.basic_publish("", queue, str(number))
-    channel.tx_commit()
 
 
 def work(connection, queue):
@@ -37,7 +29,7 @@ def fresh(*bounds):
 
 def test_the_next_messages_of_a_fast_worker_stay_ready_for_everybody(queue):
     with connect(1) as connection:
-        fill(connection, queue, 400)
+        publish_in_transaction(connection, queue, numbered(0, 400))
         jobs, channel = work(connection, queue), confirming(connection)
         assert take(jobs, 300) == fresh(300)
         assert channel.queue_declare(queue, passive=True).method.message_count == 100
@@ -50,7 +42,7 @@ def test_the_next_messages_of_a_fast_worker_stay_ready_for_everybody(queue):
 
 def test_a_worker_that_turns_slow_holds_one_job_while_another_does_the_rest(queue):
     with connect(1) as first, connect(2) as second:
-        fill(first, queue, 400)
+        publish_in_transaction(first, queue, numbered(0, 400))
         slow = work(first, queue)
         assert take(slow, 300) == fresh(300)
         assert take(work(second, queue), 100) == fresh(300, 400)
@@ -60,7 +52,7 @@ def test_a_worker_that_turns_slow_holds_one_job_while_another_does_the_rest(queu
 def test_a_change_of_leader_repeats_nothing_for_a_connected_worker(queue, fault):
     leader = leader_of(queue)
     with connect(next(node for node in NODES if node != leader)) as connection, ThreadPoolExecutor() as pool:
-        fill(connection, queue, 3_000)
+        publish_in_transaction(connection, queue, numbered(0, 3_000))
         jobs = work(connection, queue)
         done = take(jobs, 300)
         failure = pool.submit(run, "Cluster/node", leader, fault)

@@ -10,7 +10,7 @@ import pika
 import pytest
 
 from authority import Authority
-from channels import confirming, declares
+from channels import confirming, declares, publishes
 from http_requests import http_request
 from slapd import BASE, GROUPS, PEOPLE, SERVICE, Slapd, dn, password
 from waiting import wait_for
@@ -78,17 +78,13 @@ def tags(server, user):
     return None if status == 401 else sorted(json.loads(answer)["tags"])
 
 
-def publish(key):
-    return lambda channel: channel.basic_publish("amq.topic", key, b"")
-
-
 def wait_for_log(server, text):
     wait_for(lambda: text in server.text(), 10, describe=server.text)
 
 
 def test_a_simple_bind_allows_everything_but_gives_no_tag(broker):
     server = broker(PATTERN)
-    assert may(server, "alice", declares("q")) and may(server, "alice", publish("key"))
+    assert may(server, "alice", declares("q")) and may(server, "alice", publishes("key"))
     assert tags(server, "alice") is None
     assert not admits(server, "alice", password("bob"))
     assert not admits(server, "nobody")
@@ -159,7 +155,7 @@ def test_plain_keys_name_nested_groups(broker):
     assert admits(server, "alice", vhost="private") and not admits(server, "bob", vhost="private")
     assert admits(server, ODD) and not admits(server, "carol")
     assert may(server, "alice", declares("q")) and not may(server, "bob", declares("other"))
-    assert may(server, "bob", publish("key"))
+    assert may(server, "bob", publishes("key"))
     assert not may(server, "alice", lambda channel: channel.basic_get("q"))
 
 
@@ -176,7 +172,7 @@ def test_queries_decide_tags_virtual_hosts_resources_and_topics(broker):
     assert (tags(server, "alice"), tags(server, "bob")) == (["administrator", "monitoring"], ["management"])
     assert not admits(server, "carol")
     assert may(server, "bob", declares("bob-q")) and not may(server, "bob", declares("alice-q"))
-    assert may(server, "bob", publish("bob.key")) and not may(server, "bob", publish("alice.key"))
+    assert may(server, "bob", publishes("bob.key")) and not may(server, "bob", publishes("alice.key"))
     assert not may(server, "bob", lambda channel: channel.basic_get("bob-q"))
     assert may(server, ODD, declares(f"{ODD}-q")) and not may(server, ODD, declares("b,cd-q"))
 
@@ -255,7 +251,7 @@ def test_the_queries_of_advanced_config_apply(broker, tmp_path, monkeypatch):
     server = broker(PATTERN)
     assert not admits(server, "carol")
     assert may(server, "bob", declares("bob.q")) and not may(server, "bob", declares("bob-q"))
-    assert may(server, "bob", publish("open")) and not may(server, "bob", publish("other"))
+    assert may(server, "bob", publishes("open")) and not may(server, "bob", publishes("other"))
     assert (tags(server, "alice"), tags(server, "bob")) == (["monitoring"], None)
 
 
@@ -275,11 +271,11 @@ def test_a_changed_password_causes_one_rejected_bind(broker, slapd):
     wait_for(lambda: sum("amq.direct" in line for line in server.text().splitlines()) >= 8, 30, describe=server.text)
     with connect(server, "alice", "secret-of-today") as connection:
         channel = confirming(connection)
-        publish("key")(channel)
+        publishes("key")(channel)
     assert slapd.rejected_binds() == 1
     # A login shows that the password is valid again, as after an account was unlocked.
     slapd.change_password("alice", password("alice"))
-    assert may(server, "alice", publish("key"))
+    assert may(server, "alice", publishes("key"))
 
 
 def test_a_silently_dropped_connection_is_replaced(broker, slapd):

@@ -7,6 +7,7 @@ import pika
 import pytest
 from amqp10 import data, queue_address
 from api_users import User
+from broker import x
 from channels import bodies, confirming, count, numbered
 from cluster_state import log_of
 from conftest import Management
@@ -30,8 +31,7 @@ def declare(channel, name):
 
     def declare_queue(messages=0, **arguments):
         queues.append(f"{name}-{len(queues)}")
-        arguments = {"x-" + key.replace("_", "-"): value for key, value in arguments.items()}
-        channel.queue_declare(queues[-1], durable=True, arguments=arguments)
+        channel.queue_declare(queues[-1], durable=True, arguments=x(**arguments))
         publish(channel, queues[-1], *numbered(0, messages))
         return queues[-1]
 

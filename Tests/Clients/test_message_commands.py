@@ -9,6 +9,7 @@ import threading
 import pika
 import pytest
 
+from channels import confirming
 from command_line import fine, listed, refused, warren
 from conftest import take
 from local_cluster import wait_for
@@ -17,9 +18,7 @@ from single import BINARY
 
 @pytest.fixture
 def channel(connect):
-    opened = connect().channel()
-    opened.confirm_delivery()
-    return opened
+    return confirming(connect())
 
 
 @pytest.fixture

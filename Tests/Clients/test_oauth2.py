@@ -9,7 +9,7 @@ import time
 import pika
 import pytest
 import stream_wire
-from channels import confirming, declares
+from channels import confirming, declares, publishes
 from conftest import Management
 from oauth_provider import Provider, encode, openssl
 from protocols import PROTOCOLS, Ended, publish
@@ -51,10 +51,6 @@ def allows(server, token, operation):
             assert refusal.reply_code in (403, 406)
             return False
     return True
-
-
-def publishes(key, **properties):
-    return lambda channel: channel.basic_publish("amq.topic", key, b"", pika.BasicProperties(**properties))
 
 
 def assert_no_token_is_logged(server, provider):

@@ -3,14 +3,14 @@ import socket
 
 import pika
 import pytest
+from broker import x
+from channels import confirming
 from conftest import process_until, take
 
 
 @pytest.fixture
 def channel(connect):
-    opened = connect(1).channel()
-    opened.confirm_delivery()
-    return opened
+    return confirming(connect(1))
 
 
 @pytest.fixture
@@ -19,9 +19,8 @@ def declare(channel, name):
     queues = []
 
     def declare_queue(suffix, **options):
-        arguments = {"x-" + key.replace("_", "-"): value for key, value in options.items()}
         queues.append(f"{name}-{suffix}")
-        channel.queue_declare(queues[-1], durable=True, arguments={"x-queue-type": "quorum", **arguments})
+        channel.queue_declare(queues[-1], durable=True, arguments={"x-queue-type": "quorum", **x(**options)})
         return queues[-1]
 
     yield declare_queue

@@ -8,7 +8,8 @@ import time
 import pika
 import pytest
 from amqp10 import data
-from channels import bodies, confirming, count, numbered
+from broker import x
+from channels import bodies, confirming, count, declare, numbered
 from http_requests import http_request
 from machine import peak_memory
 from peers import WarrenCluster
@@ -55,10 +56,6 @@ def senders(site, channel, proton_connect):
     }
 
 
-def declare(channel, arguments, queue="q"):
-    channel.queue_declare(queue, durable=True, arguments=arguments)
-
-
 def subscribe(site, channel, **queues):
     for queue, arguments in queues.items():
         declare(channel, arguments, queue)
@@ -68,9 +65,8 @@ def subscribe(site, channel, **queues):
 
 def publish(channel, names, queue="q", **headers):
     """Publishes each word. Its first letter is the key."""
-    headers = {"x-" + name.replace("_", "-"): value for name, value in headers.items()}
     for name in names.split():
-        channel.basic_publish("", queue, name, pika.BasicProperties(headers={KEY: name[0], **headers}))
+        channel.basic_publish("", queue, name, pika.BasicProperties(headers={KEY: name[0], **x(**headers)}))
 
 
 def drain(channel, queue="q"):

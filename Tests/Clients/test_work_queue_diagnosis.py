@@ -5,6 +5,7 @@ import pika
 import pytest
 
 from api_users import User
+from broker import x
 from command_line import fine, warren
 from conftest import process_until
 from local_cluster import NODES, http_port
@@ -20,8 +21,7 @@ class Queue:
         self.channel.confirm_delivery()
 
     def fill(self, keys, **settings):
-        arguments = {"x-" + name.replace("_", "-"): value for name, value in settings.items()}
-        self.channel.queue_declare(self.name, durable=True, arguments={"x-queue-type": "quorum", **arguments})
+        self.channel.queue_declare(self.name, durable=True, arguments={"x-queue-type": "quorum", **x(**settings)})
         for key in keys:
             self.channel.basic_publish("", self.name, b"", pika.BasicProperties(headers={"tenant": key}))
 

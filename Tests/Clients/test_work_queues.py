@@ -4,7 +4,7 @@ import time
 import pika
 import pytest
 from amqp10 import data
-from channels import count, numbered
+from channels import count, declare, numbered
 from conftest import take
 from stomp_wire import Stomp
 from waiting import wait_for
@@ -24,10 +24,6 @@ def channel(site):
     with site.cluster[0].channel(site.vhost) as opened:
         opened.confirm_delivery()
         yield opened
-
-
-def declare(channel, arguments, queue="q"):
-    channel.queue_declare(queue, durable=True, arguments=arguments)
 
 
 def refusal(channel, arguments):

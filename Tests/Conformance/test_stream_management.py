@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 from broker import Consumer, bodies, is_empty, path, take, wait_for, x
-from channels import numbered
+from channels import numbered, publish_in_transaction
 from single import BINARY
 
 
@@ -51,14 +51,6 @@ def log(name, *rest):
     return "warren/" + path("streams", "/", name, *rest)
 
 
-def fill(connect, name, count):
-    channel = connect().channel()
-    channel.tx_select()
-    for body in numbered(0, count):
-        channel.basic_publish("", name, body)
-    channel.tx_commit()
-
-
 def metric(http, endpoint, name, stream):
     with urllib.request.urlopen(f"http://{http.address}/metrics/{endpoint}", timeout=20) as answer:
         lines = answer.read().decode().splitlines()
@@ -89,7 +81,7 @@ def test_a_stream_is_listed_and_its_length_is_no_backlog(http, warren, name, pub
 
 
 def test_the_lag_of_a_consumer_is_reported(http, warren, stream, connect):
-    fill(connect, stream, 150)
+    publish_in_transaction(connect(), stream, numbered(0, 150))
     channel = connect().channel()
     channel.basic_qos(prefetch_count=10)
     Consumer(channel, stream, consumer_tag="slow", arguments=x(stream_offset="first")).wait(10)
@@ -167,7 +159,7 @@ def test_a_range_of_the_history_is_replayed(http, warren, archived, queue, excha
 
 
 def test_a_replay_into_a_busy_source_ends(http, archived, connect):
-    fill(connect, archived, 2500)
+    publish_in_transaction(connect(), archived, numbered(0, 2500))
     consumer = Consumer(connect().channel(), archived, auto_ack=True)
     consumer.wait(2500)
     wait_for(lambda: http.get(log(archived, "offsets"))["next_offset"] == 2500)
@@ -179,7 +171,7 @@ def test_a_replay_into_a_busy_source_ends(http, archived, connect):
 
 
 def test_an_interrupted_replay_resumes_without_duplicates(http, warren, stream, queue, connect, channel):
-    fill(connect, stream, 15)
+    publish_in_transaction(connect(), stream, numbered(0, 15))
     small = queue(max_length=10, overflow="reject-publish")
     command = [BINARY, "queue", "replay", stream, "--since", "1h", "--to", small, "--node", http.address]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:

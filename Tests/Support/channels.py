@@ -35,6 +35,24 @@ def publish_and_close(connection, key, bodies, properties=PERSISTENT, exchange="
     connection.close()
 
 
+def publish_in_transaction(connection, queue, bodies):
+    """Publishes without properties on a new channel, and waits for the disk only once."""
+    channel = connection.channel()
+    channel.tx_select()
+    for body in bodies:
+        channel.basic_publish("", queue, body)
+    channel.tx_commit()
+
+
+def publishes(key, **properties):
+    """Returns an operation that publishes an empty message to `amq.topic` on a channel."""
+    return lambda channel: channel.basic_publish("amq.topic", key, b"", pika.BasicProperties(**properties))
+
+
+def declare(channel, arguments, queue="q"):
+    channel.queue_declare(queue, durable=True, arguments=arguments)
+
+
 def declares(name):
     """Returns an operation that declares this queue on a channel."""
     return lambda channel: channel.queue_declare(name, durable=True)
