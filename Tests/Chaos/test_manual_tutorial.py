@@ -1,6 +1,7 @@
-"""Runs the commands of the tutorial, taken from its page."""
+"""Runs the manual's commands for the local cluster, taken from their pages."""
 import os
 import pathlib
+import re
 import subprocess
 import sys
 
@@ -8,21 +9,31 @@ import pytest
 from manual_site import blocks, sections
 from single import BINARY
 
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the default ports need a network namespace, which needs root")
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="the default ports need a network namespace, which needs root")
-def test_the_tutorial(tmp_path):
+
+def run(commands, tmp_path):
     (tmp_path / "warren").symlink_to(BINARY)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")} | {
-        "WARREN_CLUSTER_DIR": str(tmp_path / "cluster"),
+        "WARREN_CLUSTER_DIR": str(tmp_path / "cluster"), "HOME": str(tmp_path),
         "PATH": f"{tmp_path}:{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}"}
-    steps = sections("tutorial")
-    script = "set -e; ip link set lo up; trap 'warren local down; rm -r cluster' EXIT\n" + "".join(
-        block for text in steps.values() for block in blocks(text, "sh"))
+    script = "set -e; ip link set lo up; trap 'warren local down; rm -rf cluster' EXIT\n" + "".join(commands)
     done = subprocess.run(
         ["unshare", "--net", "bash", "-c", script], cwd=tmp_path, env=environment, capture_output=True, text=True,
         timeout=300, check=False)
     print(done.stdout)
     assert done.returncode == 0, done.stderr
+    return done
+
+
+def test_the_tutorial(tmp_path):
+    steps = sections("tutorial")
+    done = run([block for text in steps.values() for block in blocks(text, "sh")], tmp_path)
     assert "exit code 1" in done.stdout
     assert blocks(steps["4. Consume with an AMQP client"], "text")[0] in done.stdout
     assert "<svg" in (tmp_path / "failover.html").read_text()
+
+
+def test_the_rehearsal_of_a_lost_disk(tmp_path):
+    done = run(blocks(sections("recovery")["1. Replace a lost disk"], "bash"), tmp_path)
+    assert re.search(r"(?s)\b2/3\b.*\b3/3\b.*\bbefore\b.*\bduring\b", done.stdout)
