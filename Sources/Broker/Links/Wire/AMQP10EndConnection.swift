@@ -8,34 +8,22 @@ import Primitives
 ///
 /// A source's credit is the prefetch count less the unsettled messages. A target's `accepted` is a confirm, and any
 /// other outcome is a refusal.
-final class AMQP10EndConnection: EndConnection {
-    private enum Phase { case opening, open, closing, closed }
-
+final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     /// RabbitMQ's highest `max_message_size`.
     private static let messageLimit = 512 << 20
     private static let attachTimeout = Interval.seconds(60)
     /// A target that allows no message and answers none for this long counts as blocked.
     private static let blockedAfter = Interval.seconds(2)
 
-    let uri: LinkURI
     private let address: String
     /// Unique, so that a broker does not treat the AMQP 1.0 link as the resumption of another.
     private let linkName: String
-    private let context: LinkContext
     private let client: AMQP10Client
-    private var owner: (any LinkConnectionOwner)?
-    private var socket: (any LinkSocket)?
-    private var phase = Phase.opening
     private var link: AMQP10ClientLink?
     /// When the connection or the AMQP 1.0 link was requested.
     private var askedAt: Instant
-    private var lastSent: Instant
-    private var lastReceived: Instant
-    private var isReading = true
     private var onAttached: (() -> Void)?
-    private var onClosed: (() -> Void)?
 
-    var deliveries: [LinkMessage] = []
     /// Zero while the link wants no messages.
     private var prefetch = 0
     private var isCancelled = false
@@ -44,7 +32,6 @@ final class AMQP10EndConnection: EndConnection {
     /// The number of messages that were received or sent.
     private var lastTag: UInt64 = 0
 
-    var confirms: [TargetAnswer] = []
     private(set) var blockedReason: String?
     private(set) var refusalReason: String?
     /// Whether the last refusal was `released`, which says that the target has not acted on the message.
@@ -53,14 +40,9 @@ final class AMQP10EndConnection: EndConnection {
     private var lastProgress: Instant
 
     init(to uri: LinkURI, address: String, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
-        self.uri = uri
         self.address = address
-        self.context = context
-        self.owner = owner
         linkName = "\(name) \(String(context.broker.randomNumber(), radix: 16))"
         askedAt = context.now
-        lastSent = context.now
-        lastReceived = context.now
         lastProgress = context.now
         var configuration = uri.amqp10Configuration(containerID: linkName)
         configuration.maximumMessageSize = AMQP10EndConnection.messageLimit
@@ -68,6 +50,7 @@ final class AMQP10EndConnection: EndConnection {
             AMQP10Value.Pair(.symbol($0.0), .string($0.1))
         }
         client = AMQP10Client(configuration)
+        super.init(to: uri, context, owner: owner)
         socket = context.dial(uri, for: self)
     }
 
@@ -167,13 +150,6 @@ final class AMQP10EndConnection: EndConnection {
         if link.credit > budget || (budget > 0 && link.credit <= budget / 2) { client.session.grant(budget, to: link) }
     }
 
-    func setReading(_ isOn: Bool) {
-        guard isOn != isReading else { return }
-        isReading = isOn
-        lastReceived = context.now
-        socket?.setReading(isOn)
-    }
-
     // MARK: As a target
 
     /// Only an address of the form `/queues/NAME` is known to mean one queue in every broker.
@@ -254,22 +230,9 @@ final class AMQP10EndConnection: EndConnection {
         }
     }
 
-    func fail(_ reason: String) {
-        let owner = owner
-        abort()
-        owner?.failed(self, reason)
-    }
-
     func close(then done: @escaping () -> Void) {
-        guard phase == .open else {
-            abort()
-            return done()
-        }
-        phase = .closing
-        owner = nil
+        guard beginClosing(then: done) else { return }
         onAttached = nil
-        onClosed = done
-        setReading(true)
         if let link { client.session.detach(link) } else { client.close() }
         flush()
     }
@@ -281,13 +244,9 @@ final class AMQP10EndConnection: EndConnection {
         close(then: done)
     }
 
-    func abort() {
-        socket?.close()
-        phase = .closed
-        socket = nil
-        owner = nil
+    override func abort() {
         onAttached = nil
-        onClosed.take()?()
+        super.abort()
     }
 }
 

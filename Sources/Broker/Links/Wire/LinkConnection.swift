@@ -4,7 +4,7 @@ import Primitives
 /// An AMQP 0-9-1 end of a link: a client with one channel for messages and one for declarations.
 ///
 /// When the connection fails or is closed, the callbacks of its requests are dropped.
-package final class LinkConnection {
+package final class LinkConnection: BaseEndConnection {
     package typealias Answer = (Result<Method, Refused>) -> Void
 
     /// The error with which a broker closed the channel of a request.
@@ -12,8 +12,6 @@ package final class LinkConnection {
         package var code: UInt16
         package var text: String
     }
-
-    private enum Phase { case opening, open, closing, closed }
 
     private struct Channel {
         var isOpen = false
@@ -28,37 +26,24 @@ package final class LinkConnection {
     static let frameLimit: UInt32 = 1 << 20
     private static let replyTimeout = Interval.seconds(60)
 
-    private let context: LinkContext
-    private var owner: (any LinkConnectionOwner)?
-    private var socket: (any LinkSocket)?
-    package let uri: LinkURI
     private var handshake: ClientHandshake
-    private var phase = Phase.opening
     private var decoder = FrameDecoder()
     private var output = ByteWriter()
     /// By channel number; 0 is not used.
     private var channels = [Channel](repeating: Channel(), count: 3)
     private var hasReceived = false
-    private var (openedAt, lastSent, lastReceived): (Instant, Instant, Instant)
-    private var isReading = true
-    private var onClosed: (() -> Void)?
+    private let openedAt: Instant
 
     var prefetch = PrefetchCount()
     var consumerTag = ""
     private(set) var streamStart: StreamStart?
-    var deliveries: [LinkMessage] = []
-    var confirms: [TargetAnswer] = []
     /// Set while an alarm of the broker blocks the connection.
     private(set) var blockedReason: String?
 
     init(to uri: LinkURI, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
-        self.uri = uri
-        self.context = context
-        self.owner = owner
         handshake = ClientHandshake(uri, name: name)
         openedAt = context.now
-        lastSent = context.now
-        lastReceived = context.now
+        super.init(to: uri, context, owner: owner)
         socket = context.dial(uri, for: self)
     }
 
@@ -163,12 +148,9 @@ package final class LinkConnection {
         lastSent = context.now
     }
 
-    func setReading(_ isOn: Bool) {
-        guard isOn != isReading else { return }
-        isReading = isOn
-        lastReceived = context.now
-        for number in channels.indices { channels[number].askedAt = context.now }
-        socket?.setReading(isOn)
+    override func setReading(_ isOn: Bool) {
+        if isOn != isReading { for number in channels.indices { channels[number].askedAt = context.now } }
+        super.setReading(isOn)
     }
 
     // MARK: Time and ending
@@ -190,33 +172,16 @@ package final class LinkConnection {
         }
     }
 
-    package func fail(_ reason: String) {
-        let owner = owner
-        abort()
-        owner?.failed(self, reason)
-    }
-
     func close(then done: @escaping () -> Void) {
-        guard phase == .open else {
-            abort()
-            return done()
-        }
-        phase = .closing
-        owner = nil
-        onClosed = done
-        setReading(true)
+        guard beginClosing(then: done) else { return }
         send(
             .connectionClose(ConnectionClose(replyCode: 200, replyText: "link stopped", classID: 0, methodID: 0)), on: 0
         )
     }
 
-    func abort() {
-        socket?.close()
-        phase = .closed
-        socket = nil
-        owner = nil
+    override func abort() {
         for number in channels.indices { channels[number] = Channel() }
-        onClosed.take()?()
+        super.abort()
     }
 }
 
