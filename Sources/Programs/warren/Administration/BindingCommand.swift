@@ -11,7 +11,7 @@ struct BindingCommand: AsyncParsableCommand {
         case queue, exchange
     }
 
-    struct Ends: ParsableArguments {
+    struct Options: ParsableArguments {
         @Argument(help: "The source exchange.")
         var source: String
 
@@ -22,6 +22,11 @@ struct BindingCommand: AsyncParsableCommand {
         var kind = Destination.queue
 
         @OptionGroup var vhost: VirtualHostOption
+        @OptionGroup var arguments: ArgumentsOption
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: "The routing key. Empty by default.")
+        var key = ""
 
         var path: [String] { ["bindings", vhost.name, "e", source, kind == .queue ? "q" : "e", destination] }
     }
@@ -44,15 +49,13 @@ struct BindingCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "add", abstract: "Binds a queue or an exchange to an exchange.")
 
-        @OptionGroup var ends: Ends
-        @OptionGroup var arguments: ArgumentsOption
-        @OptionGroup var connection: NodeOptions
+        @OptionGroup var binding: Options
 
-        @Option(help: "The routing key. Empty by default.")
-        var key = ""
+        var connection: NodeOptions { binding.connection }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            _ = try await client.post(ends.path, ["routing_key": .string(key), "arguments": arguments.json])
+            _ = try await client.post(
+                binding.path, ["routing_key": .string(binding.key), "arguments": binding.arguments.json])
             return true
         }
     }
@@ -61,26 +64,23 @@ struct BindingCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "delete", abstract: "Deletes a binding. Exits with 1 if the binding does not exist.")
 
-        @OptionGroup var ends: Ends
-        @OptionGroup var arguments: ArgumentsOption
-        @OptionGroup var connection: NodeOptions
+        @OptionGroup var binding: Options
 
-        @Option(help: "The routing key. Empty by default.")
-        var key = ""
+        var connection: NodeOptions { binding.connection }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let wanted: JSON = ["routing_key": .string(key), "arguments": arguments.json]
             let bindings = try await finding("such exchange or queue") { () throws(ManagementFailure) in
-                try await client.get(ends.path).array ?? []
+                try await client.get(binding.path).array ?? []
             }
             let found = bindings.first {
-                $0["routing_key"] == wanted["routing_key"] && $0["arguments"] == wanted["arguments"]
+                $0["routing_key"] == .string(binding.key) && $0["arguments"] == binding.arguments.json
             }
             guard let name = found?["properties_key"]?.string else {
-                complain("there is no binding from '\(ends.source)' to '\(ends.destination)' with the key '\(key)'")
+                let ends = "from '\(binding.source)' to '\(binding.destination)'"
+                complain("there is no binding \(ends) with the key '\(binding.key)'")
                 return false
             }
-            try await client.delete(ends.path + [name])
+            try await client.delete(binding.path + [name])
             return true
         }
     }

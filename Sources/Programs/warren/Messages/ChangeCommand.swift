@@ -2,15 +2,25 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
+struct ChangeOptions: ParsableArguments {
+    @OptionGroup var queue: QueueCommand.Name
+    @OptionGroup(title: "Selection") var selection: SelectionOptions
+    @OptionGroup var dryRun: DryRunOption
+    @OptionGroup var output: MessageOutputOptions
+    @OptionGroup var connection: NodeOptions
+}
+
 /// A command that applies an action to a selection of messages.
 protocol ChangeCommand: MessageCommand {
-    var selection: SelectionOptions { get }
-    var dryRun: DryRunOption { get }
-    var output: MessageOutputOptions { get }
+    var options: ChangeOptions { get }
     var action: MessageChange.Action { get }
 }
 
 extension ChangeCommand {
+    var queue: QueueCommand.Name { options.queue }
+    var selection: SelectionOptions { options.selection }
+    var connection: NodeOptions { options.connection }
+
     static var changeHelp: String {
         """
         Messages that arrive after the start are left alone. The command exits with 1 if it skips a message, such as \
@@ -27,8 +37,8 @@ extension ChangeCommand {
         repeat {
             try await plan.step(messages)
             progress.report("\(plan.changed) selected, \(plan.query.scanned) scanned")
-        } while !plan.query.isFinished && (dryRun.isOn || selection.count != nil)
-        guard !dryRun.isOn else { return await finish(plan, messages) }
+        } while !plan.query.isFinished && (options.dryRun.isOn || selection.count != nil)
+        guard !options.dryRun.isOn else { return await finish(plan, messages) }
         guard let end = plan.query.end else { throw ManagementFailure.malformed("the selection has no 'end'") }
         return try await interruptibly { try await apply(to: messages, until: end) }
     }
@@ -61,10 +71,10 @@ extension ChangeCommand {
     }
 
     private func report(_ change: MessageChange) {
-        print(output.isJSON ? change.json.description : sentence(change).printable)
+        print(options.output.isJSON ? change.json.description : sentence(change).printable)
         if change.skipped > 0 {
             let ids = change.skippedIDs.prefix(10).map(\.text) + (change.skipped > 10 ? ["…"] : [])
-            let verb = dryRun.isOn ? "would skip" : "skipped"
+            let verb = options.dryRun.isOn ? "would skip" : "skipped"
             complain("\(verb) \(plural(change.skipped, "message")): \(ids.joined(separator: ", "))".printable)
         }
         for note in change.notes { complain(note.text.replacing("'trust_headers'", with: "--trust-headers").printable) }
@@ -78,7 +88,7 @@ extension ChangeCommand {
             case .move(let destination, _): ("move", "Moved", "to '\(destination)'")
             case .redrive: ("return", "Returned", selection.origin.map { "to '\($0)'" } ?? "from '\(queue.name)'")
             }
-        let start = dryRun.isOn ? "Would \(verb)" : change.query.isFinished ? past : "\(past) at least"
+        let start = options.dryRun.isOn ? "Would \(verb)" : change.query.isFinished ? past : "\(past) at least"
         return "\(start) \(plural(change.changed, "\(selection.effectiveState) message")) \(place)."
     }
 }

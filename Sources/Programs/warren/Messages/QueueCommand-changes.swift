@@ -8,11 +8,7 @@ extension QueueCommand {
             commandName: "remove", abstract: "Deletes selected messages without dead-lettering them.",
             discussion: changeHelp)
 
-        @OptionGroup var queue: Name
-        @OptionGroup(title: "Selection") var selection: SelectionOptions
-        @OptionGroup var dryRun: DryRunOption
-        @OptionGroup var output: MessageOutputOptions
-        @OptionGroup var connection: NodeOptions
+        @OptionGroup var options: ChangeOptions
 
         var action: MessageChange.Action { .remove }
 
@@ -24,11 +20,7 @@ extension QueueCommand {
             commandName: "requeue", abstract: "Makes selected parked or delayed messages ready.",
             discussion: changeHelp)
 
-        @OptionGroup var queue: Name
-        @OptionGroup(title: "Selection") var selection: SelectionOptions
-        @OptionGroup var dryRun: DryRunOption
-        @OptionGroup var output: MessageOutputOptions
-        @OptionGroup var connection: NodeOptions
+        @OptionGroup var options: ChangeOptions
 
         var action: MessageChange.Action { .requeue }
 
@@ -45,11 +37,7 @@ extension QueueCommand {
         @Option(help: ArgumentHelp("The destination, in the same virtual host.", valueName: "queue"))
         var to: String
 
-        @OptionGroup var queue: Name
-        @OptionGroup(title: "Selection") var selection: SelectionOptions
-        @OptionGroup var dryRun: DryRunOption
-        @OptionGroup var output: MessageOutputOptions
-        @OptionGroup var connection: NodeOptions
+        @OptionGroup var options: ChangeOptions
 
         @Flag(help: "Keep each message's exchange and routing key, instead of addressing it to the destination.")
         var keepAddress = false
@@ -67,11 +55,7 @@ extension QueueCommand {
                 message has its original exchange and routing key, and reaches no other queue. \(changeHelp)
                 """)
 
-        @OptionGroup var queue: Name
-        @OptionGroup(title: "Selection") var selection: SelectionOptions
-        @OptionGroup var dryRun: DryRunOption
-        @OptionGroup var output: MessageOutputOptions
-        @OptionGroup var connection: NodeOptions
+        @OptionGroup var options: ChangeOptions
 
         @Flag(
             help: """
@@ -95,7 +79,7 @@ extension QueueCommand {
                 summary.add(answer["origins"]?.array ?? [])
                 query.advance(past: answer, found: 0)
             }
-            if output.isJSON {
+            if options.output.isJSON {
                 print(JSON.array(summary.origins))
             } else if summary.origins.isEmpty {
                 print("No \(selection.effectiveState) messages found.")
