@@ -1,11 +1,12 @@
-import Glibc
+import Foundation
 import Logging
+import ManagementFormat
+import Settings
 
 /// Writes each event as one line. Control characters are escaped, so that names from clients cannot forge log lines.
-///
-/// The format is that of swift-log's `StreamLogHandler` plus milliseconds, because a failover takes under a second.
 struct OneLineLogHandler: LogHandler {
-    let label: String
+    let node: String
+    let format: LogFormat
     let stream: any TextOutputStream & Sendable
     var logLevel = Logger.Level.info
     var metadata = Logger.Metadata()
@@ -16,12 +17,32 @@ struct OneLineLogHandler: LogHandler {
     }
 
     func log(event: LogEvent) {
-        var members = metadata.merging(event.metadata ?? [:]) { $1 }
+        let members = metadata.merging(event.metadata ?? [:]) { $1 }
+        var stream = stream
+        switch format {
+        case .plaintext: stream.write(plainLine(event, members))
+        case .json: stream.write(jsonLine(event, members))
+        }
+    }
+
+    /// An object with RabbitMQ's keys `time`, `level` and `msg`, plus `node`, `module` and the metadata.
+    private func jsonLine(_ event: LogEvent, _ metadata: Logger.Metadata) -> String {
+        var members = metadata.mapValues { JSON.string("\($0)") }
+        members["time"] = .string(Date().formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)))
+        members["level"] = .string(event.level.rawValue)
+        members["msg"] = .string("\(event.message)")
+        members["node"] = .string(node)
+        members["module"] = .string(event.source)
+        return "\(JSON.object(members))\n"
+    }
+
+    /// The format of swift-log's `StreamLogHandler` plus milliseconds, because a failover takes under a second.
+    private func plainLine(_ event: LogEvent, _ metadata: Logger.Metadata) -> String {
+        var members = metadata
         if let error = event.error { members["error.message"] = "\(error)" }
         let pairs = members.sorted { $0.key < $1.key }.map { " \($0.key)=\($0.value)" }.joined()
-        let text = OneLineLogHandler.escape("\(label):\(pairs) [\(event.source)] \(event.message)")
-        var stream = stream
-        stream.write("\(OneLineLogHandler.now) \(event.level.rawValue) \(text)\n")
+        let text = OneLineLogHandler.escape("\(node):\(pairs) [\(event.source)] \(event.message)")
+        return "\(OneLineLogHandler.now) \(event.level.rawValue) \(text)\n"
     }
 
     /// Local time, as `2026-03-01T14:02:07.058+0100`.

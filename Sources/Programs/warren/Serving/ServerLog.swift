@@ -2,7 +2,6 @@ import Foundation
 import Gateway
 import Glibc
 import Logging
-import ManagementFormat
 import Settings
 
 extension Logger {
@@ -32,25 +31,16 @@ extension Logger {
 extension LogOptions {
     fileprivate func handler(_ output: LogOutput, name: String, to stream: DescriptorStream) -> any LogHandler {
         // The log thread reports dropped lines directly to the output, because that blocks no other thread.
-        var own = handler(output, name: name, stream: stream)
+        var own = OneLineLogHandler(node: name, format: output.format, stream: stream)
         own.logLevel = .trace
         let notices = Logger(label: name) { [own] _ in own }
         let thread = LogThread(stream) { count in
             notices.warning(
                 "log lines were dropped because the log output was too slow", metadata: ["count": "\(count)"])
         }
-        var handler = handler(output, name: name, stream: thread)
+        var handler = OneLineLogHandler(node: name, format: output.format, stream: thread)
         handler.logLevel = Logger.Level(rawValue: output.level ?? level) ?? .info
         return handler
-    }
-
-    private func handler(
-        _ output: LogOutput, name: String, stream: any TextOutputStream & Sendable
-    ) -> any LogHandler {
-        switch output.format {
-        case .plaintext: OneLineLogHandler(label: name, stream: stream)
-        case .json: JSONLogHandler(node: name, stream: stream)
-        }
     }
 }
 
@@ -61,30 +51,5 @@ extension DescriptorStream {
         guard descriptor >= 0 else {
             throw ConfigurationError("log.file = \(path): cannot be written: \(String(cString: strerror(errno)))")
         }
-    }
-}
-
-/// Writes one JSON object per line, with RabbitMQ's keys `time`, `level` and `msg`, plus `node`, `module` and the
-/// event's metadata.
-private struct JSONLogHandler: LogHandler {
-    let node: String
-    let stream: any TextOutputStream & Sendable
-    var logLevel = Logger.Level.info
-    var metadata = Logger.Metadata()
-
-    subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-        get { metadata[key] }
-        set { metadata[key] = newValue }
-    }
-
-    func log(event: LogEvent) {
-        var members = metadata.merging(event.metadata ?? [:]) { $1 }.mapValues { JSON.string("\($0)") }
-        members["time"] = .string(Date().formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)))
-        members["level"] = .string(event.level.rawValue)
-        members["msg"] = .string("\(event.message)")
-        members["node"] = .string(node)
-        members["module"] = .string(event.source)
-        var stream = stream
-        stream.write("\(JSON.object(members))\n")
     }
 }
