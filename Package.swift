@@ -246,7 +246,10 @@ add(
             ]),
         module(
             "FaultProbes",
-            ["AMQP", "AMQPClient", "Bench", "MQTT", "ManagementFormat", "Primitives", nioCore, nioPosix],
+            [
+                "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT", "ManagementFormat", "Primitives", nioCore,
+                nioPosix,
+            ],
             offMessagePath),
         module(
             "ManagementClient",

@@ -39,7 +39,7 @@ enum Arrows {
             "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "MQTT", "STOMP", "StreamLog",
             "StreamProtocol",
         ],
-        "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "MQTT"],
+        "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT"],
         "ChaosRun": ["Bench", "FaultProbes", "LocalCluster", "ManagementClient", "ManagementFormat", "Primitives"],
         "LocalCluster": ["AMQP", "CCrypto", "ManagementClient", "ManagementFormat", "Primitives"],
     ]

@@ -1,5 +1,6 @@
 package import Bench
 @preconcurrency import Glibc
+import LocalCluster
 import NIOPosix
 import Primitives
 
@@ -21,10 +22,10 @@ package final class ArmedCommand: @unchecked Sendable {
     private static let strikeLimit = Interval.seconds(10)
     private static let endLimit = Interval.seconds(60)
 
-    private init(child: pid_t, input: Int32, output: Int32) {
-        self.child = child
-        self.input = input
-        self.output = output
+    private init(_ process: PipedProcess) {
+        child = process.id
+        input = process.input
+        output = process.output
     }
 
     deinit {
@@ -47,24 +48,10 @@ package final class ArmedCommand: @unchecked Sendable {
     }
 
     private static func start(_ arguments: [String]) throws(BenchError) -> ArmedCommand {
-        var inputs: [Int32] = [-1, -1]
-        var outputs: [Int32] = [-1, -1]
-        guard pipe(&inputs) == 0 else { throw .commandFailed("cannot create a pipe: \(errorText(errno))") }
-        guard pipe(&outputs) == 0 else {
-            for end in inputs { close(end) }
-            throw .commandFailed("cannot create a pipe: \(errorText(errno))")
-        }
-        defer {
-            close(inputs[0])
-            close(outputs[1])
-        }
-        do throws(BenchError) {
-            let child = try ChildCommand.spawn(arguments, input: inputs[0], output: outputs[1])
-            return ArmedCommand(child: child, input: inputs[1], output: outputs[0])
+        do {
+            return ArmedCommand(try Subprocess(forProbe: arguments).open())
         } catch {
-            close(inputs[1])
-            close(outputs[0])
-            throw error
+            throw .commandFailed(error.description)
         }
     }
 

@@ -18,7 +18,9 @@ package struct Subprocess {
     let arguments: [String]
     package var environment = ProcessInfo.processInfo.environment
     /// Whether it keeps the privileges that this program has set aside; see ``Privileges``.
-    var keepsRoot = false
+    package var keepsRoot = false
+    /// Whether it blocks and ignores the same signals as the thread that starts it.
+    package var inheritsSignals = false
 
     package init(_ arguments: [String]) { self.arguments = arguments }
 
@@ -28,6 +30,7 @@ package struct Subprocess {
     package func start(
         _ attachment: Attachment, input: Int32? = nil, output: Int32? = nil
     ) throws(LocalFailure) -> Int32 {
+        guard let program = arguments.first else { throw .failed("no command was given") }
         var actions = posix_spawn_file_actions_t()
         posix_spawn_file_actions_init(&actions)
         defer { posix_spawn_file_actions_destroy(&actions) }
@@ -44,7 +47,7 @@ package struct Subprocess {
         for file in Files.names(in: "/proc/self/fd").compactMap({ Int32($0) }) where file > STDERR_FILENO {
             posix_spawn_file_actions_addclose(&actions, file)
         }
-        var attributes = Subprocess.attributes(for: attachment)
+        var attributes = spawnAttributes(for: attachment)
         defer { posix_spawnattr_destroy(&attributes) }
         let command = keepsRoot ? arguments : Privileges.commandAsOwner(arguments)
         let words = command.map { strdup($0) } + [nil]
@@ -58,11 +61,11 @@ package struct Subprocess {
         defer { if attachment == .daemon { sigaction(SIGHUP, &previous, nil) } }
         var child: pid_t = 0
         let failure = posix_spawnp(&child, command[0], &actions, &attributes, words, variables)
-        guard failure == 0 else { throw .system("run \(arguments[0])", failure) }
+        guard failure == 0 else { throw .system("run \(program)", failure) }
         return child
     }
 
-    private static func attributes(for attachment: Attachment) -> posix_spawnattr_t {
+    private func spawnAttributes(for attachment: Attachment) -> posix_spawnattr_t {
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)
         var signals = sigset_t()
@@ -70,9 +73,9 @@ package struct Subprocess {
         posix_spawnattr_setsigmask(&attributes, &signals)
         for number in [SIGINT, SIGTERM, SIGPIPE] { sigaddset(&signals, number) }
         posix_spawnattr_setsigdefault(&attributes, &signals)
-        let group = attachment == .daemon ? newSession : attachment == .ownGroup ? POSIX_SPAWN_SETPGROUP : 0
-        posix_spawnattr_setflags(
-            &attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_RESETIDS | group))
+        let group = attachment == .daemon ? Self.newSession : attachment == .ownGroup ? POSIX_SPAWN_SETPGROUP : 0
+        let reset = inheritsSignals ? 0 : POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_RESETIDS | reset | group))
         return attributes
     }
 
@@ -85,17 +88,15 @@ package struct Subprocess {
     }
 
     /// Starts it with pipes for its input and its output.
-    func open() throws(LocalFailure) -> PipedProcess {
+    package func open() throws(LocalFailure) -> PipedProcess {
         var input: [Int32] = [-1, -1]
         var output: [Int32] = [-1, -1]
+        defer { for end in input + output where end >= 0 { close(end) } }
         guard pipe(&input) == 0, pipe(&output) == 0 else { throw .system("create a pipe") }
-        defer {
-            close(input[0])
-            close(output[1])
-        }
         signal(SIGPIPE, SIG_IGN)
         let id = try start(.ownGroup, input: input[0], output: output[1])
-        return PipedProcess(id: id, input: input[1], output: output[0])
+        // The ends that are removed here stay open.
+        return PipedProcess(id: id, input: input.removeLast(), output: output.removeFirst())
     }
 
     func run() throws(LocalFailure) -> PipedProcess.Result { try open().finish() }
@@ -123,7 +124,7 @@ package struct Subprocess {
 }
 
 /// A running program that reads from this one.
-struct PipedProcess {
+package struct PipedProcess {
     struct Result {
         let status: Int32
         let output: String
@@ -131,9 +132,9 @@ struct PipedProcess {
         var lastLine: String { output.split(separator: "\n").last.map(String.init) ?? "exit status \(status)" }
     }
 
-    fileprivate let id: pid_t
-    fileprivate let input: Int32
-    fileprivate let output: Int32
+    package let id: Int32
+    package let input: Int32
+    package let output: Int32
 
     func send(_ text: String) { Files.write(Array(text.utf8), to: input) }
 
