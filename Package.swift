@@ -332,9 +332,9 @@ add(
         tests(
             "BrokerTests",
             [
-                "AMQP", "AMQPServer", "Gateway", "LogStore", "Messages", "NodeRuntime", "Primitives", "QueueClient",
-                "QueueHost", "QuorumQueue", "Replication", "STOMP", "STOMPServer", "Topology", logging, nioCore,
-                nioPosix, nioEmbedded,
+                "AMQP", "AMQPServer", "Gateway", "GatewayHost", "LogStore", "Messages", "NodeRuntime", "PeerLink",
+                "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer",
+                "Topology", logging, nioCore, nioPosix, nioEmbedded,
             ]),
         tests("SettingsTests", ["Settings", "Gateway", "LogStore", "Primitives", "Replication", "Topology"]),
         tests("DiscoveryTests", ["Discovery", "PeerLink"]),

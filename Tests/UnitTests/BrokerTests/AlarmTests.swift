@@ -150,18 +150,18 @@ import Topology
     private static let low = ResourceReading(memoryUsed: 10, diskFree: 10)
     private static let fine = ResourceReading(memoryUsed: 10, diskFree: 10_000)
 
-    private func cluster(_ nodes: UInt16) -> FakeCluster {
+    private func cluster(_ nodes: UInt16) -> TestCluster {
         var configuration = BrokerConfiguration()
         configuration.resourceLimits = ResourceLimits(memory: 1_000, diskFree: 1_000)
-        return FakeCluster(nodes: nodes, configuration: configuration)
+        return TestCluster(nodes: nodes, configuration: configuration)
     }
 
-    private func client(_ cluster: FakeCluster, node: Int = 1) -> TestClient {
+    private func client(_ cluster: TestCluster, node: Int = 1) -> TestClient {
         TestClient.open(cluster, node: node, properties: ["capabilities": .table(["connection.blocked": true])])
     }
 
     /// A node measures, and what it has to tell arrives.
-    private func observe(_ cluster: FakeCluster, _ node: Int, _ reading: ResourceReading) {
+    private func observe(_ cluster: TestCluster, _ node: Int, _ reading: ResourceReading) {
         cluster[node].broker.alarms.observe(reading)
         cluster.run()
     }

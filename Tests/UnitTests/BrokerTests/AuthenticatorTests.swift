@@ -33,12 +33,12 @@ import Topology
         }
     }
 
-    private let cluster: FakeCluster
+    private let cluster: TestCluster
 
     init() {
         var configuration = BrokerConfiguration()
         configuration.logins.backends.append(SlowBackend())
-        cluster = FakeCluster(configuration: configuration)
+        cluster = TestCluster(configuration: configuration)
         TestClient.open(cluster).send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
     }
 

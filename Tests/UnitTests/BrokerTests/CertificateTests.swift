@@ -69,7 +69,7 @@ import Topology
     }
 
     private func login(_ configuration: BrokerConfiguration, _ subject: CertificateSubject?) -> [String] {
-        let cluster = FakeCluster(configuration: configuration)
+        let cluster = TestCluster(configuration: configuration)
         let hash = PasswordHash(password: "x", salt: 7)
         cluster.change(.putUser(UserRecord(name: "ann", passwordHash: hash, tags: [])))
         let client = TestClient(cluster, certificateSubject: subject, isEncrypted: true)

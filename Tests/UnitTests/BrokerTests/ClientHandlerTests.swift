@@ -10,13 +10,13 @@ import QuorumQueue
 import Testing
 
 @Suite struct ClientHandlerTests {
-    private let cluster: FakeCluster
+    private let cluster: TestCluster
     private let channel: EmbeddedChannel
 
     init() throws {
         var configuration = BrokerConfiguration()
         configuration.logins.loopbackUsers = []
-        cluster = FakeCluster(configuration: configuration)
+        cluster = TestCluster(configuration: configuration)
         channel = EmbeddedChannel()
         try ListenerDescription(ListenAddress(host: "127.0.0.1", port: 5_672), ClientConnection.self).addHandlers(
             to: channel, broker: cluster[1].broker, outgoing: WriteBuffer(), logger: Logger(label: "test"))

@@ -8,14 +8,14 @@ import Testing
 /// Open transactions and answers that a client does not read are counted against shares of the memory limit.
 @Suite struct ClientMemoryTests {
     /// One node with two loops, 24 MiB for transactions and 16 MiB for unread answers.
-    private let cluster: FakeCluster
+    private let cluster: TestCluster
     private static let limit: UInt64 = 32 << 20
     private static let body = String(repeating: "x", count: 1_000_000)
 
     init() {
         var configuration = BrokerConfiguration()
         configuration.resourceLimits = ResourceLimits(memory: ClientMemoryTests.limit)
-        cluster = FakeCluster(loops: 2, configuration: configuration)
+        cluster = TestCluster(loops: 2, configuration: configuration)
         TestClient.open(cluster).send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
     }
 

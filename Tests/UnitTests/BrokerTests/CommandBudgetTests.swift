@@ -11,8 +11,8 @@ import Testing
     private static let names = ["q1", "q2", "q3", "q4"]
 
     /// Two nodes and four queues, which node 2 leads after an outage in which 2.1 MB were published to each on node 1.
-    private func afterOutage(peerBudget: Int?) -> FakeCluster {
-        let cluster = FakeCluster(nodes: 2)
+    private func afterOutage(isBackedUp: Bool) -> TestCluster {
+        let cluster = TestCluster(nodes: 2) { $0.tickBytesLimit = 1_000_000 }
         let client = TestClient.open(cluster)
         for name in CommandBudgetTests.names {
             client.send(.queueDeclare(QueueDeclare(queue: name, durable: true)))
@@ -24,29 +24,30 @@ import Testing
         for name in CommandBudgetTests.names {
             for _ in 0..<3 { client.publish(body, key: name, frameMax: 131_072) }
         }
-        cluster[1].peerBudget = peerBudget
+        // The commands wait until all queues have a leader, so that they compete for the same tick.
+        cluster[1].setBackedUp(true, to: NodeID(2))
         for group in groups { cluster.elect(NodeID(2), group) }
+        cluster[1].setBackedUp(isBackedUp, to: NodeID(2))
         cluster.run()
         return cluster
     }
 
-    private func ready(_ cluster: FakeCluster) -> [Int?] {
+    private func ready(_ cluster: TestCluster) -> [Int?] {
         CommandBudgetTests.names.map { cluster.queue($0)?.machine.messagesReady }
     }
 
     @Test func oneTickSendsNoMoreThanTheLinkTakes() {
-        let cluster = afterOutage(peerBudget: 1_000_000)
+        let cluster = afterOutage(isBackedUp: false)
         #expect(ready(cluster) == [4, 4, 4, 4])
         // The limit, and the batch that reached it.
         #expect(cluster[1].mostForwarded > 700_000 && cluster[1].mostForwarded < 1_701_000)
     }
 
     @Test func commandsWaitForALinkThatIsBackedUp() {
-        let cluster = afterOutage(peerBudget: nil)
+        let cluster = afterOutage(isBackedUp: true)
         cluster.tick(2_000)
         #expect(ready(cluster) == [1, 1, 1, 1] && cluster[1].mostForwarded == 0)
-        cluster[1].peerBudget = Int.max
-        cluster[1].broker.receive(.peerLinkDrained(NodeID(2)))
+        cluster[1].setBackedUp(false, to: NodeID(2))
         cluster.run()
         #expect(ready(cluster) == [4, 4, 4, 4])
     }

@@ -6,7 +6,7 @@ import Topology
 
 @Suite struct ConnectionTests {
     @Test func opensWithPlainCredentials() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(ProtocolHeader.octets)
         guard case .connectionStart(let start)? = client.hearMethods().first else {
@@ -47,7 +47,7 @@ import Topology
     }
 
     @Test func opensWithAMQPLAIN() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(ProtocolHeader.octets)
         var writer = ByteWriter()
@@ -61,7 +61,7 @@ import Topology
     }
 
     @Test func answersAWrongProtocolHeader() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(Array("GET / HTTP/1.1\r\n\r\n".utf8))
         #expect(client.hear() == ["protocol header"])
@@ -69,7 +69,7 @@ import Topology
     }
 
     @Test func refusesWrongPasswords() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let quiet = TestClient(cluster)
         quiet.sendBytes(ProtocolHeader.octets)
         quiet.send(
@@ -92,7 +92,7 @@ import Topology
     }
 
     @Test func keepsGuestOnThisMachine() {
-        let client = TestClient(FakeCluster(), isLoopback: false)
+        let client = TestClient(TestCluster(), isLoopback: false)
         client.sendBytes(ProtocolHeader.octets)
         client.send(
             .connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0guest"))), channel: 0)
@@ -100,7 +100,7 @@ import Topology
     }
 
     @Test func refusesAnUnknownVirtualHost() {
-        let client = TestClient(FakeCluster())
+        let client = TestClient(TestCluster())
         client.sendBytes(ProtocolHeader.octets)
         client.send(
             .connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0guest"))), channel: 0)
@@ -110,7 +110,7 @@ import Topology
     }
 
     @Test func takesInputByteByByte() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         var writer = ByteWriter()
         Method.queueDeclare(QueueDeclare(queue: "q", durable: true)).encodeFrame(channel: 1, into: &writer)
@@ -119,7 +119,7 @@ import Topology
     }
 
     @Test func closesWithTheRightCodes() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         /// What a fresh client hears after `bytes`.
         func answer(to bytes: [UInt8]) -> [String] {
             let client = TestClient.open(cluster)
@@ -153,7 +153,7 @@ import Topology
     }
 
     @Test func survivesGarbage() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         var random = SeededRandom(seed: 11)
         for round in 0..<300 {
             let client = TestClient.open(cluster)
@@ -177,7 +177,7 @@ import Topology
     }
 
     @Test func endsHandshakesThatTakeTooLong() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(ProtocolHeader.octets)
         cluster.tick(9_000)
@@ -187,7 +187,7 @@ import Topology
     }
 
     @Test func beatsAndListensForHeartbeats() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(ProtocolHeader.octets)
         client.send(
@@ -205,7 +205,7 @@ import Topology
     }
 
     @Test func servesClientsThatComeBeforeTheFirstTick() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         cluster.tick(600)
         client.send(.queueDeclare(QueueDeclare(queue: "early")))
@@ -213,9 +213,9 @@ import Topology
     }
 
     @Test func ownStallsSayNothingAboutClients() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
-        cluster.stall(600_000)
+        cluster.tick(600_000, step: .seconds(600))
         #expect(!client.isClosed)
         cluster.tick(119_000)
         #expect(!client.isClosed)
@@ -224,7 +224,7 @@ import Topology
     }
 
     @Test func tellsClientsThatTheNodeStops() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         cluster[1].broker.shutDown()
         #expect(client.hear().first?.hasPrefix("connection.close 320 CONNECTION_FORCED") == true)
@@ -233,7 +233,7 @@ import Topology
     }
 
     @Test func aFailedChannelCanBeOpenedAgain() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "none", passive: true)))
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'none' in vhost '/'"])
@@ -249,7 +249,7 @@ import Topology
     }
 
     @Test func whoClosesTheConnectionClosesTheSocket() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
         #expect(client.hear() == ["connection.close-ok"])
@@ -259,7 +259,7 @@ import Topology
     }
 
     @Test func closingAgainDoesNotPutOffTheEnd() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let open = TestClient.open(cluster)
         let stranger = TestClient(cluster)
         stranger.sendBytes(ProtocolHeader.octets)
@@ -275,7 +275,7 @@ import Topology
     }
 
     @Test func closesTheConnectionsOfDeletedUsersAndHosts() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         cluster.change(.putVirtualHost(VirtualHostRecord(name: "v")))
         cluster.change(.setPermissions(user: "guest", vhost: "v", configure: ".*", write: ".*", read: ".*"))
         let client = TestClient(cluster)

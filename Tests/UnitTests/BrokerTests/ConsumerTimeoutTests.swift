@@ -9,7 +9,7 @@ import Topology
     private static let cancels: FieldTable = ["capabilities": .table(["consumer_cancel_notify": true])]
 
     private func start(
-        _ cluster: FakeCluster, properties: FieldTable = ConsumerTimeoutTests.cancels, queue: FieldTable = [:],
+        _ cluster: TestCluster, properties: FieldTable = ConsumerTimeoutTests.cancels, queue: FieldTable = [:],
         consumer: FieldTable = [:]
     ) -> TestClient {
         let client = TestClient.open(cluster, properties: properties)
@@ -27,7 +27,7 @@ import Topology
             (["x-consumer-timeout": .int32(60_000)], ["x-consumer-timeout": .int32(2_000)]),
         ] as [(FieldTable, FieldTable)])
     func cancelsTheConsumerAndReturnsItsMessage(queue: FieldTable, consumer: FieldTable) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster, queue: queue, consumer: consumer)
         cluster.tick(1_500)
         #expect(client.hear() == [])
@@ -43,8 +43,8 @@ import Topology
     @Test func closesTheChannelOfAClientThatKnowsNoCancel() {
         var configuration = BrokerConfiguration()
         configuration.consumerTimeout = .seconds(3)
-        let cluster = FakeCluster(configuration: configuration)
-        let client = start(cluster, properties: [:])
+        let cluster = TestCluster(configuration: configuration)
+        let client = start(cluster, properties: [:], queue: ["x-queue-type": "quorum"])
         cluster.tick(4_000)
         #expect(
             client.hear() == [
@@ -55,7 +55,7 @@ import Topology
     }
 
     @Test func whoeverAcknowledgesInTimeGoesOn() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster, consumer: ["x-consumer-timeout": .int32(2_000)])
         cluster.tick(1_500)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
@@ -68,7 +68,7 @@ import Topology
     }
 
     @Test func aTimeoutIsANumber() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.send(

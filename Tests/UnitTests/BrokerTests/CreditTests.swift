@@ -16,7 +16,7 @@ import Testing
         func subscriptionEnded(_ subscription: Subscription, _ reason: SubscriptionEnd) { bodies.append("\(reason)") }
     }
 
-    private let cluster = FakeCluster(nodes: 3)
+    private let cluster = TestCluster(nodes: 3)
     private let receiver = Receiver()
     private let channel: GatewayChannel
 

@@ -9,12 +9,12 @@ import Topology
 
 /// Dead letters that wait for a way.
 @Suite struct DeadLetterTests {
-    private let cluster = FakeCluster()
+    /// Without a cache, every body is read from the log.
+    private let cluster = TestCluster { $0.cacheLimit = 0 }
     private let client: TestClient
 
     /// The letters of `q` go to the exchange `x`, to which `dead` is not bound yet.
     init() {
-        cluster.change(.raiseFeatureLevel(.newest))
         client = TestClient.open(cluster)
         let arguments: FieldTable = [
             "x-dead-letter-exchange": "x", "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
@@ -22,8 +22,6 @@ import Topology
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", durable: true)))
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
         client.send(.queueDeclare(QueueDeclare(queue: "dead", durable: true)))
-        cluster.configure("q") { $0.hasDeadLetterExchange = true }
-        if let group = cluster.group("q") { cluster[1].broker.receive(.deadLettersWait(group)) }
         cluster.run()
     }
 
@@ -48,22 +46,24 @@ import Topology
         reject(1...3)
         client.publish("4", key: "q")
         client.send(.basicGet(BasicGet(queue: "q")))
+        // Another read displaces the fourth body from the read buffer.
+        client.publish("5", key: "q")
+        client.send(.basicGet(BasicGet(queue: "q", noAck: true)))
         let queue = try #require(cluster.queue("q"))
-        queue.isCold = true
+        let sent = queue.sentBytes
+        cluster[1].holdsReads = true
         client.send(.basicReject(BasicReject(deliveryTag: 4, requeue: false)))
         cluster.tick(1_100)
-        queue.isCold = false
+        #expect(queue.sentBytes == sent && queue.machine.unconfirmedLetters == 4)
+        cluster[1].holdsReads = false
         cluster.run()
         bind()
         cluster.tick(1_100)
         #expect(arrived() == ["1", "2", "3", "4"])
     }
 
-    @Test func anUnknownQueueAmongSeveralNeedsAMetadataCheck() throws {
+    @Test func anUnknownQueueAmongSeveralNeedsAMetadataCheck() {
         client.send(.queueDeclare(QueueDeclare(queue: "r", durable: true, arguments: ["x-dead-letter-exchange": ""])))
-        cluster.configure("r") { $0.hasDeadLetterExchange = true }
-        let group = try #require(cluster.group("r"))
-        cluster[1].broker.receive(.deadLettersWait(group))
         client.send(.queueBind(QueueBind(queue: "r", exchange: "amq.fanout")))
         var properties = BasicProperties()
         properties.headers = ["CC": .array([.longString(Bytes("unknown"))])]

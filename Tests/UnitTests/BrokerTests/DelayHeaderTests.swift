@@ -6,7 +6,7 @@ import Testing
 @Suite struct DelayHeaderTests {
     /// Publishes a message with the header, and returns how many messages are ready at once.
     private func ready(afterDelay delay: FieldValue) -> Int {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.send(.confirmSelect(ConfirmSelect()))

@@ -5,7 +5,7 @@ import Topology
 
 /// Connections that the node's own management opens, without a handshake.
 @Suite struct DirectConnectionTests {
-    private func connection(_ cluster: FakeCluster) throws -> GatewayConnection {
+    private func connection(_ cluster: TestCluster) throws -> GatewayConnection {
         try #require(
             cluster[1].broker.accept(
                 .http,
@@ -14,7 +14,7 @@ import Topology
     }
 
     @Test func opensAtOnceForAKnownUser() throws {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let connection = try connection(cluster)
         #expect(throws: Refusal.notAllowed("the connection is not open")) { try connection.openChannel() }
         try connection.open("/", as: Principal(name: "guest", tags: []))
@@ -27,7 +27,7 @@ import Topology
     }
 
     @Test func keepsOthersOut() throws {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         cluster.change(.putUser(UserRecord(name: "eve", passwordHash: nil, tags: [])))
         #expect(throws: Refusal.forbidden("no such user")) {
             try connection(cluster).open("/", as: Principal(name: "nobody", tags: []))

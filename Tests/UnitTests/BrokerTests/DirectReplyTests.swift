@@ -13,7 +13,7 @@ import Testing
     }
 
     /// A client that takes replies under the consumer tag `r`.
-    private func requester(_ cluster: FakeCluster, node: Int = 1, loop: Int = 0) -> TestClient {
+    private func requester(_ cluster: TestCluster, node: Int = 1, loop: Int = 0) -> TestClient {
         let client = TestClient.open(cluster, node: node, loop: loop)
         client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue, consumerTag: "r", noAck: true)))
         #expect(client.hear() == ["consume-ok r"])
@@ -21,7 +21,7 @@ import Testing
     }
 
     @Test func theNameMayHaveALineEnd() {
-        let client = TestClient.open(FakeCluster())
+        let client = TestClient.open(TestCluster())
         client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue + "\n", consumerTag: "r", noAck: true)))
         #expect(client.hear() == ["consume-ok r"])
     }
@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test func repliesFindTheirRequesterEverywhere() {
-        let cluster = FakeCluster(nodes: 2, loops: 2)
+        let cluster = TestCluster(nodes: 2, loops: 2)
         for (node, loop) in [(1, 0), (1, 1), (2, 0), (2, 1)] {
             let caller = requester(cluster, node: node, loop: loop)
             let address = name(caller)
@@ -73,14 +73,14 @@ import Testing
 
     /// The requester's node has restarted with fewer event loops.
     @Test(arguments: [1, 2]) func anAddressOnAMissingLoopIsNotFound(node: UInt16) {
-        let client = TestClient.open(FakeCluster(nodes: 2, loops: 2), node: 1, loop: 1)
+        let client = TestClient.open(TestCluster(nodes: 2, loops: 2), node: 1, loop: 1)
         let address = ReplyAddress(node: NodeID(node), channel: 5 << 48 | 1).name(secret: "secret")
         client.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
     }
 
     @Test func refusesWhatRabbitMQRefuses() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         func refusal(_ act: (TestClient) -> Void) -> String? {
             let client = TestClient.open(cluster)
             act(client)
@@ -112,7 +112,7 @@ import Testing
     /// Names come from clients: what is no address is an unknown queue.
     @Test(arguments: ["", ".", ".1.2", ".1.2.3.4", ".x.1.s", ".99999.1.s", ".7.1.s", ".1.ffffffffffffffff.s"])
     func namesThatNobodyHas(rest: String) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         let name = DirectReplyTests.queue + ".x" + rest
         client.publish("m", key: name, mandatory: true)
@@ -123,7 +123,7 @@ import Testing
     }
 
     @Test func whoeverAsksForALostNodeHearsThatNobodyIsThere() {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let caller = requester(cluster, node: 2)
         let address = name(caller)
         let client = TestClient.open(cluster)

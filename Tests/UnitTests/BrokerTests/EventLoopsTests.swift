@@ -17,7 +17,7 @@ import Topology
     }
 
     @Test func queuesServeAllLoops() {
-        let cluster = FakeCluster(nodes: 2, loops: 3)
+        let cluster = TestCluster(nodes: 2, loops: 3)
         let clients = [(1, 0), (1, 1), (1, 2), (2, 1)].map { TestClient.open(cluster, node: $0, loop: $1) }
         clients[1].send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         #expect(clients[1].hear() == ["declare-ok q 0 0"])
@@ -38,7 +38,7 @@ import Topology
 
     /// A leader change, and a link that is lost, with commands and deliveries of all loops on their way.
     @Test func nothingIsLostWithALeaderOrALink() throws {
-        let cluster = FakeCluster(nodes: 2, loops: 2)
+        let cluster = TestCluster(nodes: 2, loops: 2)
         let publisher = TestClient.open(cluster, loop: 1)
         publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         publisher.send(.confirmSelect(ConfirmSelect()))
@@ -59,7 +59,7 @@ import Topology
     }
 
     @Test func exclusiveQueuesAnswerAcrossLoops() {
-        let cluster = FakeCluster(nodes: 2, loops: 3)
+        let cluster = TestCluster(nodes: 2, loops: 3)
         let caller = TestClient.open(cluster, loop: 1)
         caller.send(.queueDeclare(QueueDeclare(queue: "replies", exclusive: true)))
         consume(caller, "replies", "c", noAck: true)
@@ -82,7 +82,7 @@ import Topology
     @Test func alarmsAndDeletionsReachAllLoops() {
         var configuration = BrokerConfiguration()
         configuration.resourceLimits = ResourceLimits(memory: 1_000, diskFree: 1_000)
-        let cluster = FakeCluster(nodes: 2, loops: 2, configuration: configuration)
+        let cluster = TestCluster(nodes: 2, loops: 2, configuration: configuration)
         let clients = [(1, 0), (1, 1), (2, 0), (2, 1)].map { TestClient.open(cluster, node: $0, loop: $1) }
         cluster[2].broker.alarms.observe(ResourceReading(memoryUsed: 10, diskFree: 10))
         cluster.run()
@@ -98,7 +98,7 @@ import Topology
     @Test func theConnectionLimitIsTheNodes() {
         var configuration = BrokerConfiguration()
         configuration.connectionLimit = 2
-        let cluster = FakeCluster(loops: 3, configuration: configuration)
+        let cluster = TestCluster(loops: 3, configuration: configuration)
         let clients = (0..<2).map { TestClient.open(cluster, loop: $0) }
         let refused = TestClient(cluster, loop: 2)
         refused.sendBytes(ProtocolHeader.octets)
@@ -121,18 +121,18 @@ import Topology
 
     /// Commands of other loops wait for a link as those of the main one do, and what they may take is bounded.
     @Test func commandsWaitForTheLink() throws {
-        let cluster = FakeCluster(nodes: 2, loops: 2)
+        let cluster = TestCluster(nodes: 2, loops: 2) { $0.tickBytesLimit = 1_000_000 }
         let client = TestClient.open(cluster, loop: 1)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.publish("before", key: "q")
         cluster.elect(NodeID(2), try #require(cluster.group("q")))
         cluster.run()
-        cluster[1].peerBudget = nil
+        cluster[1].setBackedUp(true, to: NodeID(2))
         let body = String(repeating: "x", count: 700_000)
         for _ in 0..<9 { client.publish(body, key: "q", frameMax: 131_072) }
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
-        cluster[1].peerBudget = 1_000_000
-        cluster[1].wantsFlush = true
+        cluster[1].setBackedUp(false, to: NodeID(2))
+        cluster[1].setNeedsFlush()
         cluster.run()
         #expect(cluster.queue("q")?.machine.messagesReady == 10)
         #expect(cluster[1].mostForwarded > 700_000 && cluster[1].mostForwarded < 1_701_000)
@@ -140,7 +140,7 @@ import Topology
 
     /// Whoever hears of a new queue may use it by a connection on any loop.
     @Test func changesAreAnsweredOnceAllLoopsKnow() {
-        let cluster = FakeCluster(loops: 3)
+        let cluster = TestCluster(loops: 3)
         var isAnswered = false
         cluster[1].brokers.receive(.topologyStepped([]))
         cluster[1].brokers.whenAllApplied { isAnswered = true }

@@ -6,11 +6,11 @@ import Testing
 
 /// Large bodies wait for room before they are received.
 @Suite struct LargeBodyTests {
-    /// One node that has 16 MiB for large bodies.
-    private func cluster() -> FakeCluster {
+    /// Nodes that have 16 MiB for large bodies.
+    private func cluster() -> TestCluster {
         var configuration = BrokerConfiguration()
         configuration.resourceLimits = ResourceLimits(memory: 1 << 20)
-        return FakeCluster(configuration: configuration)
+        return TestCluster(nodes: 2, configuration: configuration)
     }
 
     /// Begins to publish a body of `size` bytes and sends one frame of it.
@@ -45,7 +45,7 @@ import Testing
     }
 
     /// Two clients that have reserved all room, and stop one byte before the ends of their bodies.
-    private func fill(_ cluster: FakeCluster) -> [TestClient] {
+    private func fill(_ cluster: TestCluster) -> [TestClient] {
         (0..<2).map { _ in
             let client = start(cluster)
             begin(client, size: 9 << 20)
@@ -64,7 +64,7 @@ import Testing
 
     private func bigEndian(_ value: UInt64) -> [UInt8] { withUnsafeBytes(of: value.bigEndian) { Array($0) } }
 
-    private func start(_ cluster: FakeCluster) -> TestClient {
+    private func start(_ cluster: TestCluster) -> TestClient {
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         _ = client.hear()
@@ -142,7 +142,7 @@ import Testing
 
     /// The old leader had stored everything and did not live to say so; the new one has nothing to store.
     @Test func aBlockedPublisherGoesOnWhenANewLeaderHasEverything() throws {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("first", key: "q")
@@ -169,7 +169,7 @@ import Testing
 
     /// What the old leader did not store, the new one gets once.
     @Test func aBlockedPublisherGoesOnWhenANewLeaderHasNothing() throws {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("first", key: "q")

@@ -7,14 +7,14 @@ import Topology
 
 /// Limits of users and virtual hosts, topic permissions and default queue types, as clients meet them.
 @Suite struct LimitTests {
-    private func connect(_ cluster: FakeCluster, node: Int = 1, loop: Int = 0) -> TestClient {
+    private func connect(_ cluster: TestCluster, node: Int = 1, loop: Int = 0) -> TestClient {
         let client = TestClient(cluster, node: node, loop: loop)
         client.shakeHands()
         return client
     }
 
     @Test func connectionsAreCountedOnAllLoopsAndNodes() {
-        let cluster = FakeCluster(nodes: 2, loops: 2)
+        let cluster = TestCluster(nodes: 2, loops: 2)
         cluster.change(.setLimit(.connections, of: .virtualHost("/"), 2))
         let first = connect(cluster)
         let second = connect(cluster, loop: 1)
@@ -34,7 +34,7 @@ import Topology
     }
 
     @Test func theLastReportOfALostNodeTakesNoPlace() {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3)
         cluster.change(.setLimit(.connections, of: .virtualHost("/"), 1))
         let first = connect(cluster, node: 2)
         cluster.lose(2, at: 1)
@@ -44,7 +44,7 @@ import Topology
     }
 
     @Test func whoClosesLeavesOnePlace() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         cluster.change(.setLimit(.connections, of: .virtualHost("/"), 2))
         let clients = [connect(cluster), connect(cluster)]
         clients[0].send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
@@ -53,7 +53,7 @@ import Topology
     }
 
     @Test func channelsOfAUserAreCounted() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         cluster.change(.setLimit(.channels, of: .user("guest"), 2))
         let client = connect(cluster)
         for number in 1...2 as ClosedRange<UInt16> { client.send(.channelOpen(ChannelOpen()), channel: number) }
@@ -72,7 +72,7 @@ import Topology
     }
 
     @Test func topicPermissionsAreAskedWhenPublishingAndBinding() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.publish("1", exchange: "amq.topic", key: "other")
@@ -92,7 +92,7 @@ import Topology
     }
 
     @Test func blindCopiesLeaveNoTrace() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         for name in ["a", "b"] { client.send(.queueDeclare(QueueDeclare(queue: name, durable: true))) }
         _ = client.hear()
@@ -110,7 +110,7 @@ import Topology
     @Test func aVirtualHostHasADefaultQueueType() {
         var configuration = BrokerConfiguration()
         configuration.queueDefaults.type = .classic
-        let cluster = FakeCluster(configuration: configuration)
+        let cluster = TestCluster(configuration: configuration)
         let client = TestClient.open(cluster)
         func type(_ queue: String) -> TopologyValue? {
             client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true)))

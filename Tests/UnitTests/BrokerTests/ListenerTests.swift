@@ -9,7 +9,7 @@ import STOMPServer
 import Testing
 
 @Suite struct ListenerTests {
-    private let cluster = FakeCluster()
+    private let cluster = TestCluster()
 
     /// Sends the input one byte at a time to a port that AMQP and STOMP share, and returns the output.
     private func exchange(_ input: [UInt8], expectsProxyHeader: Bool = false) throws -> [UInt8] {

@@ -67,7 +67,7 @@ import Testing
     }
 
     @Test func aConnectionIsHeldBack() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         func logIn(_ password: String) -> Bool {
             let client = TestClient(cluster)
             client.shakeHands(password: password)

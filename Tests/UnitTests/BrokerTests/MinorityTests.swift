@@ -9,16 +9,17 @@ import Topology
     private let blockable: FieldTable = ["capabilities": .table(["connection.blocked": true])]
 
     /// - Parameter wasSkipped: whether the other nodes have gone on without this one.
-    private func set(_ status: LeaseStatus, in cluster: FakeCluster, wasSkipped: Bool = true) {
+    private func set(_ status: LeaseStatus, in cluster: TestCluster, wasSkipped: Bool = true) {
         var status = status
         if wasSkipped { status.skippedThrough = cluster[1].topology.lastApplied }
+        cluster[1].isLeasePinned = true
         cluster[1].brokers.setLease(status)
         cluster[1].runLoops()
         cluster.run()
     }
 
     @Test(arguments: [0, 1]) func publishesWaitForTheLease(loop: Int) {
-        let cluster = FakeCluster(loops: 2)
+        let cluster = TestCluster(loops: 2)
         let client = TestClient.open(cluster, loop: loop)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.send(.confirmSelect(ConfirmSelect()))
@@ -32,7 +33,7 @@ import Topology
 
     /// Returns a client that has declared the queues `old` and `new`. Only `old` is bound, to `amq.fanout`, and that
     /// exchange also leads to `amq.direct`.
-    private func openBinder(_ cluster: FakeCluster) -> TestClient {
+    private func openBinder(_ cluster: TestCluster) -> TestClient {
         let client = TestClient.open(cluster)
         for name in ["old", "new"] { client.send(.queueDeclare(QueueDeclare(queue: name, durable: true))) }
         client.send(.queueBind(QueueBind(queue: "old", exchange: "amq.fanout")))
@@ -43,7 +44,7 @@ import Topology
 
     @Test(arguments: [0, 1], ["amq.fanout", "amq.direct", "amq.headers"])
     func aMessageIsRefusedIfItMayHaveMissedABinding(loop: Int, source: String) {
-        let cluster = FakeCluster(loops: 2)
+        let cluster = TestCluster(loops: 2)
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster, loop: loop)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -60,7 +61,7 @@ import Topology
     }
 
     @Test(arguments: [false, true]) func aTransactionFailsIfItMayHaveMissedABinding(hasLease: Bool) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
         client.send(.txSelect(TxSelect()))
@@ -75,7 +76,7 @@ import Topology
     }
 
     @Test(arguments: ["new", "unknown"]) func anUnknownQueueAmongSeveralNeedsAMetadataCheck(copy: String) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = openBinder(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.hear()
@@ -87,7 +88,7 @@ import Topology
     }
 
     @Test func aMessageIsNotRefusedIfTheBindingHasWaitedForItsNode() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -101,7 +102,7 @@ import Topology
     }
 
     @Test(arguments: [false, true]) func anExchangeWithOnlyNodeLocalQueuesConfirmsWithALease(isBound: Bool) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
@@ -121,7 +122,7 @@ import Topology
     @Test(arguments: [false, true]) func aMessageForTheBridgeIsConfirmedWithALease(isBound: Bool) {
         var configuration = BrokerConfiguration()
         configuration.topicBridge = FakeBridge.self
-        let cluster = FakeCluster(configuration: configuration)
+        let cluster = TestCluster(configuration: configuration)
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -136,8 +137,7 @@ import Topology
     }
 
     @Test func aCommitThatLearnsOfABindingSettlesNothing() {
-        let cluster = FakeCluster()
-        cluster.change(.raiseFeatureLevel(.newest))
+        let cluster = TestCluster()
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
         client.publish("original", key: "old")
@@ -162,7 +162,7 @@ import Topology
     }
 
     @Test func aNodeLocalQueueNeedsNoLease() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
         client.send(.confirmSelect(ConfirmSelect()))
@@ -173,7 +173,7 @@ import Topology
     }
 
     @Test(arguments: [0, 1]) func onlyDeclarationsOfTheDeletedNameWaitForTheFence(loop: Int) {
-        let cluster = FakeCluster(loops: 2)
+        let cluster = TestCluster(loops: 2)
         set(LeaseStatus(fencedThrough: LogIndex(2)), in: cluster)
         let clients = (0..<2).map { _ in TestClient.open(cluster, loop: loop) }
         clients[0].send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -191,7 +191,7 @@ import Topology
     @Test(arguments: [0, 1]) func aConnectionStaysBlockedUntilBothTheMinorityAndAnAlarmHaveEnded(loop: Int) {
         var configuration = BrokerConfiguration()
         configuration.resourceLimits = ResourceLimits(memory: 1_000, diskFree: 1_000)
-        let cluster = FakeCluster(loops: 2, configuration: configuration)
+        let cluster = TestCluster(loops: 2, configuration: configuration)
         let client = TestClient.open(cluster, loop: loop, properties: blockable)
         let incapable = TestClient.open(cluster, loop: loop)
         set(LeaseStatus(isInMinority: true), in: cluster)
@@ -209,14 +209,14 @@ import Topology
     }
 
     @Test func theShovelOfAnotherClusterIsDisconnected() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let shovel = TestClient.open(cluster, properties: ["product": "Warren", "connection_name": "Shovel s"])
         set(LeaseStatus(isInMinority: true), in: cluster)
         #expect(shovel.hear().first?.hasPrefix("connection.close 320") == true)
     }
 
     @Test(arguments: [false, true]) func deletingAPolicyCanUncoverAnAlternateExchange(hasAlternate: Bool) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = openBinder(cluster)
         func put(_ name: String, _ definition: TopologyArguments) {
             let policy = PolicyRecord(

@@ -11,8 +11,8 @@ import Topology
 /// Clients of a node whose copy of the metadata is behind what others were answered.
 @Suite struct OldMetadataTests {
     /// Node 2 has not heard of `q` and the exchange `x`, which are there.
-    private func start() -> (cluster: FakeCluster, client: TestClient) {
-        let cluster = FakeCluster(nodes: 2)
+    private func start() -> (cluster: TestCluster, client: TestClient) {
+        let cluster = TestCluster(nodes: 2)
         let other = TestClient.open(cluster, node: 1)
         let client = TestClient.open(cluster, node: 2)
         let old = cluster[2].topology
@@ -20,10 +20,9 @@ import Topology
         other.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", durable: true)))
         other.send(.queueBind(QueueBind(queue: "q", exchange: "x", routingKey: "k")))
         #expect(other.hear() == ["declare-ok q 0 0", "exchange.declare-ok", "queue.bind-ok"])
-        let new = cluster[2].topology
-        cluster[2].topology = old
+        cluster[2].pinnedTopology = old
         cluster[2].isCurrent = {
-            cluster[2].topology = new
+            cluster[2].pinnedTopology = nil
             return true
         }
         return (cluster, client)
@@ -45,8 +44,8 @@ import Topology
     /// Node 2 knows a `q` that was deleted; another one has its name.
     private func startWithSuccessor(
         exclusive: Bool = false
-    ) -> (cluster: FakeCluster, client: TestClient, old: GroupID?) {
-        let cluster = FakeCluster(nodes: 2)
+    ) -> (cluster: TestCluster, client: TestClient, old: GroupID?) {
+        let cluster = TestCluster(nodes: 2)
         let other = TestClient.open(cluster, node: 1)
         let client = TestClient.open(cluster, node: 2)
         other.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, exclusive: exclusive)))
@@ -55,10 +54,9 @@ import Topology
         other.send(.queueDelete(QueueDelete(queue: "q")))
         other.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         #expect(other.hear() == ["delete-ok 0", "declare-ok q 0 0"])
-        let new = cluster[2].topology
-        cluster[2].topology = old
+        cluster[2].pinnedTopology = old
         cluster[2].isCurrent = {
-            cluster[2].topology = new
+            cluster[2].pinnedTopology = nil
             return true
         }
         return (cluster, client, group)
@@ -92,7 +90,7 @@ import Topology
     /// Its queue goes between the question and the answer, and no other comes.
     @Test func whatIsDeletedMeanwhileIsMissing() throws {
         let (cluster, client, old) = startWithSuccessor()
-        let current = cluster[2].isCurrent
+        let current = try #require(cluster[2].isCurrent)
         cluster[2].isCurrent = {
             let isConfirmed = current()
             cluster.change(.deleteQueue(vhost: "/", name: "q", expected: nil))
@@ -119,7 +117,7 @@ import Topology
 
     /// What is not there is still told, and what nobody can tell is no 404.
     @Test func whatIsMissingIsMissing() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.basicGet(BasicGet(queue: "q")))
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'q' in vhost '/'"])
@@ -135,7 +133,7 @@ import Topology
 
     /// The first node of a new cluster serves clients before the others have said who they are.
     @Test func newQueuesHaveCopiesOnNodesThatAreNotRegistered() {
-        let cluster = FakeCluster(nodes: 3, registered: 1)
+        let cluster = TestCluster(nodes: 3, registered: 1)
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         #expect(client.hear() == ["declare-ok q 0 0"])
@@ -144,20 +142,19 @@ import Topology
 
     /// Its queue was deleted, and the node hears nobody.
     @Test func aDeclarationIsNotAnsweredByAnOldCopy() {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let client = TestClient.open(cluster, node: 2)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         #expect(client.hear() == ["declare-ok q 0 0"])
         let old = cluster[2].topology
         cluster.change(.deleteQueue(vhost: "/", name: "q", expected: nil))
-        let new = cluster[2].topology
-        cluster[2].topology = old
+        cluster[2].pinnedTopology = old
         cluster[2].isCurrent = { false }
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         cluster.tick(5_000)
         #expect(client.hear() == [])
         cluster[2].isCurrent = {
-            cluster[2].topology = new
+            cluster[2].pinnedTopology = nil
             return true
         }
         cluster.tick(2_200)
@@ -167,7 +164,7 @@ import Topology
     }
 
     @Test func aLeaseIsRenewedByTheQueuesLeader() throws {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let client = TestClient.open(cluster)
         let declare = Method.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: ["x-expires": 60_000]))
         client.send(declare)

@@ -8,20 +8,19 @@ import Topology
 
 /// What operators ask of a broker without a connection.
 @Suite struct OperatorTests {
-    private func start(_ cluster: FakeCluster) throws -> (client: TestClient, queue: QueueRecord) {
-        cluster.change(.raiseFeatureLevel(.newest))
+    private func start(_ cluster: TestCluster) throws -> (client: TestClient, queue: QueueRecord) {
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         _ = client.hear()
         return (client, try #require(cluster[1].topology.queue("q", vhost: "/")))
     }
 
-    private func operations(_ node: FakeNode, within timeout: Interval = .seconds(8)) -> Operations {
+    private func operations(_ node: TestNode, within timeout: Interval = .seconds(8)) -> Operations {
         Operations(Access(node.broker, Principal(name: "guest", tags: []), vhost: "/"), within: timeout)
     }
 
     @Test func purgesFromAnyNode() throws {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3)
         let (client, queue) = try start(cluster)
         client.publish("one", key: "q")
         client.publish("two", key: "q")
@@ -39,7 +38,7 @@ import Topology
     }
 
     @Test func purgesOnceThereIsALeader() throws {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3)
         let (client, queue) = try start(cluster)
         client.publish("one", key: "q")
         cluster.run()
@@ -56,7 +55,7 @@ import Topology
 
     /// Nobody waits for it any more when there is a leader again.
     @Test func aPurgeThatCameToNothingDoesNotHappenLater() throws {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3)
         let (client, queue) = try start(cluster)
         client.publish("one", key: "q")
         cluster.run()
@@ -76,7 +75,7 @@ import Topology
 
     /// The link is cut when the leader has answered and not heard the command.
     @Test func aPurgeThatWasOnItsWayDoesNotHappenLater() throws {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3)
         let (client, record) = try start(cluster)
         let queue = try #require(cluster.queue("q"))
         let other = TestClient.open(cluster, node: 2)
@@ -97,13 +96,14 @@ import Topology
 
     /// The same where a dead letter held it up: it was asked for when there was a leader.
     @Test func aDeletionThatWaitedForLettersDoesNotHappenLater() throws {
-        let cluster = FakeCluster(nodes: 3)
-        cluster.change(.raiseFeatureLevel(.newest))
+        let cluster = TestCluster(nodes: 3)
         let client = TestClient.open(cluster)
-        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: ["x-dead-letter-exchange": ""])))
+        let arguments: FieldTable = ["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "leaderless"]
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
+        client.send(.queueDeclare(QueueDeclare(queue: "leaderless", durable: true)))
+        cluster.depose(try #require(cluster.group("leaderless")))
         client.publish("one", key: "q")
         client.send(.basicGet(BasicGet(queue: "q")))
-        cluster.configure("q") { $0.hasDeadLetterExchange = true }
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: false)))
         cluster.run()
         let queue = try #require(cluster[1].topology.queue("q", vhost: "/"))
@@ -123,7 +123,7 @@ import Topology
 
     /// A client on a channel would wait: it counts on the lease being renewed.
     @Test func findsASilentQueueWithALease() throws {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3)
         let wish = QueueRequest("q", durable: true, arguments: ["x-expires": 60_000])
         var answers: [Bool?] = []
         operations(cluster[2]).declare(wish) { answers.append(try? $0.get().isNew) }
@@ -135,7 +135,7 @@ import Topology
     }
 
     @Test func tellsWhenTheQueueIsGone() throws {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3)
         let (_, queue) = try start(cluster)
         let group = queue.group
         cluster.depose(group)
@@ -147,7 +147,7 @@ import Topology
     }
 
     @Test func purgesAQueueInAnotherNodesMemory() throws {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "t", autoDelete: true)))
         client.publish("one", key: "t")
@@ -160,7 +160,7 @@ import Topology
     }
 
     @Test func checksDeclarationsAsAClientsAre() throws {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3, level: .first)
         let broker = cluster[2].broker
         func declare(
             _ name: String, durable: Bool = true, autoDelete: Bool = false, _ arguments: FieldTable = [:]

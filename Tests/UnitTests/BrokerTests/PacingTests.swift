@@ -8,15 +8,15 @@ import Topology
 
 /// A publisher hands its messages to the queues no faster than the loop's memory and turn budget allow.
 @Suite struct PacingTests {
-    /// One node with the smallest room for unanswered commands, 16 MiB.
-    private let cluster: FakeCluster
+    /// Nodes with the smallest room for unanswered commands, 16 MiB.
+    private let cluster: TestCluster
     private let client: TestClient
     private static let mebibyte = String(repeating: "x", count: 1 << 20)
 
     init() {
         var configuration = BrokerConfiguration()
         configuration.resourceLimits = ResourceLimits(memory: 64 << 20)
-        cluster = FakeCluster(configuration: configuration)
+        cluster = TestCluster(nodes: 2, configuration: configuration)
         client = TestClient.open(cluster)
     }
 
@@ -175,6 +175,6 @@ import Topology
         client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
         #expect(client.hear().last == "connection.close-ok")
         #expect(cluster[1].topology.queues.isEmpty)
-        #expect(cluster.mostChangesAtOnce <= 256)
+        #expect(cluster[1].mostChangesAtOnce <= 256)
     }
 }

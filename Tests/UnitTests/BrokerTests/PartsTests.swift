@@ -202,7 +202,9 @@ import Topology
     }
 
     @Test func garbageFromABrokerIsIgnored() {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
+        // Node 1 forgets the resources that node 2 reported at its start.
+        cluster.reset(1, 2)
         var random = SeededRandom(seed: 3)
         for _ in 0..<2_000 {
             var bytes = (0..<Int(random.next(below: 40))).map { _ in UInt8(truncatingIfNeeded: random.next()) }

@@ -3,29 +3,28 @@ import AMQPServer
 import Gateway
 import Primitives
 import QuorumQueue
+import Replication
 import Testing
 import Topology
 
 /// A consumer whose client does not read, with 200 messages of about 1,000 bytes assigned to it.
 @Suite struct PausedDeliveryTests {
-    private let cluster: FakeCluster
+    private let cluster: TestCluster
     private let publisher: TestClient
     private let slow: TestClient
 
     init() {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
-        cluster = FakeCluster(nodes: 2, configuration: configuration)
-        cluster.change(.raiseFeatureLevel(.newest))
+        cluster = TestCluster(nodes: 2, configuration: configuration) { $0.tickBytesLimit = 10_000 }
         publisher = TestClient.open(cluster)
         slow = TestClient.open(cluster, node: 2)
     }
 
-    private func start(noAck: Bool = false, arguments: FieldTable = [:]) throws -> FakeCluster.Queue {
+    private func start(noAck: Bool = false, arguments: FieldTable = [:]) throws -> TestCluster.Queue {
         publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
         for number in 1...200 { publisher.publish("\(number) " + String(repeating: "x", count: 1_000), key: "q") }
         let queue = try #require(cluster.queue("q"))
-        queue.byteLimit = 10_000
         slow.isWritable = false
         slow.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "slow", noAck: noAck)))
         return queue

@@ -3,14 +3,15 @@ import AMQPServer
 import Gateway
 import Primitives
 import QuorumQueue
+import Replication
 import Testing
 import Topology
 
 @Suite struct QuorumQueueTests {
     /// A client with channel 1 open and the durable queue `q` declared.
-    private func start(_ cluster: FakeCluster, node: Int = 1, properties: FieldTable = [:]) -> TestClient {
+    private func start(_ cluster: TestCluster, node: Int = 1, properties: FieldTable = [:]) -> TestClient {
         let client = TestClient.open(cluster, node: node, properties: properties)
-        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: ["x-queue-type": "quorum"])))
         _ = client.hear()
         return client
     }
@@ -20,7 +21,7 @@ import Topology
     }
 
     @Test func declaresOnceAndAnswersWithCounts() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         #expect(client.hear() == ["declare-ok q 0 0"])
@@ -43,7 +44,7 @@ import Topology
     }
 
     @Test func confirmsInOneAnswer() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         #expect(client.hear() == ["confirm.select-ok"])
@@ -64,7 +65,7 @@ import Topology
     }
 
     @Test func confirmsOnlyWhatIsCommitted() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("one", key: "q")
@@ -83,7 +84,7 @@ import Topology
     }
 
     @Test func deliversInOrderAndSettles() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         for body in ["a", "b", "c"] { client.publish(body, key: "q") }
         consume(client)
@@ -98,7 +99,7 @@ import Topology
     }
 
     @Test func autoAcknowledgesWhatTheSocketTook() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         consume(client, noAck: true)
         client.isWritable = false
@@ -114,7 +115,7 @@ import Topology
     }
 
     @Test func keepsToThePrefetch() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         client.send(.basicQos(BasicQos(prefetchCount: 2)))
         for body in ["a", "b", "c"] { client.publish(body, key: "q") }
@@ -129,7 +130,7 @@ import Topology
     }
 
     @Test func returnsWhatWasRejected() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         client.send(.basicQos(BasicQos(prefetchCount: 1)))
         client.publish("a", key: "q")
@@ -148,7 +149,7 @@ import Topology
     }
 
     @Test func addsTheDeliveryCountToTheHeaders() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         var properties = BasicProperties()
         properties.contentType = "text/plain"
@@ -169,7 +170,7 @@ import Topology
     }
 
     @Test func returnsTheMessagesOfAClosedConnection() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let first = start(cluster)
         first.publish("a", key: "q")
         consume(first)
@@ -182,7 +183,7 @@ import Topology
     }
 
     @Test func getsOneByOne() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         client.publish("a", key: "q")
         client.publish("b", key: "q")
@@ -198,7 +199,7 @@ import Topology
     }
 
     @Test func keepsFramesBackWhileAnOperationWaits() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         guard let group = cluster.group("q") else {
             Issue.record("no queue")
@@ -216,7 +217,7 @@ import Topology
 
     /// The queue has given up this node's sessions. Only who had something there hears of it.
     @Test func whoHoldsNothingGoesOnWhenItsSessionIsOver() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.send(.confirmSelect(ConfirmSelect()))
@@ -235,7 +236,7 @@ import Topology
 
     /// The queue of an earlier one is deleted meanwhile.
     @Test func aGetWaitsForItsOwnQueue() throws {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2) { $0.cacheLimit = 0 }
         let client = TestClient.open(cluster)
         for name in ["one", "two"] {
             client.send(.queueDeclare(QueueDeclare(queue: name, durable: true)))
@@ -243,20 +244,19 @@ import Topology
         }
         client.send(.basicGet(BasicGet(queue: "one", noAck: true)))
         #expect(client.hear() == ["declare-ok one 0 0", "declare-ok two 0 0", "get-ok 1 of 0 [one]"])
-        let queue = try #require(cluster.queue("two"))
-        queue.isCold = true
+        cluster[1].holdsReads = true
         client.send(.basicGet(BasicGet(queue: "two", noAck: true)))
         #expect(client.hear() == [])
         cluster.change(.deleteQueue(vhost: "/", name: "one", expected: nil))
         #expect(client.hear() == [])
-        queue.isCold = false
+        cluster[1].holdsReads = false
         client.send(.basicQos(BasicQos(prefetchCount: 1)))
         cluster.elect(NodeID(1), try #require(cluster.group("two")))
         #expect(client.hear() == ["get-ok 2 of 0 [two]", "basic.qos-ok"])
     }
 
     @Test func givesUpOnAQueueWithoutALeader() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         if let group = cluster.group("q") { cluster.depose(group) }
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -268,7 +268,7 @@ import Topology
     }
 
     @Test func purgesAndDeletes() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         for body in ["a", "b", "c"] { client.publish(body, key: "q") }
         client.send(.queuePurge(QueuePurge(queue: "q")))
@@ -284,7 +284,7 @@ import Topology
     }
 
     @Test func tellsConsumersThatTheirQueueIsGone() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(
             cluster, properties: ["capabilities": .table(["consumer_cancel_notify": true])])
         client.send(.confirmSelect(ConfirmSelect()))
@@ -302,7 +302,7 @@ import Topology
     }
 
     @Test func confirmsWhatADeletedQueueHadNotAnswered() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         _ = client.hear()
@@ -314,7 +314,7 @@ import Topology
     }
 
     @Test func consumersGoOnThroughALeaderChange() {
-        let cluster = FakeCluster(nodes: 3)
+        let cluster = TestCluster(nodes: 3)
         let publisher = start(cluster, node: 1)
         publisher.send(.confirmSelect(ConfirmSelect()))
         let consumer = TestClient.open(cluster, node: 2)
@@ -335,7 +335,7 @@ import Topology
     }
 
     @Test func competingConsumersTakeTurns() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         consume(client, "one")
         consume(client, "two")
@@ -346,7 +346,7 @@ import Topology
     }
 
     @Test func guardsConsumerTagsAndExclusiveUse() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         consume(client)
         client.send(.channelOpen(ChannelOpen()), channel: 2)
@@ -361,7 +361,7 @@ import Topology
     }
 
     @Test func stopsReadingWhenAQueueFallsBehind() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         guard let group = cluster.group("q") else {
             Issue.record("no queue")
@@ -379,9 +379,11 @@ import Topology
 
     /// Nobody has seen what they took.
     @Test func getsWhoseClientsGaveUpFailNothing() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
-        cluster.configure("q") { $0.deliveryLimit = 2 }
+        let policy = PolicyRecord(
+            kind: .user, vhost: "/", name: "p", pattern: "^q$", scope: .queues, definition: ["delivery-limit": .int(2)])
+        cluster.change(.putPolicy(policy))
         client.publish("one", key: "q")
         cluster.depose(cluster.group("q")!)
         for _ in 0..<5 {
@@ -396,7 +398,7 @@ import Topology
 
     /// The counts of a channel are right, and can be asked for, whoever answers first.
     @Test func countsWhileOneQueueRefusesAndAnotherIsSilent() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "full", durable: true)))
         client.send(.confirmSelect(ConfirmSelect()))
@@ -415,7 +417,7 @@ import Topology
     @Test func takesBodiesInManyFramesAndRefusesTooLargeOnes() {
         var configuration = BrokerConfiguration()
         configuration.maxMessageSize = 100_000
-        let cluster = FakeCluster(configuration: configuration)
+        let cluster = TestCluster(configuration: configuration)
         let client = start(cluster)
         let body = String(repeating: "0123456789", count: 10_000)
         client.publish(body, key: "q", frameMax: 4_096)
@@ -432,7 +434,7 @@ import Topology
 
     /// Two declarations give up on their counts in one tick, and a publish to the first queue waits behind the second.
     @Test func aPublishBehindADeclarationWithoutCountsIsStored() throws {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let clients = ["a": TestClient.open(cluster), "b": TestClient.open(cluster)].sorted { $0.key < $1.key }
         for (queue, client) in clients { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }
         let groups = try clients.map { try #require(cluster.group($0.key)) }

@@ -9,39 +9,35 @@ import Topology
 
 /// Dead letters whose target queue is full.
 @Suite struct RefusedDeadLetterTests {
-    private let cluster = FakeCluster()
+    private let cluster: TestCluster
     private let client: TestClient
 
-    init() {
-        cluster.change(.raiseFeatureLevel(.newest))
+    init() { self.init(level: .newest) }
+
+    private init(level: FeatureLevel) {
+        cluster = TestCluster(nodes: 2, level: level)
         client = TestClient.open(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", durable: true)))
     }
 
     /// Declares a queue whose dead letters go to the exchange `x`, with `key` as their routing key.
-    private func declare(_ name: String, key: String?, isUpgraded: Bool = true, _ rules: (inout QueueRules) -> Void) {
+    private func declare(_ name: String, key: String?, ttl: Int64? = nil, length: Int64? = nil) {
         var arguments: FieldTable = [
             "x-dead-letter-exchange": "x", "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
         ]
         arguments["x-dead-letter-routing-key"] = key.map { .string($0) }
+        arguments["x-message-ttl"] = ttl.map { .int64($0) }
+        arguments["x-max-length"] = length.map { .int64($0) }
         client.send(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         client.send(.queueBind(QueueBind(queue: name, exchange: "x", routingKey: name)))
-        if isUpgraded { cluster.upgrade(name) }
-        cluster.configure(name) {
-            $0.hasDeadLetterExchange = true
-            rules(&$0)
-        }
-        if let group = cluster.group(name) { cluster[1].broker.receive(.deadLettersWait(group)) }
-        cluster.run()
     }
 
-    private func declareTarget(_ name: String, length: UInt64? = nil, bytes: UInt64? = nil) throws -> FakeCluster.Queue
-    {
-        let arguments: FieldTable = bytes.map { ["x-max-length-bytes": .int64(Int64($0))] } ?? [:]
+    private func declareTarget(_ name: String, length: Int64? = nil, bytes: Int64? = nil) throws -> TestCluster.Queue {
+        var arguments: FieldTable = ["x-overflow": "reject-publish"]
+        arguments["x-max-length"] = length.map { .int64($0) }
+        arguments["x-max-length-bytes"] = bytes.map { .int64($0) }
         client.send(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         client.send(.queueBind(QueueBind(queue: name, exchange: "x", routingKey: name)))
-        cluster.upgrade(name)
-        cluster.configure(name) { ($0.overflow, $0.maxLength, $0.maxLengthBytes) = (.rejectPublish, length, bytes) }
         return try #require(cluster.queue(name))
     }
 
@@ -59,8 +55,8 @@ import Topology
     }
 
     /// Declares a queue whose messages become dead letters at once, and keep their routing keys.
-    private func declareDelay() throws -> FakeCluster.Queue {
-        declare("delay", key: nil) { $0.messageTTL = 0 }
+    private func declareDelay() throws -> TestCluster.Queue {
+        declare("delay", key: nil, ttl: 0)
         client.send(.queueBind(QueueBind(queue: "delay", exchange: "amq.fanout", routingKey: "")))
         return try #require(cluster.queue("delay"))
     }
@@ -147,7 +143,7 @@ import Topology
         delay(1...100, key: "sick")
         cluster.tick(2_000)
         cluster.elect(NodeID(1), group)
-        cluster.tick(100)
+        cluster.run()
         #expect((1...2).contains(target.machine.traffic.published))
     }
 
@@ -155,7 +151,7 @@ import Topology
         let target = try declareTarget("dead", length: 1)
         let names = ["a", "b", "c"]
         for name in names {
-            declare(name, key: "dead") { $0.messageTTL = 0 }
+            declare(name, key: "dead", ttl: 0)
             for number in 1...500 { client.publish("\(name)\(number)", key: name) }
         }
         cluster.tick(3_000)
@@ -169,7 +165,7 @@ import Topology
     }
 
     @Test func lettersWithoutARouteAreNotRoutedAgainUntilTheTopologyChanges() throws {
-        declare("a", key: "dead") { $0.messageTTL = 0 }
+        declare("a", key: "dead", ttl: 0)
         for number in 1...3 { client.publish("\(number)", key: "a") }
         cluster.tick(2_000)
         cluster[1].heldRequests = []
@@ -183,7 +179,7 @@ import Topology
     @Test func lettersLeaveAFullQueueForANewRoute() throws {
         _ = try declareTarget("dead", length: 0)
         _ = try declareTarget("other")
-        for name in ["a", "b"] { declare(name, key: "for \(name)") { $0.messageTTL = 0 } }
+        for name in ["a", "b"] { declare(name, key: "for \(name)", ttl: 0) }
         for name in ["a", "b"] {
             client.send(.queueBind(QueueBind(queue: "dead", exchange: "x", routingKey: "for \(name)")))
             for number in 1...3 { client.publish("\(name)\(number)", key: name) }
@@ -197,7 +193,7 @@ import Topology
 
     @Test func aLetterThatCanNeverFitDoesNotBlockOthers() throws {
         _ = try declareTarget("dead", bytes: 10)
-        declare("a", key: "dead") { $0.messageTTL = 0 }
+        declare("a", key: "dead", ttl: 0)
         for body in ["longer than the whole queue", "1", "2"] { client.publish(body, key: "a") }
         #expect(consume("dead") == ["1", "2"])
         #expect(cluster.queue("a")?.machine.messagesUnacknowledged == 1)
@@ -205,9 +201,9 @@ import Topology
 
     @Test func aSmallLetterDoesNotLiftTheByteLimit() throws {
         let target = try declareTarget("dead", length: 0)
-        declare("a", key: "dead") { $0.maxLength = 0 }
+        declare("a", key: "dead")
+        cluster.configure("a") { ($0.overflow, $0.maxLength) = (.dropHead, 0) }
         let source = try #require(cluster.queue("a"))
-        source.byteLimit = 8 << 20
         // Until the target answers, every letter that the source has sent is in memory.
         let group = try #require(cluster.group("dead"))
         cluster.depose(group)
@@ -229,11 +225,10 @@ import Topology
     }
 
     /// Queues that still follow older rules block each other, until their leaders upgrade them.
-    @Test(arguments: [true, false]) func aWorkQueueAndItsRetryQueueDrain(isUpgraded: Bool) {
-        declare("work", key: "retry", isUpgraded: isUpgraded) { ($0.overflow, $0.maxLength) = (.rejectPublish, 200) }
-        declare("retry", key: "work", isUpgraded: isUpgraded) {
-            ($0.overflow, $0.maxLength, $0.messageTTL) = (.rejectPublish, 200, 0)
-        }
+    @Test(arguments: [true, false]) mutating func aWorkQueueAndItsRetryQueueDrain(isUpgraded: Bool) {
+        if !isUpgraded { self = Self(level: .first) }
+        declare("work", key: "retry", length: 200)
+        declare("retry", key: "work", ttl: 0, length: 200)
         // The worker rejects more messages than both queues and their letters under way have room for.
         let worker = TestClient.open(cluster)
         worker.send(.basicConsume(BasicConsume(queue: "work", consumerTag: "w")))
@@ -244,7 +239,8 @@ import Topology
         let consumer = TestClient.open(cluster)
         if !isUpgraded {
             #expect(consume("work", by: consumer).isEmpty)
-            for name in ["work", "retry"] { cluster.upgrade(name) }
+            // The nodes reconnect with the newest release.
+            cluster.reset(1, 2)
             cluster.tick(3_000)
         }
         let arrived = isUpgraded ? consume("work", by: consumer) : bodies(consumer)

@@ -7,15 +7,15 @@ import Topology
 /// What users with few rights may do, and what they learn.
 @Suite struct RightsTests {
     /// `ann` may do everything to what begins with her name.
-    private func start() -> (cluster: FakeCluster, operators: TestClient, ann: TestClient) {
-        let cluster = FakeCluster()
+    private func start() -> (cluster: TestCluster, operators: TestClient, ann: TestClient) {
+        let cluster = TestCluster(nodes: 2)
         let hash = PasswordHash(password: "a", salt: 7)
         cluster.change(.putUser(UserRecord(name: "ann", passwordHash: hash, tags: [])))
         cluster.change(.setPermissions(user: "ann", vhost: "/", configure: "^ann", write: "^ann", read: "^ann"))
         return (cluster, TestClient.open(cluster), logIn(cluster))
     }
 
-    private func logIn(_ cluster: FakeCluster) -> TestClient {
+    private func logIn(_ cluster: TestCluster) -> TestClient {
         let client = TestClient(cluster)
         client.shakeHands(
             user: "ann", password: "a", properties: ["capabilities": .table(["consumer_cancel_notify": .bool(true)])])
@@ -118,7 +118,7 @@ import Topology
 
     /// That is how RabbitMQ's users are locked out.
     @Test func anEmptyPasswordLogsNobodyIn() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let user = UserRecord(name: "old", passwordHash: PasswordHash(password: "", salt: 7), tags: ["administrator"])
         cluster.change(.putUser(user))
         #expect(cluster[1].topology.authenticate(user: "old", password: []) == nil)

@@ -23,7 +23,7 @@ import Topology
     }
 
     @Test func routesByTopicAndForgetsOldRoutes() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "logs", type: "topic", durable: true)))
         #expect(client.hear() == ["exchange.declare-ok"])
@@ -44,7 +44,7 @@ import Topology
 
     /// The snapshot's topology numbers the virtual hosts anew, here in another order.
     @Test func aConnectionKeepsToItsVirtualHostWhenASnapshotIsInstalled() throws {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         for name in ["b", "a"] {
             cluster.change(.putVirtualHost(VirtualHostRecord(name: name)))
             cluster.change(
@@ -55,7 +55,9 @@ import Topology
             declare(client, "q")
             bind(client, "q", "amq.topic", "#")
         }
-        try cluster.replaceTopology(of: 1)
+        var snapshot = ByteWriter()
+        cluster[1].topology.encodeSnapshot(into: &snapshot)
+        cluster[1].pinnedTopology = try Topology(snapshot: snapshot.take())
         for (name, client) in zip(["a", "b"], clients) { client.publish("1 \(name)", exchange: "amq.topic", key: "1") }
         cluster[1].broker.topologyChanged([.replaced])
         for (name, client) in zip(["a", "b"], clients) { client.publish("2 \(name)", exchange: "amq.topic", key: "2") }
@@ -65,7 +67,7 @@ import Topology
     }
 
     @Test func confirmsOnceAllQueuesHaveTheMessage() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = TestClient.open(cluster)
         declare(client, "a")
         declare(client, "b")
@@ -87,7 +89,7 @@ import Topology
     }
 
     @Test func returnsWhatCannotBeRouted() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
         client.publish("a", key: "nowhere", mandatory: true)
@@ -98,7 +100,7 @@ import Topology
     }
 
     @Test func routesByHeadersAndExtraKeys() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         declare(client, "a")
         declare(client, "b")
@@ -119,7 +121,7 @@ import Topology
     }
 
     @Test func routesFromExchangeToExchange() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "inner", type: "fanout")))
         client.send(.exchangeBind(ExchangeBind(destination: "inner", source: "amq.direct", routingKey: "k")))
@@ -136,7 +138,7 @@ import Topology
     }
 
     @Test func guardsReservedNamesAndTypes() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         func refusal(_ method: Method) -> String? {
             let client = TestClient.open(cluster)
             client.send(method)
@@ -170,7 +172,7 @@ import Topology
     }
 
     @Test func checksPermissions() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         cluster.change(.putUser(UserRecord(name: "reader", passwordHash: PasswordHash(password: "x", salt: 1))))
         cluster.change(
             .setPermissions(user: "reader", vhost: "/", configure: "^mine", write: "^mine", read: "^(mine|shared)"))
@@ -210,7 +212,7 @@ import Topology
     }
 
     @Test func checksTheUserID() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = TestClient.open(cluster)
         var properties = BasicProperties()
         properties.userID = "guest"

@@ -17,7 +17,7 @@ final class STOMPTestClient: ConnectionTransport {
         }
     }
 
-    private let cluster: FakeCluster
+    private let cluster: TestCluster
     private var connection: STOMPConnection?
     private var received: [UInt8] = []
     var isWritable = true
@@ -25,13 +25,13 @@ final class STOMPTestClient: ConnectionTransport {
     private(set) var isReading = true
     private(set) var isClosed = false
 
-    init(_ cluster: FakeCluster, node: Int = 1) {
+    init(_ cluster: TestCluster, node: Int = 1) {
         self.cluster = cluster
         let ends = ConnectionEndpoints(peerHost: "::1", peerPort: 1, host: "::1", port: 61_613, isLoopback: true)
         connection = cluster[node].broker.accept(STOMPConnection.self, transport: self, endpoints: ends)
     }
 
-    static func open(_ cluster: FakeCluster, node: Int = 1, _ headers: String...) -> STOMPTestClient {
+    static func open(_ cluster: TestCluster, node: Int = 1, _ headers: String...) -> STOMPTestClient {
         let client = STOMPTestClient(cluster, node: node)
         client.sendBytes(Array(frame("CONNECT", ["accept-version:1.2"] + headers).utf8))
         _ = client.hear()

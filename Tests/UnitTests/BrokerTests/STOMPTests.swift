@@ -7,7 +7,7 @@ import Testing
 
 /// The timing of STOMP that real processes cannot control. `Tests/Conformance` covers the protocol itself.
 @Suite struct STOMPTests {
-    private let cluster = FakeCluster(nodes: 3)
+    private let cluster = TestCluster(nodes: 3)
 
     private func declare(_ names: String..., arguments: FieldTable = [:]) {
         let client = TestClient.open(cluster)
@@ -101,7 +101,7 @@ import Testing
 
     @Test func anOperationWithoutALeaderEndsInAnError() {
         let client = STOMPTestClient.open(cluster)
-        cluster.hasTopologyLeader = false
+        cluster.depose(.topology)
         client.send("SUBSCRIBE", "id:1", "destination:/queue/new", "receipt:r")
         for _ in 0..<125 where !client.isClosed { cluster.tick(500) }
         #expect(client.frames().map { [$0.summary, $0.headers["receipt-id"]] } == [["ERROR internal_error", "r"]])

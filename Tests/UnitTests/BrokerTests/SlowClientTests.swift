@@ -4,10 +4,11 @@ import Gateway
 import Primitives
 import QuorumQueue
 import Testing
+import Topology
 
 /// Clients that do not read, in a cluster whose feature level does not allow pausing deliveries yet.
 @Suite struct SlowClientTests {
-    private func publish(_ count: Int, _ cluster: FakeCluster) {
+    private func publish(_ count: Int, _ cluster: TestCluster) {
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         for number in 1...count { client.publish("\(number) " + String(repeating: "x", count: 1_000), key: "q") }
@@ -17,7 +18,7 @@ import Testing
     @Test(arguments: [false, true]) func whatIsNotReadWaitsInTheQueue(noAck: Bool) {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
-        let cluster = FakeCluster(configuration: configuration)
+        let cluster = TestCluster(nodes: 2, level: .first, configuration: configuration)
         publish(200, cluster)
         let client = TestClient.open(cluster)
         client.isWritable = false
@@ -39,7 +40,7 @@ import Testing
     @Test func othersGetWhatIsNotRead() {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
-        let cluster = FakeCluster(configuration: configuration)
+        let cluster = TestCluster(nodes: 2, level: .first, configuration: configuration)
         let slow = TestClient.open(cluster)
         let quick = TestClient.open(cluster)
         publish(1, cluster)

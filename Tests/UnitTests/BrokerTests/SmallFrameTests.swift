@@ -6,7 +6,7 @@ import Testing
 
 /// Readers whose frames are too small for the headers of a message.
 @Suite struct SmallFrameTests {
-    private func start(_ cluster: FakeCluster) -> TestClient {
+    private func start(_ cluster: TestCluster) -> TestClient {
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         var large = BasicProperties()
@@ -18,7 +18,7 @@ import Testing
     }
 
     @Test func aConsumerGetsTheOthers() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         _ = start(cluster)
         let small = TestClient.open(cluster, frameMax: 8_192)
         small.send(.basicQos(BasicQos(prefetchCount: 1)))
@@ -36,7 +36,7 @@ import Testing
     }
 
     @Test func whatCannotBeReadComesBackLessAndLessOften() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         _ = start(cluster)
         let small = TestClient.open(cluster, frameMax: 8_192)
         small.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: true)))
@@ -50,7 +50,7 @@ import Testing
     }
 
     @Test func aGetPassesItOver() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         _ = start(cluster)
         let small = TestClient.open(cluster, frameMax: 8_192)
         for _ in 1...3 { small.send(.basicGet(BasicGet(queue: "q", noAck: true))) }

@@ -5,7 +5,7 @@ import Primitives
 
 /// An AMQP client without a socket: what it says goes straight into its connection, what it hears is read as text.
 final class TestClient: ConnectionTransport {
-    private let cluster: FakeCluster
+    private let cluster: TestCluster
     private(set) var connection: ClientConnection!
     private var received: [UInt8] = []
     /// What is left of the broker's frames when a method needs its content.
@@ -20,7 +20,7 @@ final class TestClient: ConnectionTransport {
     let certificateSubject: CertificateSubject?
 
     init(
-        _ cluster: FakeCluster, node: Int = 1, loop: Int = 0, isLoopback: Bool = true,
+        _ cluster: TestCluster, node: Int = 1, loop: Int = 0, isLoopback: Bool = true,
         certificateSubject: CertificateSubject? = nil, isEncrypted: Bool = false
     ) {
         self.cluster = cluster
@@ -33,7 +33,7 @@ final class TestClient: ConnectionTransport {
 
     /// A client with an open connection and channel 1.
     static func open(
-        _ cluster: FakeCluster, node: Int = 1, loop: Int = 0, vhost: String = "/", properties: FieldTable = [:],
+        _ cluster: TestCluster, node: Int = 1, loop: Int = 0, vhost: String = "/", properties: FieldTable = [:],
         frameMax: UInt32 = 131_072
     ) -> TestClient {
         let client = TestClient(cluster, node: node, loop: loop)

@@ -10,7 +10,7 @@ import Topology
 
 @Suite struct TransactionTests {
     /// A client with a transaction on channel 1 and the durable queues `q` and `r`.
-    private func start(_ cluster: FakeCluster) -> TestClient {
+    private func start(_ cluster: TestCluster) -> TestClient {
         let capabilities: FieldTable = ["consumer_cancel_notify": .bool(true)]
         let client = TestClient.open(cluster, properties: ["capabilities": .table(capabilities)])
         for queue in ["q", "r"] { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }
@@ -20,7 +20,7 @@ import Topology
     }
 
     @Test func publishesTakeEffectWithTheCommit() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         for body in ["a", "b"] { client.publish(body, key: "q") }
         client.publish("c", key: "r")
@@ -41,7 +41,7 @@ import Topology
     }
 
     @Test func acknowledgementsAreTakenBackByARollback() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         let other = TestClient.open(cluster)
         for body in ["a", "b", "c"] { other.publish(body, key: "q") }
@@ -65,7 +65,7 @@ import Topology
 
     /// What goes to one queue is stored whole or not at all, also when others fill the batch before it.
     @Test func aQueuesShareIsOneEntry() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         let other = TestClient.open(cluster)
         other.publish("first", key: "q")
@@ -86,7 +86,7 @@ import Topology
     }
 
     @Test(arguments: [false, true]) func aCommitWaitsUntilItsAcknowledgementsAreStored(publishes: Bool) throws {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         TestClient.open(cluster).publish("order", key: "q")
         client.send(.basicGet(BasicGet(queue: "q")))
@@ -103,7 +103,7 @@ import Topology
     }
 
     @Test func aCommitDoesNotWaitForAQueueThatIsDeleted() throws {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = start(cluster)
         let other = TestClient.open(cluster)
         other.publish("order", key: "q")
@@ -119,7 +119,7 @@ import Topology
     }
 
     /// Lets the client consume one job from `q`, and put its result for `r` into the transaction.
-    private func startJob(_ cluster: FakeCluster, arguments: FieldTable = [:]) -> TestClient {
+    private func startJob(_ cluster: TestCluster, arguments: FieldTable = [:]) -> TestClient {
         let client = start(cluster)
         TestClient.open(cluster).publish("job", key: "q")
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", arguments: arguments)))
@@ -128,12 +128,12 @@ import Topology
         return client
     }
 
-    private func readyCounts(_ cluster: FakeCluster) -> [Int?] {
+    private func readyCounts(_ cluster: TestCluster) -> [Int?] {
         ["q", "r"].map { cluster.queue($0)?.machine.messagesReady }
     }
 
     @Test(arguments: [false, true]) func aCommitFailsIfItsJobHadTimedOut(isAcknowledgedInTime: Bool) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = startJob(cluster, arguments: ["x-consumer-timeout": .int32(1_000)])
         if isAcknowledgedInTime { client.send(.basicAck(BasicAck(deliveryTag: 1))) }
         cluster.tick(3_000)
@@ -145,7 +145,7 @@ import Topology
     }
 
     @Test func aCommitMayRequeueAJobThatHasTimedOut() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = startJob(cluster, arguments: ["x-consumer-timeout": .int32(1_000)])
         cluster.tick(3_000)
         client.send(.basicReject(BasicReject(deliveryTag: 1, requeue: true)))
@@ -155,7 +155,7 @@ import Topology
     }
 
     @Test func aCommitRemovesTheJobOfACancelledConsumer() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = startJob(cluster)
         client.send(.basicCancel(BasicCancel(consumerTag: "c")))
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
@@ -165,7 +165,7 @@ import Topology
     }
 
     @Test(arguments: ["q", "r"]) func aJobIsNotMovedToADeletedQueue(deleted: String) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = startJob(cluster)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         TestClient.open(cluster).send(.queueDelete(QueueDelete(queue: deleted)))
@@ -176,7 +176,7 @@ import Topology
     }
 
     @Test func aJobStaysIfItsTargetIsDeletedDuringTheCommit() throws {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let client = startJob(cluster)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         let group = try #require(cluster.group("r"))
@@ -189,7 +189,7 @@ import Topology
     }
 
     @Test(arguments: ["q", "r"]) func aLostQueueSessionEndsTheTransaction(queue: String) {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let client = startJob(cluster)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         cluster.expire(NodeID(1), at: queue)
@@ -199,8 +199,7 @@ import Topology
 
     /// The queue's rules change although the metadata that the commit has checked do not show that yet.
     @Test(arguments: [false, true]) func aLimitThatOvertakesACommitDoesNotLoseItsJob(isUpgraded: Bool) {
-        let cluster = FakeCluster()
-        if isUpgraded { cluster.change(.raiseFeatureLevel(.newest)) }
+        let cluster = TestCluster(nodes: 2, level: isUpgraded ? .newest : .first)
         let client = start(cluster)
         let other = TestClient.open(cluster)
         for body in ["job", "filler"] { other.publish(body, key: "q") }
@@ -233,7 +232,7 @@ import Topology
     }
 
     @Test func modesDoNotMix() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster()
         let confirming = TestClient.open(cluster)
         confirming.send(.confirmSelect(ConfirmSelect()))
         confirming.send(.txSelect(TxSelect()))
@@ -256,7 +255,7 @@ import Topology
 
     /// What is routed fails at once.
     @Test func anUnknownExchangeFailsThePublish() {
-        let client = start(FakeCluster())
+        let client = start(TestCluster())
         client.publish("a", exchange: "none", key: "q")
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no exchange 'none' in vhost '/'"])
     }

@@ -16,7 +16,7 @@ import Topology
     }
 
     @Test func exclusiveQueuesBelongToTheirConnection() {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let owner = TestClient.open(cluster)
         let name = declareExclusive(owner)
         let stranger = TestClient.open(cluster, node: 2)
@@ -29,7 +29,7 @@ import Topology
     }
 
     @Test func answersComeBackFromAnotherNode() {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let caller = TestClient.open(cluster, node: 1)
         let name = declareExclusive(caller)
         caller.send(.basicConsume(BasicConsume(queue: name, consumerTag: "c", noAck: true)))
@@ -45,7 +45,7 @@ import Topology
     }
 
     @Test func farOperationsWork() {
-        let cluster = FakeCluster(nodes: 2)
+        let cluster = TestCluster(nodes: 2)
         let near = TestClient.open(cluster, node: 1)
         near.send(.queueDeclare(QueueDeclare(queue: "temp", autoDelete: true)))
         let far = TestClient.open(cluster, node: 2)
@@ -67,13 +67,15 @@ import Topology
     }
 
     @Test func cleanUpWaitsForTheTopology() {
-        let cluster = FakeCluster()
+        let cluster = TestCluster(nodes: 2)
         let owner = TestClient.open(cluster)
         let name = declareExclusive(owner)
-        cluster.hasTopologyLeader = false
+        cluster.depose(.topology)
         owner.disconnect()
+        // The first proposal times out.
+        cluster.tick(11_000)
         #expect(cluster[1].topology.queue(name, vhost: "/") != nil)
-        cluster.hasTopologyLeader = true
+        cluster.elect(NodeID(1), .topology)
         cluster.tick(1_000)
         #expect(cluster[1].topology.queue(name, vhost: "/") == nil)
     }

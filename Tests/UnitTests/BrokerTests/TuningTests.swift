@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct TuningTests {
     private func open(_ configuration: BrokerConfiguration, channelMax: UInt16, frameMax: UInt32) -> String? {
-        let cluster = FakeCluster(configuration: configuration)
+        let cluster = TestCluster(configuration: configuration)
         let client = TestClient(cluster)
         client.sendBytes(ProtocolHeader.octets)
         client.send(

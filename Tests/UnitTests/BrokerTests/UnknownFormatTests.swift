@@ -10,16 +10,14 @@ import Topology
 /// Stored messages in a format that only a newer release can read.
 @Suite struct UnknownFormatTests {
     private static let unknown = Bytes([0, 0, 7] + Array("from a newer release".utf8))
-    private let cluster = FakeCluster()
-    private let client: TestClient
+    private var cluster = TestCluster()
+    private var client: TestClient
 
     init() { client = TestClient.open(cluster) }
 
     /// Declares the queue `q` with a message of an unknown format, followed by a readable one.
-    private func fill(_ arguments: FieldTable = [:]) throws -> FakeCluster.Queue {
-        cluster.change(.raiseFeatureLevel(.newest))
+    private func fill(_ arguments: FieldTable = [:]) throws -> TestCluster.Queue {
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
-        cluster.upgrade("q")
         #expect(try restore(into: "q") == .stored(refused: 0))
         client.publish("readable", key: "q")
         _ = client.hear()
@@ -43,7 +41,7 @@ import Topology
     }
 
     @Test(arguments: [false, true]) func aConsumerLeavesItInTheQueue(noAck: Bool) throws {
-        _ = try fill()
+        _ = try fill(["x-queue-type": "quorum"])
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: noAck)))
         #expect(client.hear().filter { $0.hasPrefix("deliver") } == ["deliver c 1 [readable]"])
         if !noAck { client.send(.basicAck(BasicAck(deliveryTag: 1))) }
@@ -65,19 +63,16 @@ import Topology
     @Test func itsDeadLetterStaysInTheSourceQueue() throws {
         client.send(.queueDeclare(QueueDeclare(queue: "target", durable: true)))
         let source = try fill(["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target"])
-        cluster.configure("q") { ($0.hasDeadLetterExchange, $0.maxLength) = (true, 0) }
-        cluster[1].broker.receive(.deadLettersWait(try #require(cluster.group("q"))))
+        cluster.configure("q") { $0.maxLength = 0 }
         for _ in 0..<30 { cluster.tick(1_000) }
         #expect(cluster.queue("target")?.machine.messagesReady == 1)
         #expect(source.machine.messagesDead + source.machine.deadLettersInFlight == 1)
     }
 
     @Test func aRecentHistoryExchangeKeepsAndReplaysIt() throws {
-        cluster.change(.raiseFeatureLevel(.newest))
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "h", type: "x-recent-history", durable: true)))
         let history = try #require(cluster[1].topology.exchange("h", vhost: "/")?.historyQueue)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        for queue in [history, "q"] { cluster.upgrade(queue) }
         #expect(try restore(into: history) == .stored(refused: 0))
         client.send(.exchangeBind(ExchangeBind(destination: "amq.fanout", source: "h")))
         client.send(.queueBind(QueueBind(queue: "q", exchange: "h")))
@@ -85,7 +80,9 @@ import Topology
         #expect(try contents(of: history) == [Self.unknown])
     }
 
-    @Test func itIsNotRestoredWhileOlderNodesMightDiscardIt() throws {
+    @Test mutating func itIsNotRestoredWhileOlderNodesMightDiscardIt() throws {
+        cluster = TestCluster(nodes: 2, level: .first)
+        client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         #expect(try restore(into: "q") == .unknownFormat(7))
         #expect(cluster.queue("q")?.machine.messagesReady == 0)

@@ -8,7 +8,7 @@ import STOMPServer
 import Testing
 
 @Suite struct WebSocketTests {
-    private let cluster = FakeCluster()
+    private let cluster = TestCluster()
     private let channel = EmbeddedChannel()
 
     /// Keeps the socket open after a close, as TLS does until the client has answered.

@@ -1,0 +1,164 @@
+import Gateway
+import GatewayHost
+import LogStore
+import Logging
+import NIOCore
+import NIOEmbedded
+import NodeRuntime
+import Primitives
+import QueueClient
+import QueueHost
+import QuorumQueue
+import Replication
+import Topology
+
+/// One node of a `TestCluster`: the server's shard, wiring and gateways, with embedded event loops and a log in memory.
+final class TestNode: WiredNode {
+    private unowned let cluster: TestCluster
+    let shard: Shard
+    let queues: QueueService
+    private(set) var wiring: NodeWiring!
+    /// The main loop is the first.
+    private let loops: [TestLoop]
+    private(set) var wantsFlush = false
+    private(set) var log: [GroupID: [LogIndex: Entry]] = [:]
+    private var reads: [ReadRequest] = []
+    /// The most bytes of commands that were sent to other nodes in one turn.
+    private(set) var mostForwarded = 0
+    /// The most metadata changes that were applied in one turn.
+    private(set) var mostChangesAtOnce = 0
+
+    /// Whether reads from the log wait, as on a disk that does not answer.
+    var holdsReads = false
+    /// If set, the main gateway sees this copy of the metadata instead of the shard's.
+    var pinnedTopology: Topology?
+    /// Stops the node from updating its lease, so that the test can set it.
+    var isLeasePinned = false
+    /// If set, this answers the metadata checks instead of the metadata leader.
+    var isCurrent: (() -> Bool)?
+    /// If set, metadata checks wait here for the test's answer.
+    var heldRequests: [(Bool) -> Void]?
+
+    var brokers: GatewayLoops { wiring.brokers }
+    var broker: GatewayLoop { brokers.main }
+
+    init(_ shard: Shard, in cluster: TestCluster, loops count: Int, configuration: BrokerConfiguration) {
+        self.cluster = cluster
+        self.shard = shard
+        queues = shard.queues
+        loops = (0..<count).map { TestLoop(in: cluster, seed: UInt64(shard.node.rawValue) << 16 + UInt64($0)) }
+        let brokers = GatewayLoops(
+            node: self, configuration: configuration, main: loops[0], others: Array(loops.dropFirst()),
+            logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), seed: UInt64(nodeID.rawValue),
+            now: instant)
+        let record = NodeRecord(
+            id: nodeID, name: "warren@\(nodeID.rawValue)", store: shard.store, peerAddress: "", clientAddress: "",
+            managementAddress: "")
+        let guest = UserRecord(
+            name: "guest", passwordHash: PasswordHash(password: "guest", salt: 7), tags: ["administrator"])
+        wiring = NodeWiring(self, brokers: brokers, record: record, defaults: TopologyBootstrap(user: guest))
+    }
+
+    /// The gateway of an event loop, by its number.
+    func broker(on loop: Int) -> GatewayLoop {
+        runLoops()
+        return brokers.accessors[loop]()!
+    }
+
+    func setBackedUp(_ isBackedUp: Bool, to peer: NodeID) {
+        shard.setBackedUp(peer, isBackedUp, now: instant)
+        if !isBackedUp { wiring.handle(.peerLinkDrained(peer)) }
+    }
+
+    /// Passes the pending events between the event loops, and runs the timers that are due within `time`.
+    func runLoops(for time: Interval = .zero) {
+        if isLeasePinned { brokers.flushed() } else { wiring.flushed() }
+        for loop in loops.reversed() { loop.eventLoop.advanceTime(by: .nanoseconds(Int64(time.nanoseconds))) }
+    }
+
+    /// Flushes the gateways and the shard, performs the shard's I/O, and returns whether there was any work.
+    func turn() -> Bool {
+        if !holdsReads { completeReads() }
+        if wantsFlush {
+            wantsFlush = false
+            wiring.flush()
+        }
+        let output = shard.flush(now: instant, wall: wallTime)
+        var answers = queues.takeOutput()
+        let hadOutput = !output.isEmpty || !answers.isEmpty
+        let sent = output.payloads.map { peer, payload in cluster.deliver(payload, from: nodeID, to: peer) }
+        mostForwarded = max(mostForwarded, sent.reduce(0, +))
+        mostChangesAtOnce = max(mostChangesAtOnce, output.topologyApplied.reduce(0) { $0 + $1.changes.count })
+        answers.leaderMessages.removeAll { !cluster.queue($0.group).passes($0.message) }
+        output.forEachEvent(with: answers, wiring.handle)
+        write(output)
+        reads += output.reads
+        for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: instant) }
+        for case .violation(let group, let violation) in output.events { preconditionFailure("\(group): \(violation)") }
+        runLoops()
+        return hadOutput || wantsFlush || shard.hasPostponedWork
+    }
+
+    private func write(_ output: ShardOutput) {
+        guard !output.records.isEmpty else { return }
+        var locations: [EntryLocation] = []
+        for case .entry(let entry) in output.records {
+            log[entry.group, default: [:]][entry.index] = entry
+            locations.append(
+                EntryLocation(
+                    group: entry.group, index: entry.index, term: entry.term, segment: 1, offset: 0,
+                    length: UInt32(entry.bytes.count), checksum: CRC32C.checksum(entry.bytes)))
+        }
+        shard.logCompleted([LogCompletion(ticket: output.ticket, locations: locations)], now: instant)
+    }
+
+    private func completeReads() {
+        while let read = reads.popLast() {
+            if let bodies = read.bodies {
+                shard.entryLoader.bodiesRead(read.id, bodies.run { log[$0.group]?[$0.index]?.bytes[$1] }, now: instant)
+            } else {
+                let entries = read.locations.compactMap { log[$0.group]?[$0.index] }
+                shard.entryLoader.readCompleted(read.id, .success(entries), now: instant)
+            }
+        }
+    }
+
+    // MARK: BrokerNode
+
+    var topology: Topology { pinnedTopology ?? shard.topology }
+    var instant: Instant { cluster.now }
+    var wallTime: WallTime { loops[0].wallTime }
+    func newSecret() -> String { loops[0].newSecret() }
+    func setNeedsFlush() { wantsFlush = true }
+    func schedule(after delay: Interval, _ work: @escaping () -> Void) { loops[0].schedule(after: delay, work) }
+
+    func confirmMetadata(_ completion: @escaping (Bool) -> Void) {
+        if heldRequests != nil {
+            heldRequests?.append(completion)
+        } else if let isCurrent {
+            completion(isCurrent())
+        } else {
+            wiring.requests.confirm(completion)
+        }
+    }
+}
+
+/// An embedded event loop on the cluster's clock, by which leases expire. Only the test's thread uses it.
+private final class TestLoop: LoopExecutor, @unchecked Sendable {
+    let eventLoop = EmbeddedEventLoop()
+    private unowned let cluster: TestCluster
+    private var random: SeededRandom
+
+    init(in cluster: TestCluster, seed: UInt64) {
+        self.cluster = cluster
+        random = SeededRandom(seed: seed)
+    }
+
+    var isCurrent: Bool { true }
+    var instant: Instant { cluster.now }
+    var wallTime: WallTime { WallTime(milliseconds: 1_700_000_000_000 + instant.nanoseconds / 1_000_000) }
+    func execute(_ task: @escaping @Sendable () -> Void) { eventLoop.execute(task) }
+    func schedule(after delay: Interval, _ work: @escaping () -> Void) { eventLoop.schedule(after: delay, work) }
+    func newSecret() -> String { "secret\(random.next())" }
+    func newSeed() -> UInt64 { random.next() }
+}
