@@ -23,7 +23,7 @@ final class ChunkFinder {
     /// A Deliver frame of version 1, up to the first byte of its entries.
     private static let chunkHeadSize = StreamFrame.headerSize + 1 + StreamChunkHeader.size + 1
 
-    private let uri: LinkURI
+    private let login: StreamLogin
     private let cluster: String
     private let stream: String
     private let context: LinkContext
@@ -41,7 +41,10 @@ final class ChunkFinder {
     ///   - uri: the address of the stream listener.
     ///   - cluster: the name that RabbitMQ must give before it gets the password.
     init(to uri: LinkURI, cluster: String, stream: String, _ context: LinkContext) {
-        self.uri = uri
+        login = StreamLogin(
+            [StreamProperty("product", "Warren")],
+            credentials: uri.usesExternalLogin ? nil : (uri.user ?? "guest", uri.password ?? "guest"),
+            virtualHost: uri.vhost ?? "/")
         self.cluster = cluster
         self.stream = stream
         self.context = context
@@ -90,19 +93,12 @@ final class ChunkFinder {
 
     private func handle(_ frame: StreamServerFrame) {
         switch frame {
-        case .tune(let frameMax, _):
-            send(.tune(frameMax: frameMax, heartbeat: 0))
-            request(.open(virtualHost: uri.vhost ?? "/"))
         case .response(let response) where response.code != .ok:
-            socketFailed("it refuses \(response.key) with code \(response.code.rawValue)")
+            return socketFailed("it refuses \(response.key) with code \(response.code.rawValue)")
         case .response(let response) where response.key == .peerProperties:
             guard case .properties(let properties) = response.content,
                 properties.contains(StreamProperty("cluster_name", cluster))
             else { return socketFailed("it belongs to another cluster") }
-            request(.saslHandshake)
-        case .response(let response) where response.key == .saslHandshake:
-            let login = uri.usesExternalLogin ? "" : "\0\(uri.user ?? "guest")\0\(uri.password ?? "guest")"
-            request(.saslAuthenticate(mechanism: uri.usesExternalLogin ? "EXTERNAL" : "PLAIN", data: Bytes(login)))
         case .response(let response) where response.key == .open:
             isOpen = true
             subscribe()
@@ -110,6 +106,7 @@ final class ChunkFinder {
         case .close(_, _, let reason): socketFailed(reason.asOneLine)
         default: break
         }
+        login.replies(to: frame).forEach(send)
     }
 
     /// Takes the frames that are complete, and returns how many bytes they had.
@@ -133,7 +130,7 @@ final class ChunkFinder {
 }
 
 extension ChunkFinder: LinkSocketDelegate {
-    func socketConnected() { request(.peerProperties([StreamProperty("product", "Warren")])) }
+    func socketConnected() { send(login.greeting) }
 
     func socketReceived(_ bytes: UnsafeRawBufferPointer) {
         lastActivity = context.now

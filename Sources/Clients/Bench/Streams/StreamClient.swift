@@ -36,11 +36,14 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
     private var startOffsets = [UInt64](repeating: 0, count: 256)
     private var correlation: UInt32 = 0
     private var requests: [UInt32: (timer: Scheduled<Void>, completion: (StreamCode) -> Void)] = [:]
-    /// Continues the handshake after the server's Tune.
-    private var onTune: (() -> Void)?
+    private let login: StreamLogin
+    private var onOpen: (() -> Void)?
 
     package init(settings: ClientSettings, on eventLoop: any EventLoop) {
         self.settings = settings
+        login = StreamLogin(
+            [StreamProperty("connection_name", settings.name)], credentials: (settings.user, settings.password),
+            virtualHost: settings.virtualHost)
         super.init(on: eventLoop)
     }
 
@@ -80,29 +83,25 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
         requests = [:]
         removeCallbacks()
         onMessage = nil
-        onTune = nil
+        onOpen = nil
     }
 
     // MARK: Requests
 
-    /// Connects and logs in. The client asks for no heartbeats.
+    /// Connects and logs in.
     package func open(then next: @escaping () -> Void) {
         let timeout = TimeAmount.milliseconds(settings.connectTimeoutMilliseconds)
         let timer = eventLoop.scheduleTask(in: timeout * 2) { self.end("timed out waiting for the handshake") }
-        onTune = { [self] in
-            request(.open(virtualHost: settings.virtualHost)) {
-                timer.cancel()
-                next()
-            }
+        onOpen = {
+            timer.cancel()
+            next()
         }
         openSocket(to: settings, describe: { "cannot connect: \($0)" }, then: logIn)
     }
 
     private func logIn() {
-        let credentials = Bytes("\0\(settings.user)\0\(settings.password)")
-        request(.peerProperties([StreamProperty("connection_name", settings.name)])) {
-            self.request(.saslHandshake) { self.request(.saslAuthenticate(mechanism: "PLAIN", data: credentials)) {} }
-        }
+        login.greeting.encode(into: &output)
+        flush()
     }
 
     /// - Parameter reference: the name under which the broker deduplicates; empty for no deduplication.
@@ -200,20 +199,23 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
 
     private func handle(_ frame: StreamServerFrame) {
         switch frame {
+        case .response(let response) where response.correlation == StreamLogin.correlation:
+            guard response.code == .ok else {
+                return end("the server refused \(response.key) with code \(response.code.rawValue)")
+            }
+            if response.key == .open { onOpen.take()?() }
         case .response(let response):
             guard let request = requests.removeValue(forKey: response.correlation) else { return }
             request.timer.cancel()
             request.completion(response.code)
-        case .tune(let frameMax, _):
-            StreamClientFrame.tune(frameMax: frameMax, heartbeat: 0).encode(into: &output)
-            onTune.take()?()
         case .publishError(_, let errors):
             end("the server refused a message with code \(errors.first?.code.rawValue ?? 0)")
         case .creditError(let code, _): end("the server refused credit with code \(code.rawValue)")
         case .metadataUpdate(_, let stream): end("the server reported that \(stream) is not available")
         case .close(_, let code, let reason): end("connection closed by the server: \(code.rawValue) \(reason)")
-        case .heartbeat, .metadata, .consumerUpdate: break
+        case .tune, .heartbeat, .metadata, .consumerUpdate: break
         }
+        for reply in login.replies(to: frame) { reply.encode(into: &output) }
     }
 
     private func confirmed(_ frame: StreamConfirmFrame) {

@@ -47,15 +47,16 @@ actor StreamConnection {
 
     nonisolated func close() { channel.close(promise: nil) }
 
-    /// Logs in without heartbeats. The product name keeps the connection out of the list of remaining clients.
+    /// The product name keeps the connection out of the list of remaining clients.
     func logIn(user: String, password: String, vhost: String) async throws {
         let properties = [StreamProperty("product", "Warren"), StreamProperty("connection_name", "warren migrate")]
-        try await require(.peerProperties(properties))
-        try await require(.saslHandshake)
-        try await require(.saslAuthenticate(mechanism: "PLAIN", data: Bytes("\0\(user)\0\(password)")))
-        guard case .frame(.tune(let frameMax, _)) = try await receive() else { throw StreamFailure("it sent no Tune") }
-        send(.tune(frameMax: frameMax, heartbeat: 0))
-        try await require(.open(virtualHost: vhost))
+        let login = StreamLogin(properties, credentials: (user, password), virtualHost: vhost)
+        send(login.greeting)
+        while true {
+            guard case .frame(let frame) = try await receive() else { continue }
+            if case .response(let response) = frame, try checked(response).key == .open { return }
+            for reply in login.replies(to: frame) { send(reply) }
+        }
     }
 
     // MARK: Requests
@@ -111,12 +112,16 @@ actor StreamConnection {
         while true {
             guard case .frame(.response(let response)) = try await receive(), response.correlation == correlation
             else { continue }
-            switch response.code {
-            case .ok, accepted: return response
-            case .authenticationFailure: throw StreamFailure("it refuses the user or the password")
-            case .accessRefused, .virtualHostAccessFailure: throw StreamFailure("the user lacks the read permission")
-            default: throw StreamFailure("it refuses \(request.key) with code \(response.code.rawValue)")
-            }
+            return response.code == accepted ? response : try checked(response)
+        }
+    }
+
+    private func checked(_ response: StreamResponse) throws -> StreamResponse {
+        switch response.code {
+        case .ok: return response
+        case .authenticationFailure: throw StreamFailure("it refuses the user or the password")
+        case .accessRefused, .virtualHostAccessFailure: throw StreamFailure("the user lacks the read permission")
+        default: throw StreamFailure("it refuses \(response.key) with code \(response.code.rawValue)")
         }
     }
 
