@@ -9,27 +9,61 @@ import Primitives
 struct Warren: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "warren",
-        abstract: "A message broker in which every durable queue is a Raft-replicated log, for RabbitMQ's clients.",
+        abstract: "A RabbitMQ-compatible message broker that replicates every durable queue with Raft.",
+        discussion: """
+            Start a cluster, break it, and measure the failover:
+
+              warren local up                     # three nodes, from amqp://127.0.0.1:5672
+              warren failover --fault kill,pause  # how long clients wait, and what is lost
+              warren local down
+
+            The manual begins at docs/README.md: in the sources, beside the executable of an archive, or in \
+            /usr/share/doc/warren.
+            """,
         version: Release.version,
-        subcommands: reachable([
-            DemoCommand.self, LocalCommands.self, ChaosCommands.self,
-            ServerCommand.self, StatusCommand.self, ClusterCommand.self, DrainCommand.self, ReviveCommand.self,
-            AwaitQuorumCommand.self, QueueCommand.self, StreamCommands.self, MQTTCommands.self, CheckCommand.self,
-            FailoverCommand.self,
-            StormCommand.self, BenchCommand.self, SimulateCommand.self, StoreCommand.self, RecoverCommand.self,
-            DefinitionsCommand.self, BackupCommand.self, RestoreCommand.self, ExchangeCommand.self, BindingCommand.self,
-            UserCommand.self, VirtualHostCommand.self, PolicyCommand.self, PermissionCommand.self, LimitCommand.self,
-            ShovelCommand.self, FederationCommand.self, ConnectionCommand.self, TopCommand.self, TraceCommand.self,
-            ConfigCommand.self, DiagnoseCommand.self, MigrateCommand.self, StandaloneCommand.self,
+        groupedSubcommands: reachable([
+            CommandGroup(
+                name: "Failure testing",
+                subcommands: [
+                    DemoCommand.self, LocalCommands.self, FailoverCommand.self, ChaosCommands.self, StormCommand.self,
+                    BenchCommand.self, SimulateCommand.self,
+                ]),
+            CommandGroup(
+                name: "Node and cluster",
+                subcommands: [
+                    ServerCommand.self, ConfigCommand.self, ClusterCommand.self, DrainCommand.self, ReviveCommand.self,
+                    AwaitQuorumCommand.self, StandaloneCommand.self,
+                ]),
+            CommandGroup(
+                name: "Monitoring",
+                subcommands: [
+                    StatusCommand.self, TopCommand.self, CheckCommand.self, ConnectionCommand.self, TraceCommand.self,
+                    DiagnoseCommand.self,
+                ]),
+            CommandGroup(
+                name: "Messaging",
+                subcommands: [
+                    QueueCommand.self, StreamCommands.self, ExchangeCommand.self, BindingCommand.self,
+                    PolicyCommand.self, MQTTCommands.self, ShovelCommand.self, FederationCommand.self,
+                ]),
+            CommandGroup(
+                name: "Access control",
+                subcommands: [UserCommand.self, VirtualHostCommand.self, PermissionCommand.self, LimitCommand.self]),
+            CommandGroup(
+                name: "Backup and migration",
+                subcommands: [
+                    BackupCommand.self, RestoreCommand.self, DefinitionsCommand.self, MigrateCommand.self,
+                    RecoverCommand.self, StoreCommand.self,
+                ]),
         ]))
 
     /// Returns only the command that the first argument names, if any. The parser examines every command that it is
     /// given, which would take a third of a short command's time.
-    private static func reachable(_ commands: [any ParsableCommand.Type]) -> [any ParsableCommand.Type] {
+    private static func reachable(_ groups: [CommandGroup]) -> [CommandGroup] {
         guard !RabbitMQTool.isInvoked, let name = CommandLine.arguments.dropFirst().first,
-            let named = commands.first(where: { $0.configuration.commandName == name })
-        else { return commands }
-        return [named]
+            let named = groups.flatMap(\.subcommands).first(where: { $0.configuration.commandName == name })
+        else { return groups }
+        return [CommandGroup(name: name, subcommands: [named])]
     }
 
     static func main() async {

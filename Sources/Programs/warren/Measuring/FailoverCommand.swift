@@ -48,8 +48,8 @@ struct FailoverCommand: MeasuringCommand {
             second reader replays the stream from the node that had the fault. Both must receive consecutive offsets \
             and the same messages.
 
-            The exit status is 1 if a message is lost, duplicated or reordered, if an offset check fails, or if the \
-            run is slower than --baseline or --max-ratio allows.
+            The exit status is 1 if a message is lost, duplicated or reordered, if an offset check fails, if an \
+            outage exceeds --max-outage, or if the run is slower than --baseline or --max-ratio allows.
             """)
 
     @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
@@ -94,7 +94,7 @@ struct FailoverCommand: MeasuringCommand {
     @Option(
         parsing: .upToNextOption,
         help: ArgumentHelp(
-            "Command that injects the faults partition and stall. The fault and the node's number are appended.",
+            "Command that injects partition, stall, power and zone. The fault and the node's number are appended.",
             discussion: """
                 It must prepare the fault and print 'armed', inject the fault when it reads a line and print \
                 'struck', and undo the fault when its input ends.
