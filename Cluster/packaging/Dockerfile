@@ -37,6 +37,7 @@ COPY Cluster/packaging/docker-entrypoint.sh Cluster/packaging/rabbitmq-server /u
 ENV WARREN_RABBITMQ_DIR=/etc/rabbitmq RABBITMQ_LOG_BASE=/var/log/rabbitmq
 COPY --from=build /warren/warren /warren/warren-simulator* /usr/local/bin/
 COPY --from=build /warren/LICENCES /usr/share/doc/warren/copyright
+COPY --from=build /warren/docs /usr/share/doc/warren/docs
 COPY Cluster/packaging/container.conf /etc/warren/warren.conf
 USER 999:999
 VOLUME /var/lib/warren

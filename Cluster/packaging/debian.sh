@@ -17,7 +17,7 @@ manual() {
     local command
     printf '.TH WARREN 1 "" "Warren %s"\n.SH NAME\nwarren \\- message broker with replicated queues\n' "$release"
     printf '.SH COMMANDS\n'
-    for command in "" $("$1" --help | sed -n '/^SUBCOMMANDS:/,/^$/s/^  \([a-z][a-z0-9-]*\).*/\1/p'); do
+    for command in "" $("$1" --help | sed -n '/SUBCOMMANDS:$/,/^$/s/^  \([a-z][a-z0-9-]*\).*/\1/p'); do
         printf '.SS "warren%s"\n.EX\n' "${command:+ $command}"
         "$1" ${command:+"$command"} --help | sed 's/\\/\\e/g; s/-/\\-/g; s/^[.'\'']/\\\&&/'
         echo .EE
@@ -42,6 +42,7 @@ make_debian_package() {
     sed '1{/^#/d}; s|/usr/local/bin/|/usr/bin/|' "$PACKAGING/warren.service" | put usr/lib/systemd/system/warren.service
     put usr/share/lintian/overrides/warren <"$PACKAGING/debian/lintian-overrides"
     licences | put usr/share/doc/warren/copyright
+    copy_manual "$root/usr/share/doc/warren"
     printf 'warren (%s) stable; urgency=medium\n\n  * Release %s.\n\n -- %s  %s\n' \
         "$version" "$release" "$maintainer" "$(date -R)" | gzip -9n | put usr/share/doc/warren/changelog.gz
     manual "$1" | gzip -9n | put usr/share/man/man1/warren.1.gz

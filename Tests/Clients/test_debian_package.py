@@ -157,10 +157,15 @@ def test_the_package_says_what_it_has_and_needs(packages):
     listing = run("dpkg-deb", "--contents", packages[0]).stdout
     for path in [
             "usr/bin/warren", "usr/bin/warren-simulator", "usr/lib/systemd/system/warren.service",
-            "usr/share/man/man1/warren.1.gz",
+            "usr/share/man/man1/warren.1.gz", "usr/share/doc/warren/docs/reference/configuration.md",
             "usr/share/doc/warren/copyright", "usr/share/bash-completion/completions/warren",
             "usr/share/zsh/vendor-completions/_warren", "usr/share/fish/vendor_completions.d/warren.fish"]:
         assert re.search(rf"^-r\S+ root/root +[1-9]\d+ .* \./{re.escape(path)}$", listing, re.MULTILINE), path
+
+
+def test_the_manual_page_has_the_commands_of_every_group(packages):
+    text = run("zcat", packages[0].parent / "tree/usr/share/man/man1/warren.1.gz").stdout
+    assert {"demo", "server", "status", "queue", "user", "backup"} <= set(re.findall(r'\.SS "warren (\S+)"', text))
 
 
 def test_the_package_names_its_static_libraries(packages):

@@ -43,10 +43,13 @@ def test_the_archive_has_what_a_machine_needs(tmp_path):
     assert done.returncode == 0, done.stderr
     assert done.stdout.strip() == str(archive)
     with tarfile.open(archive) as contents:
-        assert sorted(contents.getnames()) == [
-            "warren", "warren/LICENCES", "warren/warren", "warren/warren-simulator", "warren/warren.conf",
-            "warren/warren.service", "warren/warren.sysusers"]
+        assert sorted(name for name in contents.getnames() if not name.startswith("warren/docs/")) == [
+            "warren", "warren/LICENCES", "warren/docs", "warren/warren", "warren/warren-simulator",
+            "warren/warren.conf", "warren/warren.service", "warren/warren.sysusers"]
         contents.extractall(tmp_path)
+    links = [page.parent / link for page in (tmp_path / "warren/docs").rglob("*.md")
+             for link in re.findall(r"\]\(([\w./-]+)[#)]", page.read_text())]
+    assert len(links) > 100 and [link for link in links if not link.exists()] == []
     assert "the Swift runtime" in " ".join((tmp_path / "warren/LICENCES").read_text().split())
     done = run(tmp_path / "warren/warren", "config", "check", "--config", tmp_path / "warren/warren.conf")
     assert (done.returncode, done.stderr) == (0, "")
