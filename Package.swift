@@ -347,8 +347,8 @@ add(
             "ManagementTests",
             [
                 "AMQP", "Gateway", "History", "LogStore", "Management", "ManagementClient", "ManagementFormat",
-                "NodeTypes", "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioPosix, nioEmbedded,
-                nioHTTP1,
+                "NodeRuntime", "NodeTypes", "PeerLink", "Primitives", "QueueHost", "Replication", "Topology", logging,
+                nioCore, nioPosix, nioEmbedded, nioHTTP1,
             ]),
         tests("MessagesTests", ["AMQP", "AMQP10", "MQTT", "Messages", "Primitives"]),
         tests("MigrationTests", ["ManagementClient", "ManagementFormat", "Migration", "Primitives", "StreamLog"]),
