@@ -19,7 +19,7 @@ def run_of(case, broker, seconds=3, **members):
 def results(tmp_path):
     results = Results(tmp_path / "results.json")
     for broker, rate, latency in [("warren", 30_049, 4), ("warren", 10_000, 4), ("warren", 99_960, 4),
-                                  ("rabbitmq", 3_000, 2), ("nats", 60_000, 3.99)]:
+                                  ("rabbitmq", 3_000, 2), ("nats", 160_000, 3.99)]:
         results.add(run_of("distant-window-100", broker, figures={"confirmed_per_s": rate, "median_ms": latency}))
     results.add(run_of("distant-window-100", "rabbitmq", failure="<!-- end -->"))
     return Results(results.path)
@@ -32,8 +32,8 @@ def test_a_name_means_one_thing():
 
 def test_sections_share_cases_and_cases_share_clusters():
     brokers = ["warren", "nats"]
-    assert select(["headline"], brokers)[CASES["paced"]] == ["warren"]
-    assert select(["headline", "queues"], brokers)[CASES["paced"]] == brokers
+    assert select(["headline"], brokers)[CASES["window-100"]] == ["warren"]
+    assert select(["headline", "queues"], brokers)[CASES["window-100"]] == brokers
     assert select(["tls"], ["nats"]) == {}
     setups = [case.setup for case in select(list(SECTIONS), list(BROKERS))]
     assert setups == sorted(setups) and len(setups) == len(CASES)
@@ -54,13 +54,30 @@ def test_a_table_shows_the_spread_failures_and_who_is_ahead(results):
     assert tables.table(SECTIONS["network"], results).splitlines() == [
         "| Median (range) | Warren | RabbitMQ | NATS, not syncing | Lead over RabbitMQ |",
         "| --- | --- | --- | --- | --- |",
-        "| Window 100, messages/s | 30,000 (10,000–100,000) | 3,000, 1 of 2 failed | **60,000** | 10× |",
-        "| Window 100: median confirm, ms | 4 | **2, 1 of 2 failed** | 3.99 | 0.5× |", "",
+        "| Window 100, messages/s | 30,000 (10,000–100,000) | 3,000, 1 of 2 failed | **160,000** | 10× |",
+        "| Window 100: median confirm, ms | 4 | **2, 1 of 2 failed** | 4 | 0.5× |", "",
         "Runs: 1 or 2 or 3, with `--seconds 3`. warren 1.0, rabbitmq 1.0, nats 1.0. 2 cores.", "",
         "- `distant-window-100` failed on RabbitMQ: &lt;!-- end --&gt;"]
     assert tables.behind(results).splitlines()[2:] == [
-        "| network | Window 100, messages/s | 30,000 | NATS, not syncing: 60,000 |",
+        "| network | Window 100, messages/s | 30,000 | NATS, not syncing: 160,000 |",
         "| network | Window 100: median confirm, ms | 4 | RabbitMQ: 2 |"]
+
+
+def test_overlapping_ranges_are_a_tie(results):
+    results.add(run_of("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 87_654, "median_ms": 2.02}))
+    rate, latency = tables.table(SECTIONS["network"], results).splitlines()[2:4]
+    assert rate.endswith("| 45,000 (3,000–88,000), 1 of 3 failed | **160,000** | tie |")
+    assert "**2.01 (2–2.02)" in latency
+
+
+def test_a_caption_has_only_the_conditions_that_its_page_lacks(results):
+    page = tables.rewrite("warren 1.0, nats 1.0. 2 cores.\n<!-- benchmark: network -->\n<!-- end -->", results)
+    assert "\nRuns: 1 or 2 or 3, with `--seconds 3`. rabbitmq 1.0.\n" in page
+
+
+def test_warren_stays_behind_where_it_was_not_measured_again(results):
+    row = "| shovels | One shovel, messages/s | 1 | RabbitMQ: 2 |"
+    assert row in tables.rewrite(f"<!-- benchmark: behind -->\n{row}\n<!-- end -->", results)
 
 
 def test_only_measured_tables_are_rewritten(results):

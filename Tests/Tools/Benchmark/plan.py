@@ -116,7 +116,13 @@ STREAMS = [
     Row("Stream, 1 KiB: bytes written per byte and node", LARGE, "written")]
 
 SECTIONS = {
-    "headline": Section([*QUEUES, *STREAMS, *slow_disk(50), fault("kill")], AMQP),
+    "headline": Section([replace(row, title=title) for title, row in {
+        "Failover after a crash, ms": fault("kill"),
+        "Failover after a machine dies or freezes, ms": fault("pause"),
+        "A crash, for the failed node's own clients, ms": fault("kill", "leader"),
+        "A dead machine, for its own clients, ms": fault("pause", "leader"),
+        "Confirmed messages of 1 KiB per second, 100 in flight": window(100),
+        "Messages of 64 KiB to 20 queues, per second": everyday(0).rows[-1]}.items()], (*AMQP, "classic")),
     "queues": Section([
         window(1), window(1000),
         Row("Window 1,000 with TLS, messages/s", Case("tls", "--window 1000", AMQP, route="tls")),

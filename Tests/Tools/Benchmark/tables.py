@@ -12,8 +12,8 @@ MARKED = re.compile(r"(?s)(<!-- benchmark: ([\w-]+) -->\n).*?(<!-- end -->)")
 TIE = 0.98
 
 
-def number(value: float) -> str:
-    rounded = float(f"{value:.3g}")
+def number(value: float, digits: int = 3) -> str:
+    rounded = float(f"{value:.{digits}g}")
     return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:g}"
 
 
@@ -21,26 +21,43 @@ def values(row: Row, runs: list[Run]) -> list[float]:
     return [run.figures[row.figure] for run in runs if not run.failure]
 
 
+def digits(found: list[float]) -> int:
+    """A third digit means something only if several runs agree closely."""
+    return 3 if len(found) > 1 and min(found) >= TIE * max(found) else 2
+
+
+def middle(found: list[float]) -> str:
+    return number(median(found), digits(found))
+
+
 def cell(row: Row, runs: list[Run]) -> str:
     parts = []
     if found := values(row, runs):
-        low, high = number(min(found)), number(max(found))
-        parts.append(number(median(found)) + (f" ({low}–{high})" if low != high else ""))
+        low, high = number(min(found), digits(found)), number(max(found), digits(found))
+        parts.append(middle(found) + (f" ({low}–{high})" if low != high else ""))
     if len(found) < len(runs):
         parts.append(f"{len(runs) - len(found)} of {len(runs)} failed")
     return ", ".join(parts) or "not measured"
 
 
 def lead(row: Row, broker: str, results: Results) -> float | None:
-    """The factor by which Warren's median is better than the broker's."""
+    """The factor by which Warren's median is better than the broker's, or 1 if their ranges overlap."""
     own, other = (values(row, results.series(row.case.name, name)) for name in ("warren", broker))
     if not (own and other and median(own) and median(other)):
         return None
+    if min(own) <= max(other) and min(other) <= max(own):
+        return 1
     return median(own) / median(other) if row.more_is_better else median(other) / median(own)
 
 
 def is_behind(row: Row, broker: str, results: Results) -> bool:
     return (lead(row, broker, results) or 1) < TIE
+
+
+def verdict(factor: float | None) -> str:
+    if not factor:
+        return "–"
+    return "tie" if TIE <= factor <= 1 / TIE else f"{number(round(factor) if factor >= 3 else factor, 2)}×"
 
 
 def line(row: Row, brokers: list[str], results: Results) -> list[str]:
@@ -49,8 +66,7 @@ def line(row: Row, brokers: list[str], results: Results) -> list[str]:
         text = cell(row, results.series(row.case.name, broker)) if broker in row.case.brokers else "–"
         cells.append(f"**{text}**" if is_behind(row, broker, results) else text)
     if "rabbitmq" in brokers:
-        factor = lead(row, "rabbitmq", results)
-        cells.append(f"{number(factor)}×" if factor else "–")
+        cells.append(verdict(lead(row, "rabbitmq", results)))
     return cells
 
 
@@ -58,7 +74,18 @@ def distinct(items: Iterable[object], separator: str) -> str:
     return separator.join(dict.fromkeys(map(str, items)))
 
 
-def table(section: Section, results: Results) -> str:
+def caption(series: list[list[Run]], stated: str) -> str:
+    """The conditions of the runs, without those that the page has stated for all its tables."""
+    runs = [run for one in series for run in one]
+    seconds = distinct((f"{run.settings['seconds']:g}" for run in runs), " or ")
+    builds = {run.broker: f" ({run.build} build)" for run in runs if run.build}
+    sentences = [[f"Runs: {distinct(sorted(map(len, series)), ' or ')}, with `--seconds {seconds}`"],
+                 [run.version + builds.get(run.broker, "") for run in runs], [run.machine for run in runs]]
+    unstated = ([one for one in parts if f"{one}," not in stated and f"{one}." not in stated] for parts in sentences)
+    return " ".join(f"{distinct(parts, ', ')}." for parts in unstated if parts)
+
+
+def table(section: Section, results: Results, stated: str = "") -> str:
     """Empty if nothing in the section has been measured."""
     series = [runs for broker in section.brokers for row in section.rows
               if (runs := results.series(row.case.name, broker))]
@@ -69,26 +96,27 @@ def table(section: Section, results: Results) -> str:
     head = ["Median (range)", *(BROKERS[broker] for broker in brokers)]
     head += ["Lead over RabbitMQ"] if "rabbitmq" in brokers else []
     lines = [head, ["---"] * len(head), *(line(row, brokers, results) for row in section.rows)]
-    seconds = distinct((f"{run.settings['seconds']:g}" for run in runs), " or ")
-    builds = {run.broker: f" ({run.build} build)" for run in runs if run.build}
-    versions = distinct((run.version + builds.get(run.broker, "") for run in runs), ", ")
-    caption = (f"Runs: {distinct(sorted(map(len, series)), ' or ')}, with `--seconds {seconds}`. "
-               f"{versions}. {distinct((run.machine for run in runs), '; ')}.")
     failures = distinct((f"- `{run.case}` failed on {BROKERS[run.broker]}: {html.escape(run.failure, quote=False)}"
                          for run in runs if run.failure), "\n")
-    return "\n\n".join(filter(None, ["\n".join(f"| {' | '.join(cells)} |" for cells in lines), caption, failures]))
+    text = "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
+    return "\n\n".join(filter(None, [text, caption(series, stated), failures]))
 
 
-def behind(results: Results) -> str:
-    """Lists the rows in which a peer's median is better than Warren's. Empty if no peer has been compared."""
+def behind(results: Results, published: str = "") -> str:
+    """Lists the rows in which a peer beats Warren, and keeps the published ones that were not measured again.
+
+    Empty if no peer has been compared.
+    """
     peers = [broker for broker in BROKERS if broker not in ("warren", "other")]
     rows = [(name, row) for name, section in SECTIONS.items() if name != "headline" for row in section.rows]
     if not any(lead(row, peer, results) for _, row in rows for peer in peers):
         return ""
     lines = []
     for name, row in rows:
-        if ahead := [peer for peer in peers if is_behind(row, peer, results)]:
-            own, *others = (number(median(values(row, results.series(row.case.name, broker))))
+        if not results.series(row.case.name, "warren"):
+            lines += [old for old in published.splitlines() if old.startswith(f"| {name} | {row.title} |")]
+        elif ahead := [peer for peer in peers if is_behind(row, peer, results)]:
+            own, *others = (middle(values(row, results.series(row.case.name, broker)))
                             for broker in ("warren", *ahead))
             better = "; ".join(f"{BROKERS[peer]}: {figure}" for peer, figure in zip(ahead, others, strict=True))
             lines.append(f"| {name} | {row.title} | {own} | {better} |")
@@ -102,8 +130,10 @@ def rewrite(page: str, results: Results) -> str:
     if slow := {run.build for run in results.runs} & {"demo", "debug"}:
         raise RunFailed(f"{results.path} has runs of a {min(slow)} build, whose figures are not published")
 
+    stated = MARKED.sub("", page)
+
     def replacement(match: re.Match[str]) -> str:
-        text = behind(results) if match[2] == "behind" else table(SECTIONS[match[2]], results)
+        text = behind(results, match[0]) if match[2] == "behind" else table(SECTIONS[match[2]], results, stated)
         return f"{match[1]}\n{text}\n\n{match[3]}" if text else match[0]
 
     return MARKED.sub(replacement, page)
