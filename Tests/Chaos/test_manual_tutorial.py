@@ -9,7 +9,7 @@ import pytest
 from manual_site import blocks, sections
 from single import BINARY
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the default ports need a network namespace, which needs root")
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="a network namespace for the default ports needs root")
 
 
 def run(commands, tmp_path):
