@@ -63,11 +63,13 @@ def test_a_table_shows_the_spread_failures_and_who_is_ahead(results):
         "| network | Window 100: median confirm, ms | 4 | RabbitMQ: 2 |"]
 
 
-def test_overlapping_ranges_are_a_tie(results):
+def test_overlapping_ranges_are_a_tie_unless_the_medians_are_far_apart(results):
     results.add(run_of("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 87_654, "median_ms": 2.02}))
     rate, latency = tables.table(SECTIONS["network"], results).splitlines()[2:4]
     assert rate.endswith("| 45,000 (3,000–88,000), 1 of 3 failed | **160,000** | tie |")
     assert "**2.01 (2–2.02)" in latency
+    results.add(run_of("distant-window-100", "rabbitmq", figures={"confirmed_per_s": 3_000, "median_ms": 2}))
+    assert tables.table(SECTIONS["network"], results).splitlines()[2].endswith("| 10× |")
 
 
 def test_a_caption_has_only_the_conditions_that_its_page_lacks(results):

@@ -41,13 +41,13 @@ def cell(row: Row, runs: list[Run]) -> str:
 
 
 def lead(row: Row, broker: str, results: Results) -> float | None:
-    """The factor by which Warren's median is better than the broker's, or 1 if their ranges overlap."""
+    """The factor by which Warren's median is better than the broker's, or 1 for a tie."""
     own, other = (values(row, results.series(row.case.name, name)) for name in ("warren", broker))
     if not (own and other and median(own) and median(other)):
         return None
-    if min(own) <= max(other) and min(other) <= max(own):
-        return 1
-    return median(own) / median(other) if row.more_is_better else median(other) / median(own)
+    factor = median(own) / median(other) if row.more_is_better else median(other) / median(own)
+    # One outlier must not hide a large difference.
+    return 1 if min(own) <= max(other) and min(other) <= max(own) and 0.5 < factor < 2 else factor
 
 
 def is_behind(row: Row, broker: str, results: Results) -> bool:
