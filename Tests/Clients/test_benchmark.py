@@ -72,6 +72,11 @@ def test_overlapping_ranges_are_a_tie_unless_the_medians_are_far_apart(results):
     assert tables.table(SECTIONS["network"], results).splitlines()[2].endswith("| 10× |")
 
 
+def test_a_run_may_lack_a_figure(results):
+    results.add(run_of("distant-window-100", "warren", figures={"confirmed_per_s": 20_000}))
+    assert "| 4, 1 of 4 not measured |" in tables.table(SECTIONS["network"], results)
+
+
 def test_a_caption_has_only_the_conditions_that_its_page_lacks(results):
     page = tables.rewrite("warren 1.0, nats 1.0. 2 cores.\n<!-- benchmark: network -->\n<!-- end -->", results)
     assert "\nRuns: 1 or 2 or 3, with `--seconds 3`. rabbitmq 1.0.\n" in page

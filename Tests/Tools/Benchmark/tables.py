@@ -18,7 +18,7 @@ def number(value: float, digits: int = 3) -> str:
 
 
 def values(row: Row, runs: list[Run]) -> list[float]:
-    return [run.figures[row.figure] for run in runs if not run.failure]
+    return [run.figures[row.figure] for run in runs if not run.failure and row.figure in run.figures]
 
 
 def digits(found: list[float]) -> int:
@@ -35,8 +35,10 @@ def cell(row: Row, runs: list[Run]) -> str:
     if found := values(row, runs):
         low, high = number(min(found), digits(found)), number(max(found), digits(found))
         parts.append(middle(found) + (f" ({low}–{high})" if low != high else ""))
-    if len(found) < len(runs):
-        parts.append(f"{len(runs) - len(found)} of {len(runs)} failed")
+    if failed := sum(bool(run.failure) for run in runs):
+        parts.append(f"{failed} of {len(runs)} failed")
+    if missing := len(runs) - len(found) - failed:
+        parts.append(f"{missing} of {len(runs)} not measured")
     return ", ".join(parts) or "not measured"
 
 
