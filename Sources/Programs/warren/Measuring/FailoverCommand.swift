@@ -8,6 +8,18 @@ import Primitives
 
 extension ClientPlacement: ExpressibleByArgument {}
 
+/// The faults of a trial. The help and the shell's completion offer their usual spellings.
+struct FailoverFaults: ExpressibleByArgument {
+    var list = FaultList("kill")
+    var defaultValueDescription: String { list.names.joined(separator: ",") }
+
+    static let allValueStrings = FailoverFault.allCases.map(\.rawValue) + ["all"]
+
+    init() {}
+
+    init?(argument: String) { list = FaultList(argument) }
+}
+
 /// Targets separated by commas.
 struct FailoverTargets: ExpressibleByArgument {
     var targets = [FailoverTarget.queue]
@@ -110,12 +122,8 @@ struct FailoverCommand: MeasuringCommand {
     var prepareCommand: [String] = []
 
     @Option(
-        name: [.customLong("fault"), .customLong("faults")],
-        help: """
-            Fault to inject, or several separated by commas: \
-            \(FailoverFault.allCases.map(\.rawValue).joined(separator: ", ")), or all. (default: kill)
-            """)
-    var fault: FaultList?
+        name: [.customLong("fault"), .customLong("faults")], help: "Fault to inject, or several separated by commas.")
+    var fault = FailoverFaults()
 
     @Option(
         help: """
@@ -183,7 +191,7 @@ struct FailoverCommand: MeasuringCommand {
     /// Set by the demo, which also gets only a brief result unless a trial fails.
     var demoTrials = Unparsed<[FailoverFault: Int]>()
 
-    private var faults: FaultList { fault ?? FaultList("kill") }
+    private var faults: FaultList { fault.list }
     private var isLocal: Bool { amqp == nil || Invocation.script != nil }
 
     func validate() throws {
