@@ -77,8 +77,8 @@ struct RecoverCommand: StoreUsing {
         defer { giveToOwner() }
         try attempt { () throws(LogStoreFailure) in try write(report.order) }
         print(
-            "\(report.recoverable) Raft groups will continue without the lost nodes. Run this command on every "
-                + "surviving node, then start them all")
+            "\(plural(report.recoverable, "Raft group")) will continue without the lost nodes. Run this command on "
+                + "every surviving node, then start them all")
         if report.hasDamage { throw ExitCode.failure }
     }
 
@@ -232,9 +232,10 @@ struct LossReport {
             "\(topology.name(of: $0)): the local membership record is damaged; if it has no leader after the "
                 + "node starts, stop the node and run this command again"
         }
+        let others = groups.count - stopped.count
         return stopped.map(line) + damaged + orphans + [
-            "\(stopped.count) Raft groups have no quorum without the lost nodes; "
-                + "\(groups.count - stopped.count) still have a quorum"
+            "\(plural(stopped.count, "Raft group")) \(stopped.count == 1 ? "has" : "have") no quorum without the lost "
+                + "nodes; \(others) still \(others == 1 ? "has" : "have") a quorum"
         ]
     }
 
