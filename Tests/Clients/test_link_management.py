@@ -208,7 +208,7 @@ def test_the_tags_have_the_access_that_the_manual_lists(api, host, hosts, user):
         own, foreign = (who.ask(method, path.format(one.name), *body)[0] not in (401, 404) for one in (host, other))
         return "all" if own and foreign else "permissions" if own else "?" if foreign else ""
 
-    manual = sections("security")["Shovels and federation"]
+    manual = sections("reference/access-control")["Shovels and federation"]
     for name, requests in operations.items():
         words = [{reach(who, *request) for request in requests} for who in users]
         assert " ".join(f"| {' | '.join([name, *('/'.join(word) for word in words)])} |".split()) in manual, words

@@ -52,9 +52,9 @@ def test_the_examples_of_the_queue_guide_run():
 def test_every_metric_is_listed():
     with urllib.request.urlopen(f"http://127.0.0.1:{http_port(1)}/metrics") as answer:
         served = dict(re.findall(r"(?m)^# TYPE (\S+) (\S+)", answer.read().decode()))
-    own = dict(re.findall(r"(?m)^\| `(warren_\w+)` \| (\w+) ", page("monitoring")))
+    own = dict(re.findall(r"(?m)^\| `(warren_\w+)` \| (\w+) ", page("reference/metrics")))
     assert own == {name: kind for name, kind in served.items() if name.startswith("warren_")}
-    patterns = re.findall(r"`(rabbitmq_[\w*]+)`", page("monitoring"))
+    patterns = re.findall(r"`(rabbitmq_[\w*]+)`", page("reference/metrics"))
     assert [name for name in served.keys() - own if not any(fnmatch.fnmatch(name, one) for one in patterns)] == []
 
 

@@ -41,7 +41,7 @@ import Topology
 
     @Test func everyQueueArgumentIsListed() throws {
         // The later tables of the stream guide have the arguments of consumers.
-        let text = try page("queues") + page("streams").components(separatedBy: "## Consuming")[0]
+        let text = try page("reference/queues") + page("streams").components(separatedBy: "## Consuming")[0]
         let listed = rows(of: text).compactMap(\.first).filter { $0.hasPrefix("`x-") }.flatMap(codeSpans)
         let policyKeys = WorkQueueKey.allCases.map(\.rawValue) + DeduplicationKey.allCases.map(\.rawValue)
         let known = Self.argumentsWithoutRule.union(ArgumentRule.all.keys).union(ArgumentRule.ofStreams.keys)
