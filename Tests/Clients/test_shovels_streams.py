@@ -1,5 +1,6 @@
 """A shovel from a stream continues where it was, and skips nothing."""
 import gzip
+import socket
 import struct
 import time
 
@@ -10,7 +11,7 @@ from peers import WarrenCluster
 from shovels import LOCAL, Shovel, bodies, collect, numbered
 from single import free_port
 from stream_clients import store_offset, stream_client
-from stream_wire import entry
+from stream_wire import RESPONSE, entry, frame, texts
 from waiting import wait_for
 
 STREAM = {"x-queue-type": "stream"}
@@ -213,6 +214,20 @@ def test_a_gap_needs_the_stream_listener_only_if_the_uri_names_it(here, rabbitmq
         shovel_from(here, name, rabbitmq.uri(), "first")
         append(rabbitmq.stream, name, *([plain(body)] for body in sent[2:]))
         collect(here, f"{name}-copy", sent[2:])
+
+
+def test_a_stream_listener_gets_no_password_before_it_has_named_its_cluster(here, rabbitmq, name):
+    rabbitmq.declare(name, STREAM)
+    append(rabbitmq.stream, name, *([plain(body)] for body in numbered(0, 2, 200_000)))
+    sasl_handshake = frame(0x12 | RESPONSE, struct.pack(">IH", 0, 1) + texts(["PLAIN"]))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(30)
+        with shovel_from(here, name, f"{rabbitmq.uri()}?stream_port={listener.getsockname()[1]}", "first"), \
+                listener.accept()[0] as peer:
+            peer.settimeout(30)
+            peer.sendall(sasl_handshake + frame(0x7FFF))
+            received = peer.makefile("rb").read()
+    assert b"Warren" in received and b"PLAIN" not in received
 
 
 @pytest.mark.long

@@ -31,6 +31,7 @@ final class ChunkFinder {
     private var input: [UInt8] = []
     /// The bytes of the present chunk that are still to be skipped.
     private var unwanted = 0
+    private var isExpectedCluster = false
     private var isOpen = false
     /// Changes whenever a subscription begins or ends, which tells the answers to earlier ones apart.
     private var subscriptions: UInt32 = 0
@@ -99,6 +100,7 @@ final class ChunkFinder {
             guard case .properties(let properties) = response.content,
                 properties.contains(StreamProperty("cluster_name", cluster))
             else { return socketFailed("it belongs to another cluster") }
+            isExpectedCluster = true
         case .response(let response) where response.key == .open:
             isOpen = true
             subscribe()
@@ -106,7 +108,8 @@ final class ChunkFinder {
         case .close(_, _, let reason): socketFailed(reason.asOneLine)
         default: break
         }
-        login.replies(to: frame).forEach(send)
+        // One of the replies contains the password.
+        if isExpectedCluster { login.replies(to: frame).forEach(send) }
     }
 
     /// Takes the frames that are complete, and returns how many bytes they had.
