@@ -30,12 +30,15 @@ extension QueueModel {
                 work.lookahead.promised[position] = id
             }
         }
-        guard receivers[message] == nil,
+        // A queue for dead letters can get a message more than once, so another process may have had an earlier copy.
+        guard !wasGiven(message, to: receiver.node, receiver.incarnation),
             let (id, limit) = work.lookahead.limits.first(where: {
                 isMeant($0.key) && (!rules.singleActiveConsumer || active.id == $0.key)
             }),
             rules.singleActiveConsumer || attachedConsumers.count == 1,
-            let position = nextWaiting(limit).first(where: { live[$0]?.stamp.message == message })
+            let position = nextWaiting(limit).first(where: {
+                live[$0]?.stamp.message == message && live[$0]?.wasDelivered == false
+            })
         else { return false }
         work.lookahead.promised[position] = id
         return true
@@ -101,14 +104,15 @@ extension QueueModel {
     /// - Parameter isLost: whether the consumer has gone, so that it may have got any of the messages.
     mutating func releaseReserved(isLost: Bool) {
         guard let (id, numbers) = work.lookahead.reserved.take() else { return }
+        let receiver = Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation)
         for position in numbers.compactMap({ consumers[id]?.held.removeValue(forKey: $0) }) {
             keepPromise(of: position, to: isLost ? id : nil)
             guard var message = live[position] else { continue }
             (message.location, message.isReturned) = (.waiting, true)
             message.wasDelivered = isLost || work.lookahead.isOvertaken
             live[position] = message
-            if !isLost { receivers[message.stamp.message] = nil }
+            guard !isLost, let index = receivers[message.stamp.message]?.lastIndex(of: receiver) else { continue }
+            receivers[message.stamp.message]?.remove(at: index)
         }
     }
-
 }
