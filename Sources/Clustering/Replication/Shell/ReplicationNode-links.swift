@@ -75,7 +75,8 @@ extension ReplicationNode: PeerLinksDelegate {
             guard let features = peerLinks?.features(of: peer) else { continue }
             if FeatureLevel(bits: features) < shard.topology.featureLevel { peerLinks?.reset(peer, .closed) }
         }
-        for peer in peerLinks?.snapshot() ?? [] where !shard.peerNodes.contains(peer.endpoint.node) {
+        let kept = shard.takeKeptPeers()
+        for peer in peerLinks?.snapshot() ?? [] where !kept.contains(peer.endpoint.node) {
             peerLinks?.remove(peer.endpoint.node)
         }
         for endpoint in endpoints where peerLinks?.endpoint(of: endpoint.node) != endpoint { peerLinks?.add(endpoint) }

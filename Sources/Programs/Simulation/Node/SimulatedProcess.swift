@@ -144,12 +144,13 @@ final class SimulatedProcess {
 
     /// Follows the removal and the admission of nodes.
     private func followPeers() {
-        guard peers != shard.peerNodes else { return }
-        for peer in peers where !shard.peerNodes.contains(peer) {
+        let kept = shard.takeKeptPeers()
+        guard peers != kept || peers != shard.peerNodes else { return }
+        for peer in peers where !kept.contains(peer) {
             if let link = peerLinks[peer] { simulation.network.close(link, by: link.end(of: self)) }
             liveness.remove(peer)
         }
-        for peer in shard.peerNodes where !peers.contains(peer) { liveness.add(peer, now: now) }
+        for peer in shard.peerNodes { liveness.add(peer, now: now) }
         peers = shard.peerNodes
         simulation.checker.takeovers.watchAllPeers(of: node)
     }

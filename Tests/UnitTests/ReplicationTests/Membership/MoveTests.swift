@@ -131,6 +131,22 @@ import Topology
         expect(queue, on: MoveTests.move, nodes)
     }
 
+    @Test func aNodeThatIsForgottenAndAdmittedAgainNeedsNewConnections() throws {
+        let (nodes, queue) = try cluster()
+        move(queue, to: MoveTests.move, leader: NodeID(2), nodes)
+        #expect(nodes[3].takeKeptPeers() == [NodeID(1), NodeID(2), NodeID(4)])
+        propose(.forgetNode(NodeID(1), ToyNodes.store(NodeID(1))), nodes)
+        nodes.advance(milliseconds: 500)
+        let record = NodeRecord(
+            id: NodeID(1), name: "", store: StoreID(high: 8, low: 1), peerAddress: "", clientAddress: "",
+            managementAddress: "")
+        propose(.admitNode(record), nodes)
+        nodes.advance(milliseconds: 50)
+        #expect(nodes[3].peerNodes == [NodeID(1), NodeID(2), NodeID(4)] && !nodes[3].isLinked(NodeID(1)))
+        #expect(nodes[3].takeKeptPeers() == [NodeID(2), NodeID(4)])
+        #expect(nodes[3].takeKeptPeers() == nodes[3].peerNodes)
+    }
+
     @Test func aNodeThatWasCutOffGetsItsLeadershipBackAfterHalfAMinute() throws {
         let (nodes, queue) = try cluster()
         nodes.cut(NodeID(1))
