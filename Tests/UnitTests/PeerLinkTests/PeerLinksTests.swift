@@ -99,6 +99,27 @@ import Testing
         }
     }
 
+    @Test("a peer that is removed and added again accepts the first heartbeat that follows")
+    func readdedPeer() async throws {
+        try await withGroup { group in
+            let (first, second) = try await pair(group)
+            let (process, endpoint) = (first.identity, second.endpoint())
+            while try await second.run({ $0.lastHeartbeat(of: process.node)?.sequence ?? 0 }) < 40 {
+                await Task.yield()
+            }
+            try await first.run { $0.remove(endpoint.node) }
+            // The heartbeat thread learns of the removal a little later.
+            while try await second.run({ $0.snapshot()[0].silence }) < .milliseconds(200) { await Task.yield() }
+            first.log.frame.withLock { $0 = 43 }
+            try await first.run { $0.add(endpoint) }
+            // Frames are noted even from a heartbeat that the failure detector takes for a repeat.
+            while try await second.run({ $0.frames(of: process.store).last?.frame }) != 43 { await Task.yield() }
+            #expect(try await second.run { $0.lastHeartbeat(of: process.node)?.frame } == 43)
+            try await first.stop()
+            try await second.stop()
+        }
+    }
+
     @Test("a process that dies is noticed by the end of its connection, and its successor by the incarnation")
     func death() async throws {
         try await withGroup { group in

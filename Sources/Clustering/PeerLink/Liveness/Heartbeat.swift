@@ -7,7 +7,7 @@ package struct Heartbeat: Hashable, Sendable {
     package var node: NodeID
     /// The sender's start counter, which identifies its process.
     package var incarnation: Incarnation
-    /// Counts the heartbeats of the sender's process to this peer, from 1.
+    /// Rises with each heartbeat of the sender's process. A receiver may see gaps.
     package var sequence: UInt64
     /// The sender's monotonic clock; comparable only with other heartbeats of the same incarnation.
     package var sentAt: Instant

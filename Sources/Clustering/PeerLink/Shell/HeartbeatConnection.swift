@@ -96,8 +96,6 @@ struct HeartbeatPeer {
     var dialAt: Instant
     var outbound: HeartbeatConnection?
     var inbound: HeartbeatConnection?
-    /// Counts the heartbeats sent by this process.
-    var sequence: UInt64 = 0
     /// The last error that was logged, so that a dead peer does not flood the log with repeats.
     var lastLoggedError: String?
 }

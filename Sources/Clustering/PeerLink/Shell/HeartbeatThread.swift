@@ -38,6 +38,8 @@ final class HeartbeatThread {
     let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 16 << 10, alignment: 16)
 
     private var nextBeat: Instant
+    /// One count for all peers: a peer that is removed and added again still ignores the numbers that it has seen.
+    private var sequence: UInt64 = 0
     private var generation = -1
     /// The listener is not polled until this time, after `accept` failed for lack of resources.
     var listenerMutedUntil = Instant.zero
@@ -140,16 +142,16 @@ final class HeartbeatThread {
     private func beat(now: Instant) {
         nextBeat = nextBeat + configuration.liveness.interval
         if nextBeat <= now { nextBeat = now + configuration.liveness.interval }
+        sequence += 1
         let diskAge = service.sources.diskAge(now)
         let lastFrame = service.sources.frame()
         var loopAge = Interval.zero
         for index in watches.indices { loopAge = max(loopAge, watches[index].age(now: now)) }
         for index in peers.indices {
             guard let connection = peers[index].outbound, connection.peer != nil else { continue }
-            peers[index].sequence += 1
             let heartbeat = Heartbeat(
                 node: configuration.identity.node, incarnation: configuration.identity.incarnation,
-                sequence: peers[index].sequence, sentAt: now, diskAge: diskAge, loopAge: loopAge,
+                sequence: sequence, sentAt: now, diskAge: diskAge, loopAge: loopAge,
                 digest: service.sources.digest(peers[index].node), frame: lastFrame,
                 wall: service.sources.wall(), failureTimeout: configuration.liveness.minimumSilence)
             var payload = ByteWriter(capacity: 80)
