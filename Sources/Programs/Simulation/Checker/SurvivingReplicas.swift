@@ -23,10 +23,13 @@ struct SurvivingReplicas {
 
     /// One of the disks that are left is an older copy, so every group may have lost entries.
     private let hasOlderCopy: Bool
+    /// Every node runs on an older copy, and none is lost.
+    private let isRestoredCluster: Bool
 
     /// - Parameter stores: what a start would find on the disks that are left.
     init(_ stores: [(node: NodeID, contents: StoreContents)], lost: Set<NodeID>, hasOlderCopy: Bool = false) {
         self.hasOlderCopy = hasOlderCopy
+        isRestoredCluster = hasOlderCopy && lost.isEmpty
         survivors = stores.map(\.node)
         for (node, contents) in stores {
             for group in contents.groups.map(\.recovered) {
@@ -65,8 +68,18 @@ struct SurvivingReplicas {
 
     /// The number of committed entries in the longest log. If no replica can lead, any surviving log counts.
     func count(of committed: [Checker.Committed], in group: GroupID) -> Int {
-        let logs = longest(of: group).map { [$0.found] } ?? groups[group] ?? []
+        let logs = longestCopy(of: group).map { [$0] } ?? longest(of: group).map { [$0.found] } ?? groups[group] ?? []
         return logs.map { count(of: committed, in: $0) }.max() ?? 0
+    }
+
+    /// The most up-to-date log of a restored cluster. If it lacks a committed entry of another copy, that entry was
+    /// committed after all copies were taken.
+    private func longestCopy(of group: GroupID) -> RecoveredGroup? {
+        func end(_ found: RecoveredGroup) -> (Term, LogIndex) {
+            found.usableEntries.last.map { ($0.term, $0.index) }
+                ?? (found.snapshot?.term ?? .zero, found.snapshot?.index ?? .zero)
+        }
+        return isRestoredCluster ? groups[group]?.max { end($0) < end($1) } : nil
     }
 
     private func count(of committed: [Checker.Committed], in found: RecoveredGroup) -> Int {
