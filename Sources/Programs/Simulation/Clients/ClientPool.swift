@@ -104,7 +104,7 @@ final class ClientPool {
         process.loop(after: Interval(nanoseconds: mean / 4 + random.next(below: mean * 3 / 2))) { [unowned self] in
             if simulation.isDraining {
                 drain()
-            } else {
+            } else if !simulation.plan.load.clientsRest || simulation.checker.confirmedCount == 0 {
                 for _ in 0...random.next(below: simulation.plan.burst) { operate() }
             }
             scheduleOperation()

@@ -11,6 +11,8 @@ struct LoadPlan {
     var diskRates: [NodeID: UInt64] = [:]
     /// Whether every write and sync takes exactly the planned time, and no client or thread is slow.
     var isSteady = false
+    /// Whether the random clients rest from the first confirm until the final phase, which leaves the disks idle.
+    var clientsRest = false
 }
 
 extension FaultPlan {

@@ -153,7 +153,9 @@ extension FaultPlan {
             shard.voterReplacementDelay = .seconds(1)
         case .boundedWaits: prepareForTiming(sync: .milliseconds(1))
         case .fastWorker: prepareForTiming(sync: .milliseconds(5))
-        case .slowSyncs: prepareForTiming(sync: WaitScenarios.slowSync)
+        case .slowSyncs:
+            prepareForTiming(sync: WaitScenarios.slowSync)
+            load.clientsRest = true
         case .slowFollowers:
             prepareForTiming(sync: .milliseconds(2))
             shard = ShardConfiguration()

@@ -161,7 +161,7 @@ struct WaitScenarios {
             waits.append(max(both[0], both[1]))
             simulation.start(leader)
         }
-        // In the other trials, other clients may have occupied a disk.
+        // In the other trials, another group's election or sessions may have occupied a disk.
         let shortest = waits.min() ?? .zero
         try script.require(
             shortest <= Self.slowSync * 11 / 4, invariant: Self.invariant,
