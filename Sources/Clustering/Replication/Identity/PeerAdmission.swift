@@ -111,6 +111,15 @@ package final class PeerAdmission {
         shard.peerNodes.filter { shard.isLinked($0) && shard.clusterStore(of: $0) == nil }
     }
 
+    /// Returns the peers that were not removed since the last call. Connections to all others must be closed, even to
+    /// a node that is a peer again: the shard regards it as down until it is told of a new connection.
+    package func takeKeptPeers() -> [NodeID] {
+        let removed = shard.peers.removed
+        guard !removed.isEmpty else { return shard.peerNodes }
+        shard.peers.removed = []
+        return shard.peerNodes.filter { !removed.contains($0) }
+    }
+
     /// Proposes to add a node to the metadata. Returns nil without a metadata leader, or if the node has just asked.
     package func join(_ peer: PeerIdentity, host: String, address: String, now: Instant) -> Join? {
         guard shard.topologyLeader != nil, nextJoins[peer.node] ?? .zero <= now else { return nil }

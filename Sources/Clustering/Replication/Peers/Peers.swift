@@ -9,7 +9,7 @@ struct Peers {
     /// Whether the cluster's nodes or their addresses have changed since `ReplicationNode` last updated the peer links.
     var haveChanged = true
     /// The nodes that were removed since then. The same tick may have added them again, without their state.
-    fileprivate var removed: Set<NodeID> = []
+    var removed: Set<NodeID> = []
     /// The members of all groups that this shard has hosted since it started, apart from the metadata group.
     private(set) var groupMembers: Set<NodeID> = []
 
@@ -48,12 +48,4 @@ final class OutboxBox {
 extension Shard {
     /// The other nodes of the cluster, ascending. Until the membership is known, these are the configured nodes.
     package var peerNodes: [NodeID] { peers.nodes }
-
-    /// Returns the peers that were not removed since the last call. Connections to all others must be closed, even to
-    /// a node that is a peer again: the shard regards it as down until it is told of a new connection.
-    package func takeKeptPeers() -> [NodeID] {
-        guard !peers.removed.isEmpty else { return peerNodes }
-        defer { peers.removed = [] }
-        return peerNodes.filter { !peers.removed.contains($0) }
-    }
 }

@@ -75,7 +75,7 @@ extension ReplicationNode: PeerLinksDelegate {
             guard let features = peerLinks?.features(of: peer) else { continue }
             if FeatureLevel(bits: features) < shard.topology.featureLevel { peerLinks?.reset(peer, .closed) }
         }
-        let kept = shard.takeKeptPeers()
+        let kept = admission.takeKeptPeers()
         for peer in peerLinks?.snapshot() ?? [] where !kept.contains(peer.endpoint.node) {
             peerLinks?.remove(peer.endpoint.node)
         }

@@ -144,7 +144,7 @@ final class SimulatedProcess {
 
     /// Follows the removal and the admission of nodes.
     private func followPeers() {
-        let kept = shard.takeKeptPeers()
+        let kept = admission.takeKeptPeers()
         guard peers != kept || peers != shard.peerNodes else { return }
         for peer in peers where !kept.contains(peer) {
             if let link = peerLinks[peer] { simulation.network.close(link, by: link.end(of: self)) }
