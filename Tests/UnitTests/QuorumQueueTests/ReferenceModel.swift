@@ -335,7 +335,10 @@ struct ReferenceModel {
             }
             let first = version >= 4 ? min(known.lowerBound, numbered.number) : known.lowerBound
             published[numbered.publisher] = first...max(known.upperBound, numbered.number)
-            if isTaken { refused.remove(numbered) } else { refused.insert(numbered) }
+            // A letter that the queue has dead-lettered in turn is not lost, so its repeat is a duplicate.
+            let isPassedOn =
+                version >= 7 && run.options.isDeadLetter && sessions[id]?.outcomes[sequence] == .rejected(.deadLettered)
+            if isTaken || isPassedOn { refused.remove(numbered) } else { refused.insert(numbered) }
         case .close: close([id])
         case .attach(let number, let options):
             if let refusal = attach(ConsumerID(session: id, number: number), options) {
