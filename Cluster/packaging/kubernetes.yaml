@@ -145,7 +145,7 @@ spec:
                   matchLabels: {app: "warren"}
       containers:
         - name: warren
-          image: "warren:0.3.0"
+          image: "warren:0.4.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
