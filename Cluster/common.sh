@@ -37,13 +37,27 @@ warren_binary() {
     echo "$ROOT/.build/release/warren"
 }
 
+TESTED_SWIFT=6.3.1
+
+# swiftpm build|test OPTION...: the scripts rely on the files of the native build system, and Swift 6.4 has another
+# default.
+swiftpm() { swift "$1" --build-system native "${@:2}"; }
+
+# build_failed [DETAIL]: ends the script, and names the tested version of Swift if this is another.
+build_failed() {
+    local version
+    version=$(swift --version 2>&1 | sed -n 's/.*Swift version \([^ ]*\).*/\1/p') || true
+    echo "${0##*/}: the build failed${1:+; $1}" >&2
+    [ "$version" != $TESTED_SWIFT ] || exit 1
+    die "Warren is tested with Swift $TESTED_SWIFT, not with this Swift${version:+ $version}"
+}
+
 # built_kind [SCRATCH]: prints the kind of the build in .build/release, finished or not, and nothing if there is none.
 built_kind() {
     local scratch=${1:-$ROOT/.build}
-    [ -f "$scratch/release.yaml" ] || return 0
-    if grep -q DEMO_BUILD "$scratch/release.yaml"; then
+    if grep -qs DEMO_BUILD "$scratch/release.yaml"; then
         echo demo
-    elif grep -q QUICK_BUILD "$scratch/release.yaml"; then
+    elif grep -qs QUICK_BUILD "$scratch/release.yaml"; then
         echo quick
     elif [ -x "$scratch/release/warren" ]; then
         echo full
@@ -102,7 +116,7 @@ build_packages() {
 
 # install_packages [EXTRA...]: installs what is missing, says which; names the exact command where it cannot.
 install_packages() {
-    command -v swift >/dev/null || die "no Swift toolchain on the PATH: install Swift 6.2 or newer from https://swift.org/install"
+    command -v swift >/dev/null || die "no Swift toolchain on the PATH: install Swift $TESTED_SWIFT from https://swift.org/install"
     command -v dpkg-query >/dev/null || return 0
     local package missing=()
     for package in $(build_packages) "$@"; do

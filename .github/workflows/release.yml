@@ -45,6 +45,18 @@ jobs:
       name: ${{ matrix.name }}
       command: ${{ matrix.command }}
 
+  first-run:
+    if: github.ref_type != 'tag'
+    strategy:
+      fail-fast: false
+      matrix:
+        swift: ["6.2", latest]
+    uses: ./.github/workflows/test.yml
+    with:
+      name: swift-${{ matrix.swift }}
+      image: swift:${{ matrix.swift }}
+      command: Cluster/demo && Tests/run core
+
   package:
     strategy:
       matrix:

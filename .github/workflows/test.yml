@@ -9,6 +9,7 @@ on:
     inputs:
       name: {type: string, required: true}
       command: {type: string, required: true}
+      image: {type: string}
 
 permissions:
   contents: read
@@ -22,7 +23,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: swift:6.3.1-bookworm
+      image: ${{ inputs.image || 'swift:6.3.1-bookworm' }}
       # The fault tests make network namespaces and mount file systems. Killed nodes need an init that reaps them.
       options: --privileged --init
     steps:

@@ -12,13 +12,18 @@ from builds import FASTER, build_at
 from local_cluster import amqp_port
 from single import BINARY, ROOT
 
-# Records how it was called, plans the kind of build that the manifest would, and fails on request.
+# Records how it was called, plans the kind of build that the manifest would, and fails on request. Like Swift 6.4, it
+# writes the plan only with the native build system, and warns about that system.
 SWIFT = """#!/bin/sh
-kind=${WARREN_DEMO_BUILD:+demo} kind=${kind:-${WARREN_QUICK_BUILD:+quick}} kind=${kind:-full} place=.build/$3
-[ "$3" != debug ] || kind=debug
+[ "$1" != --version ] || { echo "Swift version $(cat "$0.version") (swift-RELEASE)"; exit; }
+kind=${WARREN_DEMO_BUILD:+demo} kind=${kind:-${WARREN_QUICK_BUILD:+quick}} kind=${kind:-full} place=.build/release
+case "$*" in *"-c debug"*) kind=debug place=.build/debug ;; esac
 echo "$* only=${WARREN_TEST_TARGET:-} $kind" >>calls
 mkdir -p "$place"
-echo "${WARREN_QUICK_BUILD:+-DQUICK_BUILD} ${WARREN_DEMO_BUILD:+-DDEMO_BUILD}" >"$place.yaml"
+case "$*" in
+*"--build-system native"*) echo "warning: '--build-system native' has been deprecated"
+    echo "${WARREN_QUICK_BUILD:+-DQUICK_BUILD} ${WARREN_DEMO_BUILD:+-DDEMO_BUILD}" >"$place.yaml" ;;
+esac
 echo "[1/2] Compiling Raft RaftCore.swift"
 if [ -e broken ]; then
     echo "Sources/Machines/Raft/RaftCore.swift:7:1: error: cannot find 'quorum' in scope"
@@ -47,8 +52,7 @@ class Checkout:
         for folder in ["Sources", "bin"]:
             (root / folder).mkdir()
         (root / "Package.swift").touch()
-        (root / "bin/swift").write_text(SWIFT)
-        (root / "bin/swift").chmod(0o755)
+        self.add_tools({"swift": SWIFT, "swift.version": "6.4"})
 
     def run(self, script, *arguments):
         clean = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
@@ -87,6 +91,47 @@ def test_a_failed_build_shows_the_errors(checkout):
     assert done.returncode == 1
     assert "error: cannot find 'quorum' in scope\n7 | return quorum\nbuild: the build failed" in done.stderr
     assert ".build/build.log" in done.stderr
+
+
+@pytest.mark.parametrize("command", ["Cluster/build", "Tests/unit Raft", "Tests/fuzz amqp"])
+def test_a_failed_build_says_if_this_swift_is_untested(checkout, command):
+    tested = re.search(r"tested with Swift (\d[\d.]*\d)", (ROOT / "README.md").read_text())[1]
+    (checkout.root / "broken").touch()
+    remark = f"Warren is tested with Swift {tested}, not with this Swift 6.4"
+    assert remark in checkout.run(*command.split()).stderr
+    checkout.add_tools({"swift.version": tested})
+    done = checkout.run(*command.split())
+    assert done.returncode == 1 and "the build failed" in done.stderr and "is tested with" not in done.stderr
+
+
+def test_only_one_function_calls_the_build_system():
+    calls = re.compile(r"^[^#\n]*\bswift(\", \"| )(build|test|run)\b", re.MULTILINE)
+    scripts = [
+        path for folder in ["Cluster", "Chaos", ".ci", "Tests"] for path in (ROOT / folder).rglob("*")
+        if path.is_file() and (os.access(path, os.X_OK) or path.suffix == ".sh" or path.parent.name == "Lanes")]
+    assert len(scripts) > 40 and [path for path in scripts if calls.search(path.read_text())] == []
+
+
+def test_the_demo_keeps_a_full_build_of_the_default_build_system(checkout):
+    assert checkout.run("bin/swift", "build", "-c", "release", "--product", "warren").returncode == 0
+    assert checkout.run("Cluster/demo").returncode == 0
+    assert set(checkout.kinds()) == {"full"}
+
+
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="the sources are not a clone")
+def test_a_clone_with_windows_line_ends_has_the_same_bytes(tmp_path):
+    def git(*arguments):
+        return subprocess.check_output(["git", "-C", ROOT, *arguments], text=True)
+
+    git("clone", "--quiet", "--shared", "--config", "core.autocrlf=true", ".", tmp_path)
+    files = [line.split(None, 2) for line in git("-C", tmp_path, "ls-files", "--eol").splitlines()]
+    assert len(files) > 1000 and [name for stored, written, name in files if stored[2:] != written[2:]] == []
+    subprocess.run([tmp_path / "Cluster/package", "--help"], check=True, capture_output=True)
+    # Nor does Git change a fixture that is committed from there.
+    fixture = "Tests/UnitTests/FuzzTests/Corpus/stomp/new"
+    (tmp_path / fixture).write_bytes(b"SEND\r\n\r\n")
+    git("-C", tmp_path, "add", fixture)
+    assert git("-C", tmp_path, "ls-files", "--eol", fixture).startswith("i/crlf")
 
 
 def test_a_build_keeps_the_kind_of_the_previous_one(checkout):
