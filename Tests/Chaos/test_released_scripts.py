@@ -34,8 +34,9 @@ def up(*arguments, **options):
 
 
 def test_fresh_keeps_a_directory_that_neither_was_nor_becomes_a_node(directory):
+    up()
     for name in ("node-1", "node-6"):
-        (directory / name).mkdir()
+        (directory / name).mkdir(exist_ok=True)
         (directory / name / "file").touch()
     up("--fresh")
     assert list(directory.glob("*/file")) == [directory / "node-6/file"]

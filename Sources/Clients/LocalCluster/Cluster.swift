@@ -135,6 +135,10 @@ package struct Cluster: Sendable {
     /// All nodes that have a configuration, including those that were removed from the cluster.
     var configuredNodes: [ClusterNode] { Cluster.numbers(in: directory).map(node).filter(\.isConfigured) }
 
+    /// Whether the directory has a cluster, or the rest of one whose deletion was interrupted. Otherwise its files are
+    /// somebody else's, whatever their names.
+    var exists: Bool { !configuredNodes.isEmpty || ClusterSecrets(self).wereGenerated }
+
     /// In the order of their numbers, which need not be consecutive.
     package var members: [ClusterNode] { configuredNodes.filter { !$0.isRemoved } }
 

@@ -22,7 +22,7 @@ package struct Healing {
             try PowerCut([node]).restore()
             say("Node \(node.number) has power again.")
         }
-        if try SyncTime(cluster).end() { say("Ended the delay of the syncs.") }
+        if cluster.exists, try SyncTime(cluster).end() { say("Ended the delay of the syncs.") }
         for node in cluster.members where node.disk.isMounted {
             if try node.disk.thaw() { say("The disk of node \(node.number) is thawed.") }
             try node.reclaimDisk()
@@ -30,6 +30,8 @@ package struct Healing {
         }
         let filterRules = try PacketFilter(cluster).removeAll()
         if filterRules > 0 { say("Ended the network partition (removed \(filterRules) packet filter rules).") }
+        // Held faults and filter rules can outlast their cluster.
+        guard cluster.exists else { return hasHealed }
         let relay = RelayControl(cluster)
         if try relay.restartIfNeeded() { say("Restarted the relay.") }
         let relayRules = try relay.removeAll()

@@ -32,7 +32,7 @@ package struct HeldFault {
             let marker = "\(cluster.directory)/\(file)"
             let text = Files.text(marker)
             guard let holder = ProcessStatus(identity: text) ?? script(ofMarker: file, text: text) else {
-                unlink(marker)
+                if cluster.exists { unlink(marker) }
                 continue
             }
             let name = text?.split { $0.isWhitespace || $0 == "/" }.last ?? ""

@@ -19,28 +19,50 @@ package struct OwnDisk {
 
     var isUnpowered: Bool { Files.exists(unpoweredMarker) }
     /// Whether the user has mounted a file system in place of an image.
-    package var isUsers: Bool { isMounted && !hasImage }
+    package var isUsers: Bool {
+        MountTable().device(at: node.data).map { !OwnDisk.isImage($0, in: node.directory) } ?? false
+    }
+    /// An image may exist without being mounted, as after a reboot.
+    var isOnImage: Bool { isMounted && !isUsers }
     var hasImage: Bool { Files.exists(image) }
     /// Whether root has anything to undo.
-    var isInUse: Bool { hasImage || [node.data, draftMount].contains(where: MountTable().isMountPoint) }
+    var isInUse: Bool { hasImage || hasMounts }
+    private var hasMounts: Bool { [node.data, draftMount].contains(where: MountTable().isMountPoint) }
 
     package var isMounted: Bool { MountTable().isMountPoint(node.data) }
     /// The user has mounted a file system that other programs use too, which no fault may touch.
-    private var isShared: Bool { !hasImage && MountTable().isShared(node.data) }
+    private var isShared: Bool { isUsers && MountTable().isShared(node.data) }
+
+    /// Whether a device, given as `major:minor`, is the loop device of the image in a node's directory.
+    static func isImage(_ device: String, in directory: String) -> Bool {
+        guard let directory = Files.resolved(directory) else { return false }
+        return Files.text("/sys/dev/block/\(device)/loop/backing_file") == "\(directory)/disk.img\n"
+    }
 
     // MARK: Mounting
+
+    /// Fails if the node's directory has a mount that `unmount` would leave.
+    func requireNoOtherMount() throws(LocalFailure) {
+        try MountTable().requireNone(within: node.directory, except: [node.data, draftMount])
+    }
+
+    /// Fails if `unmount` could not make the node's directory safe to delete.
+    func checkDeletion() throws(LocalFailure) {
+        try requireNoOtherMount()
+        if hasMounts { try Privileges.requireRoot("a node's disk can be unmounted") }
+    }
 
     package func mount() throws(LocalFailure) { try Files.exclusively(in: node.directory, mountWhileLocked) }
 
     /// Nothing stays in the directory below, because a node that starts without the mount must find no older data.
     func mountWhileLocked() throws(LocalFailure) {
         if isUnpowered && !node.isRunning {
-            try unmount()
+            if isOnImage { try unmount() }
             try Files.remove(unpoweredMarker)
         }
         guard hasImage, !isMounted else { return }
         try Privileges.requireRoot("a node's disk can be mounted")
-        try Files.remove(node.data)
+        try Files.removeTree(node.data)
         try mount(image, at: node.data)
     }
 
@@ -94,11 +116,18 @@ package struct OwnDisk {
         try result.get()
     }
 
+    /// Fails if the node cannot have a file system of its own.
+    package func check() throws(LocalFailure) {
+        try Privileges.requireRoot("a node's disk can be mounted")
+        guard !isMounted else { return try requireUnshared() }
+        try MountTable().requireNone(within: node.data)
+    }
+
     /// Moves the data to an image of 1 GiB, or of four times the data if that is more. A running node is restarted.
     package func create() async throws(LocalFailure) {
-        try Privileges.requireRoot("a node's disk can be mounted")
+        try check()
         try mount()
-        guard !isMounted else { return try requireUnshared() }
+        guard !isMounted else { return }
         let format = try Privileges.tool(
             "mkfs.ext4", ["-q", "-F", "-m", "0", "-E", "root_owner=\(geteuid()):\(getegid())", draft],
             package: "e2fsprogs")
@@ -135,12 +164,13 @@ package struct OwnDisk {
         // The user may have mounted something else in its place, which must not be taken for the image's data.
         try unmount()
         try mountWhileLocked()
+        try node.reclaimFiles()
         _ = try removeBallast()
-        try Files.remove(copy)
+        try Files.removeTree(copy)
         do {
             try copyData(to: copy)
         } catch {
-            try? Files.remove(copy)
+            try? Files.removeTree(copy)
             throw error
         }
         try unmount()
@@ -150,7 +180,7 @@ package struct OwnDisk {
 
     /// Undoes `create`, and restarts the node for that if it is running.
     package func remove() async throws(LocalFailure) {
-        guard hasImage, isMounted else { return }
+        guard isOnImage else { return }
         try await whileStopped(moveDataBackWhileLocked)
     }
 

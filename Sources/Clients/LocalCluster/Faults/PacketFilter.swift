@@ -16,13 +16,15 @@ struct PacketFilter {
 
     /// Tells a user who is not root that there may be rules to remove.
     private var marker: String { cluster.directory + "/filtered" }
-    var mayHaveRules: Bool { Files.exists(marker) }
+    var mayHaveRules: Bool { Files.status(marker)?.st_size == 0 }
 
     /// Each cut leaves a note of its directions, because only root can read the rules.
     private func note(of name: String) -> String { marker + "-" + name.map { $0 == "/" ? "-" : $0 } }
 
+    /// The directory may have files of the user's whose names begin in the same way.
     private var notes: [String] {
         Files.names(in: cluster.directory).filter { $0.hasPrefix("filtered-") }.map { "\(cluster.directory)/\($0)" }
+            .filter { !NetworkCondition.parse(Files.tail($0, lines: 1).joined()).isEmpty }
     }
 
     var faults: [Direction: NetworkCondition] {
@@ -95,7 +97,7 @@ struct PacketFilter {
         }
         guard let saved = try? PacketFilter.savedRules() else { return 0 }
         let count = try remove(saved, beginning: "")
-        for file in notes + [marker] { unlink(file) }
+        for file in notes + (mayHaveRules ? [marker] : []) { unlink(file) }
         return count
     }
 }

@@ -14,6 +14,7 @@ package struct PowerCut {
                 throw .failed(
                     "the file system at \(node.data) is not Warren's own image, so Warren does not cut it off")
             }
+            try node.disk.check()
         }
     }
 
@@ -47,10 +48,10 @@ package struct PowerCut {
         defer { close(file) }
         let major = status.st_dev >> 8 & 0xFFF
         let minor = status.st_dev & 0xFF | status.st_dev >> 12 & 0xFFF00
-        let parent = Files.resolved(Files.parent(of: directory)) ?? ""
-        guard Files.text("/sys/dev/block/\(major):\(minor)/loop/backing_file") == "\(parent)/disk.img\n",
-            Files.exists(parent + "/warren.conf")
-        else { throw .failed("\(directory) is not on the image of a node of a local cluster") }
+        let parent = Files.parent(of: directory)
+        guard OwnDisk.isImage("\(major):\(minor)", in: parent), Files.exists(parent + "/warren.conf") else {
+            throw .failed("\(directory) is not on the image of a node of a local cluster")
+        }
         // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH.
         var flags: UInt32 = 2
         guard ioctl(file, 0x8004_587D, &flags) == 0 else { throw .system("shut down \(directory)") }

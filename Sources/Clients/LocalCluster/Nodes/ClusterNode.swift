@@ -35,6 +35,11 @@ package struct ClusterNode: Sendable {
 
     var isConfigured: Bool { Files.exists(configuration) }
     var isRemoved: Bool { Files.exists(removalFile) }
+    /// Whether its directory has no files, apart from those of a file system that is mounted for its data.
+    var isVacant: Bool {
+        guard let entries = Files.entries(of: directory) else { return !Files.exists(directory) }
+        return entries.allSatisfy { $0 == "data" && (disk.isMounted || Files.entries(of: data) == []) }
+    }
     package var disk: OwnDisk { OwnDisk(node: self) }
 
     package func address(_ service: Ports.Service) -> String { "127.0.0.1:\(cluster.ports[service, number])" }
@@ -46,7 +51,8 @@ package struct ClusterNode: Sendable {
     var process: ProcessStatus? {
         let id = Files.text(directory + "/pid").flatMap { pid_t($0.prefix(while: \.isNumber)) }
         guard let status = id.flatMap({ ProcessStatus($0) }) else { return nil }
-        let isOwn = status.arguments.contains { argument in
+        // The ID may have been reused, even by an editor of the node's configuration.
+        let isOwn = status.arguments.drop { $0 != "server" }.contains { argument in
             guard argument.hasSuffix("/warren.conf") else { return false }
             let path = argument.hasPrefix("/") ? argument : "/proc/\(status.id)/cwd/\(argument)"
             return argument == configuration
@@ -141,12 +147,13 @@ package struct ClusterNode: Sendable {
         guard Privileges.isSetAside else { return }
         let paths = [directory, log, data] + Files.names(in: data).map { "\(data)/\($0)" }
         guard paths.contains(where: { Files.status($0)?.st_uid == 0 }) else { return }
+        try disk.requireNoOtherMount()
         let arguments = ["-R", "-h", "--from=0", "\(geteuid()):\(getegid())", directory]
         try Privileges.rootTool("chown", arguments, package: "coreutils").run(to: "return \(directory) to its owner")
     }
 
     /// Like `reclaimFiles`, but only for a node on an image. A file system of the user's own keeps its owners.
-    package func reclaimDisk() throws(LocalFailure) { if disk.hasImage { try reclaimFiles() } }
+    package func reclaimDisk() throws(LocalFailure) { if disk.isOnImage { try reclaimFiles() } }
 
     package func start() async throws(LocalFailure) {
         try launch()

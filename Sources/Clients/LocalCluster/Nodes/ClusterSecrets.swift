@@ -17,6 +17,14 @@ struct ClusterSecrets {
     var certificate: String { directory + "/tls/cluster.pem" }
     var key: String { directory + "/tls/cluster.key" }
 
+    /// Whether the file has something else than a secret that `createIfMissing` has generated.
+    var isSecretUsers: Bool {
+        Files.text(peerSecret).map { $0.count != 64 || !$0.allSatisfy(\.isHexDigit) } ?? false
+    }
+
+    /// They are written before the first node, and deleted after the last.
+    var wereGenerated: Bool { [peerSecret, certificate, key].allSatisfy(Files.exists) && !isSecretUsers }
+
     func createIfMissing() throws(LocalFailure) {
         try Files.makeDirectory(directory + "/tls")
         if Files.status(peerSecret)?.st_size ?? 0 == 0 {

@@ -30,8 +30,14 @@ package struct Reaper {
         for node in cluster.configuredNodes where keepsLogs {
             rename(node.log, "\(cluster.directory)/\(node.name).log")
         }
-        _ = try await Shutdown(cluster).erase()
-        try Files.remove(keepsLogs ? cluster.temporaryMarker : cluster.directory)
+        do {
+            _ = try await Shutdown(cluster).erase()
+        } catch {
+            // The nodes must not outlive the run, even if their files have to.
+            try? await Shutdown(cluster).stop()
+            throw error
+        }
+        try Files.removeTree(keepsLogs ? cluster.temporaryMarker : cluster.directory)
     }
 
     /// The work of the process. It tries several times, because a command for a fault may still be at work.

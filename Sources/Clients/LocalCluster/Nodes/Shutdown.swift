@@ -8,6 +8,10 @@ package struct Shutdown {
 
     /// Stops all nodes gracefully and keeps their data, which the owner can then use without root.
     package func stop() async throws(LocalFailure) {
+        guard cluster.exists else {
+            try Healing(cluster).endFaults()
+            return
+        }
         try cluster.ui.stop()
         try cluster.load.stop()
         try Healing(cluster).endFaults()
@@ -18,8 +22,6 @@ package struct Shutdown {
         try ClientRelayControl(cluster).stop()
         for node in nodes where node.disk.isInUse {
             if Privileges.askForRoot("a node's disk can be unmounted") {
-                try node.disk.mount()
-                try node.reclaimDisk()
                 try node.disk.moveDataBack()
             } else {
                 Output.warn("node \(node.number) keeps its own disk until root runs \(Invocation.local("down"))")
@@ -33,31 +35,55 @@ package struct Shutdown {
         for (node, id) in zip(nodes, ids) { try node.awaitExit(of: id) }
     }
 
+    /// The files beside the nodes that a new cluster must not inherit.
+    private var stateFiles: [String] {
+        let switches = LoadSwitches(cluster)
+        return [cluster.loadTotals, cluster.loadCheckpoint, switches.pauseFile, switches.viewerFile]
+    }
+
     /// Kills all nodes and deletes their data. The certificate stays, because clients may trust it.
     ///
     /// - Parameter nextSize: the number of nodes that replace them, whose directories have to be empty.
     package func delete(nextSize: Int = 0) async throws(LocalFailure) {
-        try cluster.ui.stop()
-        try cluster.load.stop()
-        try Healing(cluster).endFaults()
         // An interrupted deletion may have taken a node's configuration and left its data.
         let nodes = Cluster.numbers(in: cluster.directory).map(cluster.node).filter {
             $0.isConfigured || Cluster.sizes.prefix(nextSize).contains($0.number)
         }
+        for node in nodes { try node.disk.checkDeletion() }
+        guard cluster.exists else { return try vacate(nodes) }
+        try cluster.ui.stop()
+        try cluster.load.stop()
+        try Healing(cluster).endFaults()
         try stop(nodes, with: SIGKILL)
         for node in nodes {
             try node.disk.unmount()
             try node.reclaimFiles()
-            try Files.remove(node.directory)
+            try Files.removeTree(node.directory)
         }
         try RelayControl(cluster).delete()
         try ClientRelayControl(cluster).setMode(isOn: false)
         try ClientRelayControl(cluster).stop()
-        let switches = LoadSwitches(cluster)
-        for file in [
-            cluster.zoneCountFile, cluster.loadTotals, cluster.loadCheckpoint, switches.pauseFile, switches.viewerFile,
-            ClusterSecrets(cluster).peerSecret,
-        ] { try Files.remove(file) }
+        for file in stateFiles { try Files.remove(file) }
+        if cluster.assignedZone(of: 1) != nil { try Files.remove(cluster.zoneCountFile) }
+        let secrets = ClusterSecrets(cluster)
+        if !secrets.isSecretUsers { try Files.remove(secrets.peerSecret) }
+    }
+
+    /// Readies a directory without a cluster for new nodes. It fails if there is anything that `delete` would delete.
+    private func vacate(_ nodes: [ClusterNode]) throws(LocalFailure) {
+        let files = stateFiles + [cluster.zoneCountFile, ClusterSecrets(cluster).peerSecret]
+        if let path = nodes.first(where: { !$0.isVacant })?.directory ?? files.first(where: Files.exists) {
+            throw .failed(
+                "\(path) does not belong to a local cluster, so Warren does not delete it; move it, or name another "
+                    + "directory in WARREN_CLUSTER_DIR")
+        }
+        try Healing(cluster).endFaults()
+        for node in nodes {
+            try node.disk.unmount()
+            // Root may have created them for the mount.
+            try node.reclaimFiles()
+            for directory in [node.data, node.directory] { rmdir(directory) }
+        }
     }
 
     /// Deletes all of the cluster's files, and its directory unless that has others.
@@ -66,10 +92,10 @@ package struct Shutdown {
     package func erase() async throws(LocalFailure) -> Bool {
         try await delete()
         let secrets = ClusterSecrets(cluster)
-        for file in [secrets.certificate, secrets.key, cluster.report, cluster.load.log, cluster.ui.log] {
-            try Files.remove(file)
-        }
-        rmdir(Files.parent(of: secrets.key))
+        let tls = Files.parent(of: secrets.key)
+        let credentials = MountTable().isMountPoint(tls) ? [] : [secrets.certificate, secrets.key]
+        for file in credentials + [cluster.report, cluster.load.log, cluster.ui.log] { try Files.remove(file) }
+        rmdir(tls)
         return rmdir(cluster.directory) == 0 || errno == ENOENT
     }
 }

@@ -71,6 +71,9 @@ package struct Startup {
             Output.warn("the cluster keeps its port offset of \(cluster.ports.offset); --fresh replaces the cluster")
         }
         let target = size ?? (former.isEmpty ? Startup.defaultSize : 0)
+        for node in newNumbers(in: cluster, size: target).map(cluster.node) where node.isRemoved {
+            try node.disk.checkDeletion()
+        }
         try checkPorts(of: cluster, size: target, configuration)
         try ClusterSecrets(cluster).createIfMissing()
         let numbers = cluster.members.map(\.number) + newNumbers(in: cluster, size: target)
@@ -112,7 +115,7 @@ package struct Startup {
                         + "Deleting its old data and adding it as a new node."
                 )
                 try node.disk.unmount()
-                try Files.remove(node.directory)
+                try Files.removeTree(node.directory)
             }
             try configuration.write(for: node, members: members.map(\.number) + added)
             // A node that knows no other would found a second cluster after losing its disk.

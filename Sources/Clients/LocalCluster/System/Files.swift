@@ -86,9 +86,14 @@ package enum Files {
         }
     }
 
+    /// Nil if it is not a readable directory.
+    static func entries(of directory: String) -> [String]? {
+        try? FileManager.default.contentsOfDirectory(atPath: directory)
+    }
+
     /// Leaves out hidden files.
     static func names(in directory: String) -> [String] {
-        ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).filter { !$0.hasPrefix(".") }.sorted()
+        (entries(of: directory) ?? []).filter { !$0.hasPrefix(".") }.sorted()
     }
 
     static func makeDirectory(_ path: String) throws(LocalFailure) {
@@ -106,11 +111,21 @@ package enum Files {
         try body()
     }
 
-    /// Deletes a file or a tree, if it exists.
+    /// Deletes a file, if it exists. A directory of that name is somebody else's, and stays.
     package static func remove(_ path: String) throws(LocalFailure) {
+        guard unlink(path) == 0 || errno == ENOENT || errno == EISDIR else { throw .system("delete \(path)") }
+    }
+
+    /// Deletes a tree, if it exists. It deletes nothing if the tree has a mount point.
+    static func removeTree(_ path: String) throws(LocalFailure) {
+        try MountTable().requireNone(within: path)
+        try removeRecursively(path)
+    }
+
+    private static func removeRecursively(_ path: String) throws(LocalFailure) {
         guard unlink(path) != 0, errno != ENOENT else { return }
         guard errno == EISDIR else { throw .system("delete \(path)") }
-        for name in (try? FileManager.default.contentsOfDirectory(atPath: path)) ?? [] { try remove("\(path)/\(name)") }
+        for name in entries(of: path) ?? [] { try removeRecursively("\(path)/\(name)") }
         guard rmdir(path) == 0 || errno == ENOENT else { throw .system("delete \(path)") }
     }
 }

@@ -3,15 +3,22 @@ struct MountTable {
     private struct Mount {
         let device: Substring
         let isWhole: Bool
-        let escapedPath: Substring
+        let path: String
     }
+
+    /// The backslash comes last, so that no text is decoded twice.
+    private static let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")]
 
     private let mounts: [Mount]
 
     init() {
         mounts = (Files.text("/proc/self/mountinfo") ?? "").split(separator: "\n").compactMap { line in
             let fields = line.split(separator: " ", maxSplits: 5)
-            return fields.count > 4 ? Mount(device: fields[2], isWhole: fields[3] == "/", escapedPath: fields[4]) : nil
+            guard fields.count > 4 else { return nil }
+            let path = MountTable.escapes.reduce(String(fields[4])) {
+                $0.contains("\\") ? $0.replacing($1.0, with: $1.1) : $0
+            }
+            return Mount(device: fields[2], isWhole: fields[3] == "/", path: path)
         }
     }
 
@@ -22,15 +29,30 @@ struct MountTable {
     /// it was given as a volume, so a mount of one directory counts as well.
     func isShared(_ path: String) -> Bool {
         guard let own = mount(at: path) else { return false }
-        return !own.isWhole || mounts.contains { $0.device == own.device && $0.escapedPath != own.escapedPath }
+        return !own.isWhole || mounts.contains { $0.device == own.device && $0.path != own.path }
+    }
+
+    /// The device that is mounted at this mount point, as `major:minor`.
+    func device(at path: String) -> String? { mount(at: path).map { String($0.device) } }
+
+    /// Fails if the path or anything below it is a mount point, because a recursive change would reach other files.
+    func requireNone(within path: String, except allowed: [String] = []) throws(LocalFailure) {
+        guard let top = MountTable.canonical(path) else { return }
+        let allowed = allowed.compactMap(MountTable.canonical)
+        for mount in mounts where (mount.path + "/").hasPrefix(top + "/") && !allowed.contains(mount.path) {
+            throw .failed("\(mount.path) is a mount point, whose files Warren does not touch; unmount it first")
+        }
     }
 
     private func mount(at path: String) -> Mount? {
+        MountTable.canonical(path).flatMap { path in mounts.last { $0.path == path } }
+    }
+
+    /// Resolves all of a path but its last component.
+    private static func canonical(_ path: String) -> String? {
         guard let parent = Files.resolved(Files.parent(of: path)), let name = path.split(separator: "/").last else {
             return nil
         }
-        let escapes: [Unicode.Scalar: String] = [" ": "\\040", "\t": "\\011", "\n": "\\012", "\\": "\\134"]
-        let escaped = "\(parent)/\(name)".unicodeScalars.map { escapes[$0] ?? String($0) }.joined()
-        return mounts.last { $0.escapedPath == escaped }
+        return "\(parent)/\(name)"
     }
 }

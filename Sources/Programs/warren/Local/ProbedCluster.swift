@@ -98,7 +98,9 @@ struct PrepareFaultCommand: LocalSubcommand {
         }
         if fault == .partition { try await Partitioner(cluster).prepare() }
         if fault == .power { try await PowerCut(cluster.members).prepare() }
-        for node in cluster.members where fault == .stall { try await node.disk.create() }
+        guard fault == .stall else { return }
+        for node in cluster.members { try node.disk.check() }
+        for node in cluster.members { try await node.disk.create() }
     }
 }
 

@@ -1,0 +1,136 @@
+"""The local commands touch only what the cluster has made, and refuse before they stop or delete anything."""
+import os
+import pathlib
+import subprocess
+
+import pytest
+from machine import needs_root
+from ordinary_user import UID, finish, user  # noqa: F401
+
+
+# ruff: noqa: F811
+
+
+class Namespace:
+    """Private mounts, with the cluster on a small tmpfs, so that no command can fill or freeze the machine's disk."""
+
+    def __init__(self, user, holder):
+        self.user = user
+        self.enter = ["nsenter", f"--mount=/proc/{holder.pid}/ns/mnt"]
+        self.root = pathlib.Path(f"/proc/{holder.pid}/root")
+        self.cluster = user.home / "cluster"
+        self.data = self.cluster / "node-1/data"
+        self.other = user.home / "other"
+        self.mount(self.cluster, "-t", "tmpfs", "-o", f"size=600m,uid={UID}", "none")
+        self.mount(self.other, "-t", "tmpfs", "-o", f"size=1m,uid={UID}", "none")
+        self.inside(self.other / "kept").touch()
+
+    def inside(self, path):
+        return self.root / path.relative_to("/")
+
+    def run(self, *command):
+        subprocess.run([*self.enter, *command], check=True)
+
+    def mount(self, directory, *source):
+        self.run("mount", "--mkdir", *source, directory)
+
+    def sudo(self, *arguments, status=0):
+        environment = self.user.environment | {"PATH": os.environ["PATH"], "WARREN_CLUSTER_DIR": str(self.cluster)}
+        return finish(subprocess.Popen(
+            [*self.enter, self.user.executable, *map(str, arguments)], env=environment, stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT, text=True), status)
+
+    def is_other_untouched(self):
+        return [(file.name, file.stat().st_uid) for file in self.inside(self.other).iterdir()] == [("kept", 0)]
+
+
+@pytest.fixture
+def private(user):
+    command = ["unshare", "--mount", "--propagation", "private", "sh", "-c", "echo; read _"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline()
+        namespace = Namespace(user, holder)
+        try:
+            namespace.sudo("local", "up", "--nodes", 1)
+            yield namespace
+        finally:
+            namespace.sudo("local", "down", status=None)
+
+
+def create(directory, *names):
+    for name in names:
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text("mine")
+    for path in [directory, *directory.rglob("*")]:
+        os.chown(path, UID, -1)
+
+
+def own_files(directory):
+    return {str(path.relative_to(directory)) for path in directory.rglob("*")
+            if path.is_file() and path.stat().st_size == 4 and path.read_bytes() == b"mine"}
+
+
+@needs_root
+def test_a_leftover_image_does_not_make_a_shared_file_system_the_nodes_own(private):
+    private.sudo("local", "node", 1, "stop")
+    private.sudo("chaos", "slow-disk", 1, "--prepare")
+    # As after a reboot.
+    private.run("umount", private.data)
+    private.mount(private.data, "--bind", private.other)
+    for fault in ("fill-disk", "slow-disk"):
+        assert "mounted elsewhere too" in private.sudo("chaos", fault, 1, "--for", 0.1, status=1)
+    assert "not Warren's own image" in private.sudo("chaos", "cut-power", 1, status=1)
+    private.sudo("local", "down")
+    assert private.is_other_untouched() and private.inside(private.data / "store").exists()
+
+
+@needs_root
+@pytest.mark.parametrize(("place", "command"), [
+    ("backup", "local down --delete"), ("my files/backup", "local up --fresh"), ("data/backup", "chaos cut-power 1")])
+def test_nothing_is_deleted_through_a_mount(private, place, command):
+    private.mount(private.cluster / "node-1" / place, "--bind", private.other)
+    nodes = private.user.processes()
+    output = private.sudo(*command.split(), status=None)
+    assert private.is_other_untouched() and private.user.processes() == nodes
+    assert f"node-1/{place} is a mount point" in output and output.count("\n") == 1
+
+
+def test_nothing_is_deleted_in_a_directory_that_has_no_cluster(user):
+    files = {"zones/eu", "secret/key", "node-1/notes", "load.pid", "fault-1", "sync-delay", "relay/rule-1"}
+    create(user.home / "project", *files)
+    environment = {"WARREN_CLUSTER_DIR": "project"}
+    output = user.warren("local", "up", "--fresh", "--nodes", 1, status=None, env=environment)
+    for command in ("chaos heal", "local down", "local down --delete"):
+        user.warren(*command.split(), env=environment)
+    assert own_files(user.home / "project") == files
+    assert "node-1 does not belong to a local cluster" in output
+
+
+@needs_root
+def test_a_first_fresh_start_unmounts_the_users_disk_and_keeps_its_files(private):
+    private.sudo("local", "down", "--delete")
+    private.mount(private.data, "--bind", private.other)
+    private.sudo("local", "up", "--fresh", "--nodes", 1)
+    assert private.is_other_untouched()
+
+
+def test_a_cluster_leaves_the_files_that_it_has_found(user):
+    files = {"zones/eu", "filtered-orders.csv"}
+    create(user.home / "project", *files)
+    secret = user.home / "project/secret"
+    secret.write_text("A secret that the user has chosen for other purposes too")
+    for command in ("local up --nodes 1", "local up --nodes 1 --fresh", "local down --delete"):
+        words, environment = command.split(), {"WARREN_CLUSTER_DIR": "project"}
+        # Only root looks for what a partition has left.
+        (user.sudo if os.geteuid() == 0 else user.warren)(*words, env=environment)
+    assert own_files(user.home / "project") == files and secret.exists()
+
+
+def test_a_reused_process_id_is_not_the_node(user):
+    user.warren("local", "up", "--nodes", 1)
+    user.warren("local", "down")
+    command = ["sh", "-c", "read _", user.cluster / "node-1/warren.conf"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, user=UID) as editor:
+        (user.cluster / "node-1/pid").write_text(f"{editor.pid}\n")
+        user.warren("local", "down")
+        assert editor.poll() is None
