@@ -120,6 +120,24 @@ package actor ManagementClient {
         return String(decoding: try await run(exchange, .none), as: UTF8.self)
     }
 
+    /// Returns the first of the nodes to show Warren's console. No login is sent, because any program may listen there.
+    package static func firstWarren(among nodes: [NodeAddress], within limit: Duration) async -> NodeAddress? {
+        await withTaskGroup(of: NodeAddress?.self) { group in
+            defer { group.cancelAll() }
+            for node in nodes {
+                group.addTask {
+                    let client = ManagementClient(node, "", "", .system, silenceLimit: limit)
+                    let exchange = HTTPExchange(method: .GET, path: "/", headers: [:], body: ByteBuffer())
+                    let page = (try? await client.run(exchange, .none)) ?? []
+                    // Every release has this title.
+                    return String(decoding: page, as: UTF8.self).contains("<title>Warren</title>") ? node : nil
+                }
+            }
+            for await case let node? in group { return node }
+            return nil
+        }
+    }
+
     /// Reads a list in pages, so that the node can do other work in between.
     package func list(_ path: [String]) async throws(ManagementFailure) -> [JSON] {
         for _ in 0..<3 {

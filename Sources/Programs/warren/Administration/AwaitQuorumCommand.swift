@@ -2,7 +2,7 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
-struct AwaitQuorumCommand: NodeCommand {
+struct AwaitQuorumCommand: ReadingCommand {
     static let configuration = CommandConfiguration(
         commandName: "await-online-quorum-plus-one",
         abstract: "Waits until the node can stop without any queue or the cluster's metadata losing its quorum.",

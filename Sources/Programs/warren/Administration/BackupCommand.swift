@@ -1,7 +1,7 @@
 import ArgumentParser
 import ManagementClient
 
-struct BackupCommand: NodeCommand {
+struct BackupCommand: ReadingCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",
         abstract: "Writes the definitions and the messages of all durable queues to a file. Clients keep running.",

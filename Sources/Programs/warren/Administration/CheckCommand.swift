@@ -27,6 +27,7 @@ struct CheckCommand: NodeCommand {
     @Argument(help: "The check to run.")
     var check: Check
 
+    var purpose: CommandPurpose { .healthCheck }
     var concernsOneNode: Bool { true }
     /// The timeout is short, because health checks are repeated.
     var silenceLimit: Duration { .seconds(10) }

@@ -8,7 +8,7 @@ struct ClusterCommand: AsyncParsableCommand {
         commandName: "cluster", abstract: "Shows and changes the cluster's membership.",
         subcommands: [Status.self, Join.self, ForgetCommand.self, Transfer.self])
 
-    struct Status: NodeCommand {
+    struct Status: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "status", abstract: "Lists the nodes. The exit status is 0 only if every node is up.")
 
@@ -25,7 +25,7 @@ struct ClusterCommand: AsyncParsableCommand {
         }
     }
 
-    struct Join: NodeCommand {
+    struct Join: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "join", abstract: "Waits until a new node has joined the cluster and is up.",
             discussion: """

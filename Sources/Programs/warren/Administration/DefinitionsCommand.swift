@@ -8,7 +8,7 @@ struct DefinitionsCommand: AsyncParsableCommand {
         abstract: "Exports and imports users, virtual hosts and their contents in RabbitMQ's definitions format.",
         subcommands: [Export.self, Import.self])
 
-    struct Export: NodeCommand {
+    struct Export: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "export",
             abstract: "Exports the definitions. They contain password hashes, so only its owner can read a new file.")

@@ -6,7 +6,7 @@ import ManagementFormat
 import Primitives
 import Settings
 
-struct DiagnoseCommand: NodeCommand {
+struct DiagnoseCommand: ReadingCommand {
     static let configuration = CommandConfiguration(
         commandName: "diagnose",
         abstract: "Saves every node's status, events and configuration in one file, without secrets.",

@@ -62,7 +62,7 @@ protocol LinkResource: Sendable {
     static func table(_ items: [JSON]) -> String
 }
 
-struct LinkListCommand<Resource: LinkResource>: NodeCommand {
+struct LinkListCommand<Resource: LinkResource>: ReadingCommand {
     static var configuration: CommandConfiguration { Resource.configuration }
 
     @OptionGroup var connection: NodeOptions

@@ -3,7 +3,7 @@ import ManagementClient
 import ManagementFormat
 
 /// A command that prints the objects at an API path, as a table or as JSON.
-protocol ListingCommand: NodeCommand {
+protocol ListingCommand: ReadingCommand {
     var format: FormatOption { get }
     var path: [String] { get }
     /// The JSON keys that become the table's columns.

@@ -15,7 +15,7 @@ struct MQTTCommands: AsyncParsableCommand {
             ClearRetained.self, DeleteStore.self,
         ])
 
-    struct Status: NodeCommand {
+    struct Status: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "status",
             abstract: "Shows the store of each virtual host. Exits with 1 if a store has no leader.")
@@ -37,7 +37,7 @@ struct MQTTCommands: AsyncParsableCommand {
         }
     }
 
-    struct Clients: NodeCommand {
+    struct Clients: ReadingCommand {
         static let configuration = CommandConfiguration(commandName: "clients", abstract: "Lists connected clients.")
 
         @OptionGroup var connection: NodeOptions
@@ -59,7 +59,7 @@ struct MQTTCommands: AsyncParsableCommand {
         }
     }
 
-    struct Sessions: NodeCommand {
+    struct Sessions: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "sessions", abstract: "Lists stored sessions with their backlogs.")
 
@@ -122,7 +122,7 @@ struct MQTTCommands: AsyncParsableCommand {
         }
     }
 
-    struct Session: NodeCommand {
+    struct Session: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "session", abstract: "Shows a session and its subscriptions. Exits with 1 if there is none.")
 
@@ -152,7 +152,7 @@ struct MQTTCommands: AsyncParsableCommand {
         }
     }
 
-    struct Retained: NodeCommand {
+    struct Retained: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "retained", abstract: "Lists retained messages, oldest first.")
 

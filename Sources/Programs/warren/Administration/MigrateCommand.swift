@@ -70,6 +70,8 @@ struct MigrateCommand: NodeCommand {
     @OptionGroup(title: "Warren") var connection: NodeOptions
     @OptionGroup var format: FormatOption
 
+    var purpose: CommandPurpose { check ? .reading : .change }
+
     func validate() throws {
         guard [check, definitionsOnly, follow, finish].count(where: { $0 }) <= 1 else {
             throw ValidationError("Give only one of --check, --definitions-only, --follow and --finish.")

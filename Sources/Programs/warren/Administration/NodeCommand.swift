@@ -1,6 +1,5 @@
 import ArgumentParser
 import Foundation
-import LocalCluster
 import ManagementClient
 import Primitives
 
@@ -138,38 +137,6 @@ struct NodeOptions: ParsableArguments {
     }
 }
 
-/// The nodes that a command addresses unless it is given others.
-enum DefaultNodes {
-    private static let requestedOffset = ProcessInfo.processInfo.environment["WARREN_PORT_OFFSET"].flatMap { Int($0) }
-        .flatMap { Ports.offsets.contains($0) ? $0 : nil }
-    private static let localOffset = hasStoredLogin ? nil : Cluster.running?.ports.offset
-
-    /// Such a login is meant for an installed broker, and any user of this machine can listen on a local node's port.
-    private static var hasStoredLogin: Bool {
-        ["WARREN_TOKEN", "WARREN_PASSWORD_FILE"].contains { ProcessInfo.processInfo.environment[$0]?.isEmpty == false }
-    }
-
-    /// The number that is added to all default ports: `WARREN_PORT_OFFSET`, or else that of the running local cluster.
-    static var portOffset: Int { requestedOffset ?? localOffset ?? 0 }
-
-    /// Says which broker a command addresses, if the user could expect another.
-    static var remark: String? {
-        guard let localOffset, localOffset != 0 || requestedOffset != nil else { return nil }
-        guard let requestedOffset else {
-            guard Ports(offset: 0).isServing else { return nil }
-            return "using the local cluster at \(addresses[0]); to address the broker on port 15672, give --node"
-        }
-        guard requestedOffset != localOffset, isatty(STDERR_FILENO) == 1 else { return nil }
-        return
-            "WARREN_PORT_OFFSET is \(requestedOffset), so this is not the local cluster, whose offset is \(localOffset)"
-    }
-
-    /// The management addresses of a local cluster of the default size, three nodes.
-    static var addresses: [NodeAddress] {
-        (0..<3).compactMap { NodeAddress("http://127.0.0.1:\(15_672 + $0 + portOffset)") }
-    }
-}
-
 struct NodeList: ExpressibleByArgument {
     var addresses: [NodeAddress]
 
@@ -192,6 +159,7 @@ extension ParsableArguments {
 /// A command that uses the management API. Exit codes: 0 success, 1 failure, 64 usage, 69 node unreachable (sysexits).
 protocol NodeCommand: AsyncParsableCommand {
     var connection: NodeOptions { get }
+    var purpose: CommandPurpose { get }
     /// Whether the command is about the node that is asked, so that no better connected node may answer instead.
     var concernsOneNode: Bool { get }
     /// Whether the command's own output says when it comes from a node outside the majority.
@@ -205,31 +173,50 @@ protocol NodeCommand: AsyncParsableCommand {
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool
 }
 
+/// A command that changes nothing on the broker, whatever its arguments.
+protocol ReadingCommand: NodeCommand {}
+
+extension ReadingCommand {
+    var purpose: CommandPurpose { .reading }
+}
+
 extension NodeCommand {
+    /// The default is the purpose that is refused in doubt, so that a new command cannot change the wrong broker.
+    var purpose: CommandPurpose { .change }
     var concernsOneNode: Bool { false }
     var explainsItsView: Bool { false }
     var silenceLimit: Duration { ManagementClient.silenceLimit }
     var saysThatItWaits: Bool { isatty(STDERR_FILENO) == 1 }
 
-    private func makeClient() throws -> ManagementClient {
+    private func defaultNodes(onlyFirst: Bool) async throws -> [NodeAddress] {
+        do {
+            let choice = try await DefaultNodes.choice(for: purpose)
+            if let remark = choice.remark { complain(remark) }
+            return onlyFirst ? Array(choice.addresses.prefix(1)) : choice.addresses
+        } catch {
+            complain(error.description)
+            throw ExitCode(EX_USAGE)
+        }
+    }
+
+    private func makeClient() async throws -> ManagementClient {
         let named = try connection.namedNodes(concernsOneNode: concernsOneNode)
         let stored = try connection.passwordFromEnvironment()
-        if named == nil, let remark = DefaultNodes.remark { complain(remark) }
         // Outside a local cluster, the further default ports may belong to another broker.
-        let local = concernsOneNode || stored != nil ? Array(DefaultNodes.addresses.prefix(1)) : DefaultNodes.addresses
+        let nodes = if let named { named } else { try await defaultNodes(onlyFirst: concernsOneNode || stored != nil) }
         let reportSilence: @Sendable ([NodeAddress]) -> Void = { nodes in
             let names = nodes.map(\.description).joined(separator: " and ")
             StandardError.write("warren: still waiting for a response from \(names)")
         }
         return ManagementClient(
-            nodes: named ?? local, user: connection.user ?? connection.environment.user ?? "guest",
+            nodes: nodes, user: connection.user ?? connection.environment.user ?? "guest",
             password: connection.effectivePassword ?? stored ?? "guest", token: connection.effectiveToken,
             trust: connection.trust, silenceLimit: connection.requestTimeout.map { .seconds($0) } ?? silenceLimit,
             onSilence: saysThatItWaits ? reportSilence : nil)
     }
 
     func run() async throws {
-        let client = try makeClient()
+        let client = try await makeClient()
         if connection.environment.withholdsLogin, connection.effectivePassword == nil, connection.effectiveToken == nil
         {
             complain("the login in the environment is not used, because --node is not among WARREN_NODE")

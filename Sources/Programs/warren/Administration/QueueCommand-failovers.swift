@@ -3,7 +3,7 @@ import ManagementClient
 import ManagementFormat
 
 extension QueueCommand {
-    struct Failovers: NodeCommand {
+    struct Failovers: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "failovers",
             abstract: "Shows the timeline of each recent change of a queue's leader.",

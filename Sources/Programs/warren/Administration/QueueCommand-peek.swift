@@ -3,7 +3,7 @@ import ManagementClient
 import ManagementFormat
 
 extension QueueCommand {
-    struct Peek: NodeCommand {
+    struct Peek: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "peek",
             abstract: "Shows a queue's first messages without removing them. Exits with 1 if the queue does not exist.",

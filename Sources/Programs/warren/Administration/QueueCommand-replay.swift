@@ -42,6 +42,8 @@ extension QueueCommand {
 
         @OptionGroup var format: FormatOption
 
+        var purpose: CommandPurpose { dryRun ? .reading : .change }
+
         func validate() throws {
             guard (since == nil) != (fromOffset == nil) else {
                 throw ValidationError("Give either --since or --from-offset.")

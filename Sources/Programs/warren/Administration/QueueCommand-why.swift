@@ -4,7 +4,7 @@ import ManagementClient
 import ManagementFormat
 
 extension QueueCommand {
-    struct Why: NodeCommand {
+    struct Why: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "why",
             abstract: "Explains why messages accumulate in a queue or disappear from it.",

@@ -23,7 +23,7 @@ struct QueueCommand: AsyncParsableCommand {
         var description: String { "queue '\(name)' in virtual host '\(vhost)'" }
     }
 
-    struct List: NodeCommand {
+    struct List: ReadingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists queues.")
 
         @OptionGroup var connection: NodeOptions
@@ -40,7 +40,7 @@ struct QueueCommand: AsyncParsableCommand {
         }
     }
 
-    struct Show: NodeCommand {
+    struct Show: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "show",
             abstract: "Shows a queue's details. Exits with 1 if the queue or the field does not exist.")

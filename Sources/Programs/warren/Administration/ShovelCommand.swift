@@ -20,7 +20,7 @@ struct ShovelCommand: AsyncParsableCommand {
         static func table(_ items: [JSON]) -> String { LinkListing.shovels(items) }
     }
 
-    struct Show: NodeCommand {
+    struct Show: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "show", abstract: "Shows a shovel's status, and its definition without credentials.")
 

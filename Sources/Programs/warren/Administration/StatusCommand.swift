@@ -2,7 +2,7 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
-struct StatusCommand: NodeCommand {
+struct StatusCommand: ReadingCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
         abstract: "Shows the cluster's nodes, queues and health.",

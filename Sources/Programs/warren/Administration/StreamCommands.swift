@@ -44,7 +44,7 @@ struct StreamCommands: AsyncParsableCommand {
         }
     }
 
-    struct List: NodeCommand {
+    struct List: ReadingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists streams.")
 
         @OptionGroup var connection: NodeOptions
@@ -63,7 +63,7 @@ struct StreamCommands: AsyncParsableCommand {
         }
     }
 
-    struct Read: NodeCommand {
+    struct Read: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "read", abstract: "Prints a stream's messages. Exits with 1 if the stream does not exist.",
             discussion: """
@@ -153,6 +153,8 @@ struct StreamCommands: AsyncParsableCommand {
         var deletes = false
 
         @OptionGroup var format: FormatOption
+
+        var purpose: CommandPurpose { consumer == nil ? .reading : .change }
 
         func validate() throws {
             guard (newOffset == nil ? 0 : 1) + (deletes ? 1 : 0) == (consumer == nil ? 0 : 1) else {

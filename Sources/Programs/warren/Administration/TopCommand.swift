@@ -5,7 +5,7 @@ import UnixSignals
 
 extension TopView.Order: ExpressibleByArgument {}
 
-struct TopCommand: NodeCommand {
+struct TopCommand: ReadingCommand {
     static let configuration = CommandConfiguration(
         commandName: "top",
         abstract: "Shows a live view of nodes, queues and message rates.",

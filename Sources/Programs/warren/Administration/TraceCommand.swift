@@ -27,6 +27,8 @@ struct TraceCommand: NodeCommand {
 
     private static let members = ["trace", "time", "step", "node", "queue", "index", "member", "connection"]
 
+    var purpose: CommandPurpose { every == nil ? .reading : .change }
+
     func validate() throws {
         guard every ?? 0 >= 0 else { throw ValidationError("--every must be 0 or greater.") }
     }

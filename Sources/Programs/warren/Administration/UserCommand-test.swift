@@ -4,7 +4,7 @@ import ManagementClient
 import ManagementFormat
 
 extension UserCommand {
-    struct Test: NodeCommand {
+    struct Test: ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "test",
             abstract: "Tries a login and shows what each backend answers. Exits with 1 if the login is refused.",

@@ -25,9 +25,14 @@ struct LocalNode {
         url = "\(configuration.plainManagement == nil ? "https" : "http")://\(address)"
     }
 
+    private static let installedFile = "/etc/warren/warren.conf"
+
+    /// Whether this machine has an installed broker's configuration. The package closes its directory to other users.
+    static var isInstalled: Bool { access(installedFile, F_OK) == 0 || errno == EACCES }
+
     /// The node that the container image starts.
     static func ofImage() throws -> LocalNode {
-        let file = "/etc/warren/warren.conf"
+        let file = installedFile
         return LocalNode(
             try ConfigurationSources.parse(FileManager.default.fileExists(atPath: file) ? ["--config", file] : []))
     }

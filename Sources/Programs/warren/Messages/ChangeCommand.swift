@@ -20,6 +20,7 @@ extension ChangeCommand {
     var queue: QueueCommand.Name { options.queue }
     var selection: SelectionOptions { options.selection }
     var connection: NodeOptions { options.connection }
+    var purpose: CommandPurpose { options.dryRun.isOn ? .reading : .change }
 
     static var changeHelp: String {
         """

@@ -3,7 +3,7 @@ import ManagementClient
 import ManagementFormat
 
 extension QueueCommand {
-    struct Browse: MessageCommand {
+    struct Browse: MessageCommand, ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "browse", abstract: "Lists or searches a queue's messages without affecting them.",
             discussion: "Without --count or --all, the command shows the oldest \(defaultCount) messages that match.")

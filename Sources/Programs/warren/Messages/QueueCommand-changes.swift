@@ -104,6 +104,8 @@ extension QueueCommand {
         @OptionGroup var output: MessageOutputOptions
         @OptionGroup var connection: NodeOptions
 
+        var purpose: CommandPurpose { dryRun.isOn ? .reading : .change }
+
         func run(on messages: QueueMessages) async throws -> Bool {
             let answer = try await messages.cancel(key: key, isDryRun: dryRun.isOn)
             let isFound = answer["messages"]?.integer == 1

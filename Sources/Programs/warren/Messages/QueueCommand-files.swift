@@ -4,7 +4,7 @@ import ManagementClient
 import ManagementFormat
 
 extension QueueCommand {
-    struct Export: MessageCommand {
+    struct Export: MessageCommand, ReadingCommand {
         static let configuration = CommandConfiguration(
             commandName: "export", abstract: "Copies messages to a JSON Lines file.",
             discussion: """
@@ -104,6 +104,8 @@ extension QueueCommand {
 
         @Option(help: ArgumentHelp("The ID of the interrupted import to resume.", valueName: "id"))
         var resume: UInt64?
+
+        var purpose: CommandPurpose { dryRun.isOn ? .reading : .change }
 
         func run(on messages: QueueMessages) async throws -> Bool {
             let id = resume ?? .random(in: 1..<1 << 53)

@@ -1,0 +1,78 @@
+import Foundation
+import LocalCluster
+import ManagementClient
+
+/// What a command does, which decides how sure it must be of the broker that it addresses.
+enum CommandPurpose {
+    case reading, healthCheck, change
+}
+
+/// Warren answers on a default port and a local cluster runs on others, so a command could mean either.
+struct AmbiguousBroker: Error, CustomStringConvertible {
+    let other: NodeAddress
+    let localURL: String
+
+    var description: String {
+        "two brokers are running, so nothing was changed; choose with --node \(other) for the one on the default "
+            + "ports, or --node \(localURL) for the local cluster"
+    }
+}
+
+/// The nodes that a command addresses unless it is given others.
+struct DefaultNodes {
+    private let offset: Int
+    /// Says which broker this is, if the user could expect another.
+    private(set) var remark: String?
+
+    /// The management addresses of a local cluster of the default size, three nodes.
+    var addresses: [NodeAddress] { (0..<3).compactMap { NodeAddress("http://127.0.0.1:\(15_672 + $0 + offset)") } }
+
+    private static let requestedOffset = Invocation.variable("WARREN_PORT_OFFSET").flatMap { Int($0) }
+        .flatMap { Ports.offsets.contains($0) ? $0 : nil }
+    private static let localCluster = hasStoredLogin ? nil : Cluster.running
+
+    /// Such a login is meant for an installed broker, and any user of this machine can listen on a local node's port.
+    private static var hasStoredLogin: Bool {
+        ["WARREN_TOKEN", "WARREN_PASSWORD_FILE"].contains { Invocation.variable($0) != nil }
+    }
+
+    /// The number that measurements add to all default ports.
+    static var portOffset: Int { requestedOffset ?? localCluster?.ports.offset ?? 0 }
+
+    static func choice(for purpose: CommandPurpose) async throws(AmbiguousBroker) -> DefaultNodes {
+        var choice = DefaultNodes(offset: portOffset)
+        guard let cluster = localCluster else { return choice }
+        let localOffset = cluster.ports.offset
+        if let requestedOffset {
+            if requestedOffset != localOffset, isatty(STDERR_FILENO) == 1 {
+                choice.remark =
+                    "WARREN_PORT_OFFSET is \(requestedOffset), so this is not the local cluster, whose offset is "
+                    + "\(localOffset)"
+            }
+            return choice
+        }
+        // A user who names the cluster's directory has chosen that cluster.
+        if localOffset != 0, Invocation.variable("WARREN_CLUSTER_DIR") == nil {
+            // An installed broker that is dead does not answer, and its check must fail.
+            if purpose == .healthCheck, LocalNode.isInstalled { return DefaultNodes(offset: 0) }
+            if purpose == .change, let other = await warrenOnDefaultPorts(besides: cluster) {
+                let node = cluster.members.first(where: \.isRunning) ?? cluster.node(1)
+                throw AmbiguousBroker(other: other, localURL: node.httpURL)
+            }
+        }
+        let notice = "using the local cluster at \(choice.addresses[0])"
+        if localOffset != 0, Ports(offset: 0).isServing {
+            choice.remark = notice + "; to address the broker on port 15672, give --node"
+        } else if purpose == .healthCheck {
+            choice.remark = notice
+        }
+        return choice
+    }
+
+    private static func warrenOnDefaultPorts(besides cluster: Cluster) async -> NodeAddress? {
+        // With a small offset, some default ports are the cluster's own.
+        let own = cluster.members.compactMap { NodeAddress($0.httpURL) }
+        let others = DefaultNodes(offset: 0).addresses.filter { !own.contains($0) }
+        return await ManagementClient.firstWarren(among: others, within: .seconds(2))
+    }
+}
