@@ -4,23 +4,11 @@ import uuid
 
 import pytest
 
-from local_cluster import CLUSTER, connect, ensure_up, is_healthy, run, wait_for
+from local_cluster import connect, ensure_up, is_healthy, run, wait_for
 from traffic import declare
 
 # A job in the background is started with this signal ignored, and so would be the scripts that the tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport():
-    """A failure comes with what the nodes said last: their logs are gone with the next cluster."""
-    report = yield
-    if report.failed:
-        for log in sorted(CLUSTER.glob("node-*/log")):
-            lines = log.read_text(errors="replace").splitlines()[-30:]
-            report.sections.append((f"{log.parent.name} in its log", "\n".join(line[:300] for line in lines)))
-    return report
-
 
 # The fixture that has left a cluster which no other test may use.
 discarded_by = None
