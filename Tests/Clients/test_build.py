@@ -1,75 +1,16 @@
-"""The scripts that build Warren and schedule its tests, and the way from `warren simulate` to the simulator."""
+"""The scripts that build Warren and its tests, and the way from `warren simulate` to the simulator."""
 import os
 import pathlib
 import re
 import shutil
 import signal
 import subprocess
-import sys
 
 import pytest
 from builds import FASTER, build_at
+from checkout import Checkout
 from local_cluster import amqp_port
 from single import BINARY, ROOT
-
-# Records how it was called, plans the kind of build that the manifest would, and fails on request. Like Swift 6.4, it
-# writes the plan only with the native build system, and warns about that system.
-SWIFT = """#!/bin/sh
-[ "$1" != --version ] || { echo "Swift version $(cat "$0.version") (swift-RELEASE)"; exit; }
-kind=${WARREN_DEMO_BUILD:+demo} kind=${kind:-${WARREN_QUICK_BUILD:+quick}} kind=${kind:-full} place=.build/release
-case "$*" in *"-c debug"*) kind=debug place=.build/debug ;; esac
-echo "$* only=${WARREN_TEST_TARGET:-} $kind" >>calls
-mkdir -p "$place"
-case "$*" in
-*"--build-system native"*) echo "warning: '--build-system native' has been deprecated"
-    echo "${WARREN_QUICK_BUILD:+-DQUICK_BUILD} ${WARREN_DEMO_BUILD:+-DDEMO_BUILD}" >"$place.yaml" ;;
-esac
-echo "[1/2] Compiling Raft RaftCore.swift"
-if [ -e broken ]; then
-    echo "Sources/Machines/Raft/RaftCore.swift:7:1: error: cannot find 'quorum' in scope"
-    echo "7 | return quorum"
-    echo "[2/2] Compiling Other Other.swift"
-    exit 1
-fi
-[ ! -e edited-meanwhile ] || { sleep 0.05; mv edited-meanwhile Sources/; touch Sources/edited-meanwhile; sleep 0.05; }
-for product in warren warren-simulator; do
-    case "$* " in
-    *"--product $product "*) printf '#!/bin/sh\\necho %s "$@"\\n' $product >$place/$product
-        chmod +x $place/$product ;;
-    esac
-done
-"""
-
-
-class Checkout:
-    """A copy of the scripts, in which `swift` is the stand-in above."""
-
-    def __init__(self, root):
-        self.root = root
-        for folder in ["Cluster", "Chaos", ".ci", "Tests"]:
-            shutil.copytree(ROOT / folder, root / folder, ignore=shutil.ignore_patterns(
-                "Corpus", "stored", "Golden", "*.swift", "__pycache__"))
-        for folder in ["Sources", "bin"]:
-            (root / folder).mkdir()
-        (root / "Package.swift").touch()
-        self.add_tools({"swift": SWIFT, "swift.version": "6.4"})
-
-    def run(self, script, *arguments):
-        clean = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
-        return subprocess.run(
-            [self.root / script, *arguments], env=clean | {"PATH": f"{self.root}/bin:{clean['PATH']}"},
-            cwd=self.root, capture_output=True, text=True, timeout=60)
-
-    def builds(self):
-        return (self.root / "calls").read_text().splitlines()
-
-    def kinds(self):
-        return [call.split()[-1] for call in self.builds()]
-
-    def add_tools(self, tools):
-        for name, text in tools.items():
-            (self.root / "bin" / name).write_text(text)
-            (self.root / "bin" / name).chmod(0o755)
 
 
 @pytest.fixture
@@ -187,6 +128,7 @@ def test_the_core_builds_nothing_for_the_cluster_of_another_executable(checkout)
 
 @pytest.mark.parametrize("arguments, reason", [
     ("--debug cost", "'cost' does not go with --debug"), ("core --long", "'core' takes no other arguments"),
+    ("rest --long", "'rest' takes no other arguments"), ("--minutes soon", "--minutes takes a whole number"),
     ("Tests/Chaos/test_nothing.py", "neither a part nor a file"), ("Tests/run", "is not a file of tests")])
 def test_wrong_arguments_are_refused_before_a_build(checkout, arguments, reason):
     done = checkout.run("Tests/run", *arguments.split())
@@ -260,50 +202,6 @@ def test_bench_names_the_kind_of_build(connect):
     assert done.stdout.splitlines()[0].endswith(f"({build} build)")
     assert re.findall(r"'Cluster/build (--\w+)' makes a faster one", " ".join(done.stdout.split())) == (
         [FASTER[build]] if build in FASTER else [])
-
-
-def planned_runs(lanes, *options):
-    suites = ["clients", "conformance", "applications", "chaos"]
-    plan = subprocess.check_output(
-        [sys.executable, "Tests/Tools/Lanes/lanes.py", "plan", str(lanes), *suites, *options], cwd=ROOT, text=True)
-    return [line.split() for line in plan.splitlines()]
-
-
-def files_in(*folders):
-    return [str(path.relative_to(ROOT)) for folder in folders for path in (ROOT / "Tests" / folder).rglob("test_*.py")]
-
-
-def test_the_core_and_the_rest_hold_every_test_file_once():
-    core = subprocess.check_output(
-        ["bash", "-c", 'source Tests/Tools/core.sh; echo "${CORE_CONFORMANCE[@]}" "${CORE_FAULTS[@]}"'], cwd=ROOT,
-        text=True).split()
-    rest = [path for run in planned_runs(4, "--except", *core) for path in run[3:]]
-    assert core and sorted(core + rest) == sorted(files_in("Clients", "Conformance", "Applications", "Chaos"))
-
-
-@pytest.mark.parametrize("lanes", [1, 4, 9])
-def test_lanes_hold_every_test_file_once(lanes):
-    runs, files = planned_runs(lanes), files_in("Clients", "Applications", "Chaos")
-    assert sorted(path for run in runs for path in run[3:]) == sorted([*files, "Tests/Conformance"])
-    assert {run[0] for run in runs} == {str(lane + 1) for lane in range(lanes)}
-    # Two lanes on the host's network would use the same ports.
-    assert {run[0] for run in runs if run[2] == "host"} == {"1"}
-
-
-def test_only_unlisted_skips_are_reported(tmp_path):
-    folder = tmp_path / "Tests/Chaos"
-    folder.mkdir(parents=True)
-    for name in ["test_upgrade.py", "test_other.py"]:
-        (folder / name).write_text("import pytest\ndef test_runs(): pass\ndef test_skips(): pytest.skip('no tool')\n")
-    subprocess.run(
-        [sys.executable, "-m", "pytest", "--rootdir", ".", "--junitxml", "report.xml", "-o", "junit_family=xunit1"],
-        cwd=tmp_path, capture_output=True, check=True)
-    (tmp_path / "unit").write_text(
-        '✔ Test skipped() passed after 0.1 seconds.\n➜ Test plain() skipped.\n➜ Suite Slow skipped: "too slow"\n')
-    found = subprocess.check_output(
-        [sys.executable, ROOT / "Tests/Tools/Lanes/skips.py", "report.xml", "unit"], cwd=tmp_path, text=True)
-    assert found.splitlines() == [
-        "Tests/Chaos/test_other.py::test_skips: no tool", "plain(): no reason given", 'Slow: "too slow"']
 
 
 APT = """#!/bin/sh

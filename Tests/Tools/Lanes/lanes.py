@@ -1,103 +1,56 @@
-"""Distributes the tests that use real processes over parallel lanes, and reports how long they took.
+"""Runs jobs side by side, in the order given.
 
-usage: lanes.py plan LANES SUITE... [--except FILE...]
-                                      prints one pytest run a line: LANE SUITE NETWORK PATH...
-       lanes.py slowest REPORT...     prints the slowest tests of these JUnit reports
-       lanes.py record REPORT...      updates the file `durations` from these reports
-
-Tests/run calls this from the top of the repository.
+A lane runs one cluster at a time. Its tests mostly wait, so a machine has more lanes than processors. Beside the lanes,
+one worker for each processor runs the jobs that only compute.
 """
-import collections
-import sys
-from collections.abc import Iterator
-from pathlib import Path
-from xml.etree import ElementTree
+import os
+import time
+from collections.abc import Callable
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from dataclasses import dataclass, field
 
-DURATIONS = Path(__file__).with_name("durations")
-HEADER = """\
-# Seconds that each file of tests took. Tests/run balances its lanes by them, and `Tests/run --record` updates them.
-# A missing or outdated line only makes the lanes less even.
-"""
-# The estimate for a file that has no record yet.
-UNKNOWN_SECONDS = 30
-# This suite runs its cases in parallel by itself and writes one table of results, so it is never split.
-CONFORMANCE = "Tests/Conformance"
+from .jobs import Job, Outcome
+
+PROGRESS_SECONDS = 10
 
 
-def recorded() -> dict[str, int]:
-    rows = (line.split() for line in DURATIONS.read_text().splitlines() if line.strip() and line[0] != "#")
-    return {path: int(seconds) for seconds, path in rows}
+@dataclass
+class Turn:
+    """Where and when a job has run."""
+    job: Job
+    worker: str
+    began: float
+    ended: float = 0
+    outcome: Outcome = field(default_factory=Outcome)
 
 
-def units(suite: str) -> list[str]:
-    """Returns the parts of a suite that may run in different lanes."""
-    folder = f"Tests/{suite.capitalize()}"
-    return [folder] if folder == CONFORMANCE else files(folder)
+def run(jobs: list[Job], lanes: int, finished: Callable[[Turn], None], *, deadline: float = float("inf"),
+        progress: Callable[[list[Job]], None] = lambda _: None) -> list[Job]:
+    """Returns the jobs that were left out, because they would have ended after the deadline."""
+    free = [f"worker {number + 1}" for number in range(len(os.sched_getaffinity(0)))]
+    free += [f"lane {number + 1}" for number in range(lanes)]
+    waiting, running = list(jobs), dict[Future[Outcome], Turn]()
+    pool = ThreadPoolExecutor(len(free))
 
+    def may_start(job: Job, worker: str) -> bool:
+        # The first job needs no time, so that even the longest has its turn.
+        has_time = job is jobs[0] or time.monotonic() + job.seconds <= deadline
+        has_ports = not job.ports or all(turn.job.ports != job.ports for turn in running.values())
+        return has_time and has_ports and (worker.startswith("lane") or not job.needs_lane)
 
-def files(folder: str) -> list[str]:
-    return sorted(str(path) for path in Path(folder).rglob("test_*.py"))
-
-
-def needs_host_network(unit: str) -> bool:
-    """Tests that download a Debian package would be skipped in a network namespace of their own."""
-    return unit == CONFORMANCE or "from debian_packages import" in Path(unit).read_text()
-
-
-def plan(count: int, suites: list[str], excepted: list[str]) -> Iterator[str]:
-    """Gives the longest remaining unit to the shortest lane. Only the first lane uses the host's ports."""
-    durations = collections.defaultdict(lambda: UNKNOWN_SECONDS, recorded())
-    suite_of = {unit: suite for suite in suites for unit in units(suite) if unit not in excepted}
-    lanes: list[list[str]] = [[] for _ in range(count)]
-    for unit in sorted(suite_of, key=lambda unit: (not needs_host_network(unit), -durations[unit])):
-        shortest = min(lanes, key=lambda lane: sum(durations[each] for each in lane))
-        (lanes[0] if needs_host_network(unit) else shortest).append(unit)
-    for number, lane in enumerate(lanes, 1):
-        for suite in suites:
-            if paths := sorted(unit for unit in lane if suite_of[unit] == suite):
-                network = "host" if any(map(needs_host_network, paths)) else "own"
-                if paths == [CONFORMANCE] and excepted:
-                    paths = [file for file in files(CONFORMANCE) if file not in excepted]
-                yield f"{number} {suite} {network} {' '.join(paths)}"
-
-
-def cases(report: str) -> Iterator[tuple[str, str, float]]:
-    """Yields the file, name and seconds of each test, including its fixtures."""
-    for case in ElementTree.parse(report).iter("testcase"):
-        yield case.get("file", ""), case.get("name", ""), float(case.get("time", 0))
-
-
-def slowest(reports: list[str]) -> Iterator[str]:
-    every = sorted((case for report in reports for case in cases(report)), key=lambda case: -case[2])
-    for path, name, seconds in every[:15]:
-        yield f"{seconds:6.0f} s  {path}::{name}"
-
-
-def record(reports: list[str]) -> None:
-    measured: dict[str, float] = collections.defaultdict(float)
-    for report in reports:
-        for path, _, seconds in cases(report):
-            if path.startswith(CONFORMANCE):
-                measured[CONFORMANCE] += float(ElementTree.parse(report).getroot()[0].get("time", 0))
-                break
-            measured[path] += seconds
-    durations = recorded() | {path: round(seconds) for path, seconds in measured.items()}
-    lines = (f"{seconds} {path}\n" for path, seconds in sorted(durations.items()) if Path(path).exists())
-    DURATIONS.write_text(HEADER + "".join(lines))
-
-
-def main(arguments: list[str]) -> None:
-    match arguments:
-        case ["plan", count, *words]:
-            end = words.index("--except") if "--except" in words else len(words)
-            print(*plan(int(count), words[:end], words[end + 1:]), sep="\n")
-        case ["slowest", *reports]:
-            print(*slowest(reports), sep="\n")
-        case ["record", *reports]:
-            record(reports)
-        case _:
-            sys.exit(__doc__)
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])
+    while True:
+        for worker in list(free):
+            if job := next((job for job in waiting if may_start(job, worker)), None):
+                waiting.remove(job)
+                free.remove(worker)
+                running[pool.submit(job.run)] = Turn(job, worker, time.monotonic())
+        if not running:
+            return waiting
+        done = wait(running, PROGRESS_SECONDS, FIRST_COMPLETED).done
+        for future in done:
+            turn = running.pop(future)
+            turn.ended, turn.outcome = time.monotonic(), future.result()
+            free.append(turn.worker)
+            finished(turn)
+        if not done:
+            progress([turn.job for turn in running.values()])

@@ -1,9 +1,5 @@
-"""Prints the skipped tests that Tests/Tools/allowed-skips.txt does not list, one a line.
-
-usage: skips.py REPORT...   each is a JUnit report of pytest (*.xml) or the log of Swift tests
-"""
+"""Finds the skipped tests that Tests/Tools/allowed-skips.txt does not list."""
 import re
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
@@ -22,13 +18,9 @@ def skips(report: Path) -> Iterator[tuple[str, str]]:
             yield f"{case.get('file')}::{case.get('name')}", skip.get("message", "")
 
 
-def main(reports: list[str]) -> None:
+def unlisted(report: Path) -> list[str]:
+    """The report is a JUnit report of pytest (*.xml), or the log of Swift tests."""
     allowed = set(ALLOWED.read_text().splitlines())
-    for report in reports:
-        for name, reason in skips(Path(report)):
-            if name not in allowed and name.partition("::")[0] not in allowed:
-                print(f"{name}: {' '.join(reason.split()) or 'no reason given'}")
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])
+    return [
+        f"{name}: {' '.join(reason.split()) or 'no reason given'}" for name, reason in skips(report)
+        if name not in allowed and name.partition("::")[0] not in allowed]

@@ -1,0 +1,80 @@
+"""Starts the commands of a run, and ends them with it."""
+import contextlib
+import os
+import signal
+import subprocess
+import threading
+from pathlib import Path
+
+from .options import ROOT
+
+# Linux divides the processors among sessions first, and each node has its own. To yield to the nodes, a command
+# therefore lowers the priority of its session as well as its own.
+WHEN_IDLE = ["sh", "-c", '{ echo 19 >/proc/self/autogroup; chrt --idle --pid 0 $$ || renice -n 19 -p $$; } '
+             '>/dev/null 2>&1; exec "$@"', "-"]
+SECONDS_TO_CLEAN_UP = 60
+
+_lock = threading.Lock()
+_running: set[subprocess.Popen[bytes]] = set()
+_is_stopping = False
+
+
+class Stopped(Exception):
+    """The run is ending, so no further command starts."""
+
+
+def shell(*words: str | Path) -> list[str]:
+    """The command that calls a function of Cluster/common.sh."""
+    return ["bash", "-c", 'source "$1"; "${@:2}"', "run", str(ROOT / "Cluster/common.sh"), *map(str, words)]
+
+
+def output_of(command: list[str]) -> str:
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+
+
+def succeeds(command: list[str]) -> bool:
+    """Runs a command in the foreground, where it can show progress and ask for a password."""
+    return subprocess.run(command).returncode == 0
+
+
+def execute(command: list[str], log: Path, env: dict[str, str], limit: float | None) -> int:
+    """Runs a command in a session of its own, and interrupts it after `limit` seconds. Returns its exit status."""
+    with _lock, log.open("wb") as output:
+        if _is_stopping:
+            raise Stopped
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=os.environ | env,
+            start_new_session=True)
+        _running.add(process)
+    try:
+        return process.wait(limit)
+    except subprocess.TimeoutExpired:
+        interrupt([process])
+        with log.open("a") as output:
+            print(f"error: interrupted, because it had not ended after {limit:.0f} s", file=output)
+        return 1
+    finally:
+        with _lock:
+            _running.remove(process)
+
+
+def interrupt(processes: list[subprocess.Popen[bytes]]) -> None:
+    """After Ctrl-C, pytest shows where it was and stops the nodes of its fixtures."""
+    def send(process: subprocess.Popen[bytes], number: int) -> None:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, number)
+
+    for process in processes:
+        send(process, signal.SIGINT)
+    for process in processes:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(SECONDS_TO_CLEAN_UP)
+        send(process, signal.SIGKILL)
+
+
+def stop_all() -> None:
+    global _is_stopping
+    with _lock:
+        _is_stopping = True
+        processes = list(_running)
+    interrupt(processes)

@@ -1,0 +1,13 @@
+"""`Tests/run core`: the tests of the main job.
+
+They must pass on a demo build and without root, and may use no Python packages but those below.
+"""
+UNIT_TESTS = ["LogStoreTests", "RaftTests", "QuorumQueueTests"]
+SEEDS = "13..15"
+BUG = "ack-before-fsync"
+CONFORMANCE = [f"Tests/Conformance/test_{name}.py" for name in [
+    "connection", "consume", "dead_letters", "exchanges", "publish", "queue_arguments", "queues", "transactions",
+    "transient_queues"]]
+FAULTS = [f"Tests/Chaos/test_{name}.py" for name in ["chaos", "recovery", "rejoin"]]
+FILES = CONFORMANCE + FAULTS
+PYTHON_PACKAGES = ["pika", "pytest", "pytest-xdist", "websocket-client"]

@@ -1,0 +1,149 @@
+"""The jobs that run pytest against real processes. Each has a new cluster, so no file depends on another."""
+import functools
+import os
+import re
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from xml.etree import ElementTree
+
+from . import core, durations
+from .jobs import LOGS, Failure, Job, Outcome
+from .options import ROOT, SUITES, Options
+
+# This suite runs its cases in parallel by itself and writes one table of results, so it is one job.
+CONFORMANCE = "Tests/Conformance"
+# Gives a command ports, a packet filter and mounts of its own.
+IN_NAMESPACES = ["unshare", "--net", "--mount", "bash", "-c", 'ip link set lo up && exec "$@"', "-"]
+
+
+@functools.cache
+def has_namespaces() -> bool:
+    return subprocess.run(["env", *IN_NAMESPACES, "true"], stderr=subprocess.DEVNULL).returncode == 0
+
+
+@dataclass
+class ProcessTests(Job):
+    paths: list[str] = field(default_factory=list)
+    extra: list[str] = field(default_factory=list)
+    """Options of pytest that do not suit a single test."""
+    is_named: bool = False
+    """The user has asked for these paths, so it is a failure if they select no test."""
+
+    @property
+    def report(self) -> Path:
+        return LOGS / f"{self.name}.xml"
+
+    def run(self) -> Outcome:
+        cluster, kept = ROOT / ".build" / f"cluster-{self.name}", LOGS / "failed" / self.name
+        self.env["WARREN_CLUSTER_DIR"] = str(cluster)
+        self.report.unlink(missing_ok=True)
+        # Without the =, pytest takes an existing path for one of tests, and does not find Tests/pytest.ini.
+        status = self.execute([
+            *([] if self.ports else IN_NAMESPACES), "Tests/Tools/Lanes/with-cluster", f"{self.log}-cluster",
+            *self.command, *self.paths, *self.extra, f"--junitxml={self.report}", f"--keep-logs={kept}"])
+        outcome = self.read_report()
+        # pytest exits with 5 if it has run no test, as when all tests of a file are marked `long`.
+        has_none = status == 5 and not self.is_named and (outcome.skipped or " deselected" in self.text())
+        if status != 0 and not has_none:
+            outcome.failures = outcome.failures or [Failure(f"{self.name} (status {status})", self.alone(self.paths))]
+            outcome.shown = self.text().splitlines()[-150:]
+            kept.mkdir(parents=True, exist_ok=True)
+            subprocess.run(
+                ["tar", "--sparse", "--one-file-system", "-I", "gzip -1", "-cf", kept / "cluster.tar.gz",
+                 "-C", cluster.parent, cluster.name], stderr=subprocess.DEVNULL)
+            for failure in outcome.failures:
+                failure.details.append(f"the nodes' logs and data: {kept.relative_to(ROOT)}")
+        subprocess.run(["rm", "-rf", "--one-file-system", cluster])
+        if self.report.exists():
+            outcome.refuse_skips(self.report)
+        return outcome
+
+    def cases(self) -> Iterator[tuple[str, ElementTree.Element]]:
+        """Yields the tests in the order in which they ended, with the names that pytest accepts."""
+        for case in ElementTree.parse(self.report).iter("testcase") if self.report.exists() else []:
+            file, scope = case.get("file", ""), case.get("classname", "")
+            if file:
+                classes = scope.split(".")[len(Path(file).parts):]
+                yield "::".join([file, *classes, case.get("name", "")]) if scope else file, case
+
+    def read_report(self) -> Outcome:
+        outcome, earlier = Outcome(), []
+        for name, case in self.cases():
+            problems = case.findall("failure") + case.findall("error")
+            if problems:
+                details = problems[0].get("message", "").splitlines()[:5]
+                if earlier:
+                    details.append(f"after these, on the same cluster: {', '.join(earlier[-20:])}")
+                outcome.failures.append(Failure(name, self.alone([name]), details))
+            elif case.find("skipped") is not None:
+                outcome.skipped += 1
+            else:
+                outcome.passed += 1
+            earlier.append(name.partition("::")[2])
+        return outcome
+
+    def alone(self, paths: list[str]) -> "ProcessTests":
+        return replace(self, name=f"{self.name}-alone", env=dict(self.env), paths=paths, extra=[], is_named=True)
+
+    def measured_seconds(self) -> float:
+        """What its tests took, without the start of the cluster and of pytest."""
+        return float(ElementTree.parse(self.report).getroot()[0].get("time", 0))
+
+    def finished_so_far(self) -> int:
+        return sum(map(len, re.findall(r"(?m)^[.sFE]+(?= |$)", self.text())))
+
+
+def pytest_job(options: Options, suite: str, label: str, paths: list[str], *, on_host: bool, offset: int = 0
+               ) -> ProcessTests:
+    offset += int(os.environ.get("WARREN_PORT_OFFSET") or 100)
+    # The older format of the report names each test's file.
+    command = ".build/venv/bin/pytest -q --disable-warnings -p no:cacheprovider --rootdir=. -o junit_family=xunit1"
+    selection = [] if options.long or any("::" in path for path in paths) else ["-m", "not long"]
+    tasks = ["--tasks", options.tasks] if suite == "applications" else []
+    table = LOGS / f"conformance{options.stage and '-'}{options.stage}.json"
+    return ProcessTests(
+        f"{suite}-{label}", command.split() + selection + tasks,
+        env={"WARREN_PORT_OFFSET": str(offset), "WARREN_BINARY": str(options.built / "warren")},
+        needs_lane=True, ports=str(offset) if on_host or not has_namespaces() else "", paths=paths,
+        extra=["--numprocesses", "6", f"--table={table}"] if suite == "conformance" and label != "files" else [])
+
+
+def files_of(suite: str) -> list[str]:
+    return sorted(str(path.relative_to(ROOT)) for path in (ROOT / "Tests" / suite.capitalize()).rglob("test_*.py"))
+
+
+def record_name(job: ProcessTests) -> str:
+    """Its name in the file `durations`."""
+    return CONFORMANCE if job.paths[0].startswith(CONFORMANCE) else job.paths[0]
+
+
+def suite_jobs(options: Options) -> list[ProcessTests]:
+    """The jobs of the wanted suites. The longest go first, so that the lanes end together."""
+    jobs = []
+    for suite in options.suites:
+        files = [file for file in files_of(suite) if options.stage != "rest" or file not in core.FILES]
+        if suite == "conformance":
+            jobs.append(pytest_job(options, suite, options.stage or "all", files, on_host=True))
+            continue
+        for file in files:
+            # A test that downloads a Debian package would be skipped in a network namespace of its own.
+            downloads = "from debian_packages import" in (ROOT / file).read_text()
+            jobs.append(pytest_job(options, suite, Path(file).stem.removeprefix("test_"), [file], on_host=downloads))
+    recorded = durations.read()
+    for job in jobs:
+        job.seconds = recorded.get(record_name(job), durations.UNKNOWN_SECONDS)
+    return sorted(jobs, key=lambda job: (not job.ports, -job.seconds))
+
+
+def core_jobs(options: Options) -> list[ProcessTests]:
+    """The two clusters are kept apart by their ports, because network namespaces would need root."""
+    return [pytest_job(options, "conformance", "core", core.CONFORMANCE, on_host=True),
+            pytest_job(options, "chaos", "core", core.FAULTS, on_host=True, offset=100)]
+
+
+def named_jobs(options: Options) -> list[ProcessTests]:
+    paths = {suite: [f for f in options.files if f.startswith(f"Tests/{suite.capitalize()}/")] for suite in SUITES}
+    return [replace(pytest_job(options, suite, "files", paths[suite], on_host=True), is_named=True)
+            for suite in SUITES if paths[suite]]
