@@ -40,6 +40,7 @@ jobs:
       - name: Run the tests
         env:
           COMMAND: ${{ inputs.command || '.ci/run' }}
+          CHANGED_SINCE: ${{ github.event.pull_request.base.sha || github.event.before }}
         run: PIP_CONSTRAINT=$PWD/Tests/Clients/constraints.txt bash -eo pipefail -c "$COMMAND"
       - if: failure()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2

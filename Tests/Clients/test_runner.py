@@ -1,0 +1,172 @@
+"""Tests/run and .ci/run: which tests run, in which order, and what a failure leaves."""
+import itertools
+import pathlib
+import subprocess
+import sys
+import tarfile
+import time
+
+import pytest
+from checkout import Checkout
+from Lanes import jobs, lanes, process_tests, selection, skips
+from Lanes.__main__ import LEAST_SECONDS_AFTER_GATE
+from Lanes.options import parse
+from Lanes.simulation import Simulation, divide
+from local_cluster import OFFSET
+from single import BINARY, ROOT
+
+
+def process_jobs(*arguments):
+    return process_tests.suite_jobs(parse(list(arguments)))
+
+
+def paths_of(some_jobs):
+    return sorted(path for job in some_jobs for path in job.paths)
+
+
+def test_the_jobs_hold_every_test_file_once():
+    files = sorted(
+        str(path.relative_to(ROOT)) for folder in ["Clients", "Conformance", "Applications", "Chaos"]
+        for path in (ROOT / "Tests" / folder).rglob("test_*.py"))
+    assert paths_of(process_jobs()) == files
+    core = process_tests.core_jobs(parse(["core"]))
+    assert paths_of(core) and paths_of(core + process_jobs("rest")) == files
+    # The name is also that of the log and of the cluster.
+    assert len({job.name for job in process_jobs()}) == len(process_jobs())
+
+
+def test_seeds_are_divided_without_a_gap():
+    assert divide("3..9", 3) == ["3..5", "6..8", "9..9"]
+    assert [divide(text, 2) for text in ["4..4", "9..3", "7"]] == [["4..4"], ["9..3"], ["7"]]
+
+
+@pytest.fixture
+def job(tmp_path, monkeypatch):
+    monkeypatch.setattr(jobs, "LOGS", tmp_path)
+    return lambda name, *command, **options: jobs.Job(name, list(command or ["true"]), **options)
+
+
+@pytest.mark.parametrize("count", [1, 4, 9])
+def test_no_two_lanes_use_the_same_ports_at_once(job, count):
+    wanted = [job(f"job-{number}", needs_lane=True, ports="100" if number % 2 else "") for number in range(20)]
+    turns = []
+    assert lanes.run(wanted, count, turns.append) == []
+    assert sorted(turn.job.name for turn in turns) == sorted(job.name for job in wanted)
+    assert {turn.worker for turn in turns} == {f"lane {number + 1}" for number in range(count)}
+    on_host = [turn for turn in turns if turn.job.ports]
+    assert all(one.ended <= other.began for one, other in itertools.pairwise(on_host))
+
+
+def test_a_job_that_would_end_too_late_is_left_out_unless_it_is_the_first(job):
+    first, long, short = job("first", seconds=9000), job("long", seconds=9000), job("short")
+    turns = []
+    assert lanes.run([first, long, short], 1, turns.append, deadline=time.monotonic() + 900) == [long]
+    assert sorted(turn.job.name for turn in turns) == ["first", "short"]
+
+
+def test_a_job_that_hangs_is_interrupted_and_fails(job):
+    outcome = job("hangs", "sleep", "600", limit=0.1).run()
+    assert outcome.failures and "interrupted, because it had not ended" in outcome.shown[-1]
+
+
+@pytest.mark.parametrize("kind, script", [
+    (jobs.Script, "echo 3 passed, 1 failed"), (jobs.Script, "echo 3 passed, 0 failed; exit 1"), (jobs.Script, "true"),
+    (jobs.UnitTests, "echo '✔ Test a() passed after 0.1 seconds.'; kill -ILL $$"),
+    (jobs.UnitTests, "echo '✔ Test run with 0 tests in 0 suites passed after 0.1 seconds.'"),
+    (jobs.Seeds, "echo seed 1 ok; exit 1"), (jobs.Seeds, "echo seed 1 FAILED")])
+def test_a_job_that_crashes_or_runs_nothing_fails(job, kind, script):
+    assert len(kind("job", ["sh", "-c", script]).run().failures) == 1
+
+
+@pytest.fixture
+def further(monkeypatch):
+    """The jobs outside the gate."""
+    monkeypatch.setenv("WARREN_BINARY", BINARY)
+    every = process_jobs("rest") + Simulation(parse(["rest"])).planted(["blind-append"])
+    return [job for job in every if not selection.is_in_gate(job)]
+
+
+def test_the_gate_stays_short():
+    """To add to it, make something in it shorter."""
+    gate = [job for job in process_jobs("rest") if selection.is_in_gate(job)]
+    assert "chaos-stored_data" in [job.name for job in gate] and sum(job.seconds for job in gate) <= 1800
+
+
+def test_every_pattern_of_the_selection_names_something(further):
+    names = [job.name for job in process_jobs() + further]
+    for pattern in [*selection.GATE, *" ".join(selection.SUBJECTS.values()).split()]:
+        assert any(selection.matches(name, [pattern]) for name in names), pattern
+    for pattern in " ".join(selection.SUBJECTS).split():
+        assert any(ROOT.glob(pattern)), pattern
+
+
+def test_tests_whose_subject_has_changed_go_first(further):
+    files = ["Sources/Clustering/Discovery/New.swift", "Tests/Chaos/test_storm.py", "Tests/Support/slapd.py"]
+    changed, others = selection.ranked(further, selection.Change("commit", "base", files))
+    names = [job.name for job in changed]
+    assert names[0] == "chaos-storm" and {"clients-discovery", "clients-ldap"} <= set(names)
+    assert "chaos-console" in [job.name for job in others] and len(changed + others) == len(further)
+
+
+def test_every_test_has_its_turn_even_on_the_slowest_machine(further):
+    waiting = {job.name for job in further}
+    for commit in range(200):
+        order, lanes_busy = selection.ranked(further, selection.Change(str(commit), "", []))[1], [0] * 4
+        for job in order:
+            if job is order[0] or min(lanes_busy) + job.seconds <= LEAST_SECONDS_AFTER_GATE:
+                lanes_busy[lanes_busy.index(min(lanes_busy))] += job.seconds
+                waiting.discard(job.name)
+    assert not waiting
+
+
+def test_only_unlisted_skips_are_reported(tmp_path):
+    folder = tmp_path / "Tests/Chaos"
+    folder.mkdir(parents=True)
+    for name in ["test_upgrade.py", "test_other.py"]:
+        (folder / name).write_text("import pytest\ndef test_runs(): pass\ndef test_skips(): pytest.skip('no tool')\n")
+    subprocess.run(
+        [sys.executable, "-m", "pytest", "--rootdir", ".", "--junitxml", "report.xml", "-o", "junit_family=xunit1"],
+        cwd=tmp_path, capture_output=True, check=True)
+    (tmp_path / "unit").write_text(
+        '✔ Test skipped() passed after 0.1 seconds.\n➜ Test plain() skipped.\n➜ Suite Slow skipped: "too slow"\n')
+    assert skips.unlisted(tmp_path / "report.xml") + skips.unlisted(tmp_path / "unit") == [
+        "Tests/Chaos/test_other.py::test_skips: no tool", "plain(): no reason given", 'Slow: "too slow"']
+
+
+# The second test fails only after the first, and the third replaces the cluster.
+DEPENDENT_TESTS = """
+import pytest
+from local_cluster import ask, exchange, run
+
+def test_leaves_a_user():
+    assert exchange(1, "users/left-behind", b'{"password": "p", "tags": ""}', "PUT")[0] == 201
+
+class TestUsers:
+    @pytest.mark.parametrize("name", ["guest one"])
+    def test_only_guest(self, name):
+        assert [user["name"] for user in ask("users", 1)] == ["guest"]
+
+def test_starts_anew():
+    run("Cluster/up", "--fresh")
+"""
+
+
+def test_a_failure_in_continuous_integration_leaves_its_evidence(tmp_path):
+    checkout = Checkout(tmp_path)
+    (tmp_path / "Tests/Chaos/test_rejoin.py").write_text(DEPENDENT_TESTS)
+    checkout.add_tools({"../Cluster/build": f"#!/bin/sh\nmkdir -p .build/release; ln -s {BINARY} .build/release/\n"
+                        ": >.build/build.log"})
+    with (tmp_path / "Cluster/common.sh").open("a") as common:
+        common.write(f"prepare_python() {{ ln -s {pathlib.Path(sys.executable).parents[1]} .build/venv; }}\n")
+    done = checkout.run(
+        ".ci/run", "Tests/Chaos/test_rejoin.py", env={"WARREN_PORT_OFFSET": str(OFFSET + 200)}, timeout=240)
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "3 passed, 1 failed, 0 skipped"), done
+    summary = done.stdout.partition("== failures")[2]
+    for line in ["FAILED Tests/Chaos/test_rejoin.py::TestUsers::test_only_guest[guest one]", "'left-behind'",
+                 "on the same cluster: test_leaves_a_user", "repeated alone, it passed",
+                 "order of lane 1: chaos-files"]:
+        assert line in summary
+    kept = tmp_path / ".build/test-logs/failed/chaos-files"
+    assert "left-behind" in (kept / "test_only_guest_guest_one_/cluster/node-1/log").read_text()
+    with tarfile.open(kept / "cluster.tar.gz") as archive:
+        assert "cluster-chaos-files/node-1/data" in archive.getnames()
