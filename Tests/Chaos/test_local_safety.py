@@ -1,11 +1,12 @@
 """The local commands touch only what the cluster has made, and refuse before they stop or delete anything."""
 import os
 import pathlib
+import socket
 import subprocess
 
 import pytest
 from machine import needs_root
-from ordinary_user import UID, finish, user  # noqa: F401
+from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
 
 
 # ruff: noqa: F811
@@ -134,3 +135,39 @@ def test_a_reused_process_id_is_not_the_node(user):
         (user.cluster / "node-1/pid").write_text(f"{editor.pid}\n")
         user.warren("local", "down")
         assert editor.poll() is None
+
+
+def test_a_taken_port_of_the_relay_stops_no_node(user):
+    user.warren("local", "up", "--nodes", 2)
+    nodes = user.processes()
+    attempts = {
+        ("127.0.0.2", 25682 + OWN_OFFSET): ["local ui", "local up --relay", "local up --fresh --relay"],
+        ("127.0.0.1", 25680 + OWN_OFFSET): ["chaos delay all --by 1"]}
+    for (host, port), commands in attempts.items():
+        with socket.create_server((host, port)):
+            for command in commands:
+                output = user.warren(*command.split(), status=1, env={"WARREN_START_TIMEOUT": "5"})
+                assert user.processes() == nodes and not (user.cluster / "relay").exists()
+                assert f"port {port} " in output and "--no-relay" in output and "WARREN_PORT_OFFSET=" in output
+
+
+def test_a_node_whose_relay_port_was_taken_meanwhile_starts_without_the_relay(user):
+    user.warren("local", "up", "--nodes", 2, "--relay")
+    user.warren("chaos", "kill-node", 1)
+    with socket.create_server(("127.0.0.1", 25681 + OWN_OFFSET)):
+        assert "--no-relay" in user.warren("chaos", "heal", status=1)
+        user.warren("local", "up", "--no-relay")
+
+
+def test_a_node_is_not_stopped_for_a_start_that_would_fail(user):
+    user.warren("local", "up", "--nodes", 1)
+    nodes = user.processes()
+    (user.home / "wrong.conf").write_text("nosuch.key = 1\n")
+    assert "unknown key" in user.warren("local", "up", "--fresh", "--config", "wrong.conf", status=1)
+    assert user.processes() == nodes
+    with socket.create_server(("127.0.0.1", 5673 + OWN_OFFSET)):
+        with (user.cluster / "node-1/warren.conf").open("a") as configuration:
+            configuration.write(f"listeners.tcp.default = 127.0.0.1:{5673 + OWN_OFFSET}\n")
+        for command in ("local up --fresh", "local rolling-restart", "chaos corrupt 1 --stop"):
+            assert f"port {5673 + OWN_OFFSET} of node" in user.warren(*command.split(), status=1)
+            assert user.processes() == nodes

@@ -6,7 +6,7 @@ package struct Cluster: Sendable {
     private static let positionsVariable = "WARREN_NODES_BY_POSITION"
 
     package let directory: String
-    package let ports: Ports
+    package private(set) var ports: Ports
     /// The server that the nodes run, which may be another release.
     let executable: String
     /// `warren failover` and `warren storm` know a node by its position in their list of addresses, which differs from
@@ -18,6 +18,13 @@ package struct Cluster: Sendable {
         self.directory = directory
         executable = Invocation.variable("WARREN_BINARY") ?? Invocation.executable
         ports = NodeConfiguration.ports(ofClusterIn: directory) ?? portsIfNew
+    }
+
+    /// The cluster that takes the place of this one after it has been deleted.
+    func successor(on ports: Ports) -> Cluster {
+        var next = self
+        next.ports = ports
+        return next
     }
 
     func requireExecutable() throws(LocalFailure) {

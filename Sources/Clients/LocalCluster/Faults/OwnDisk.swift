@@ -121,6 +121,7 @@ package struct OwnDisk {
         try Privileges.requireRoot("a node's disk can be mounted")
         guard !isMounted else { return try requireUnshared() }
         try MountTable().requireNone(within: node.data)
+        if node.isRunning { try PortCheck(node.cluster).run(for: [node]) }
     }
 
     /// Moves the data to an image of 1 GiB, or of four times the data if that is more. A running node is restarted.

@@ -87,7 +87,8 @@ struct NodeConfiguration {
     func checkExtra(from file: String, for node: ClusterNode, members: [Int]) throws(LocalFailure) {
         let draft = cluster.directory + "/checked.conf"
         let contents = contents(for: node, members: members)
-        try Files.write(contents, to: draft, mode: 0o600)
+        // A full disk must not prevent the deletion that frees it.
+        guard (try? Files.write(contents, to: draft, mode: 0o600)) != nil else { return }
         defer { try? Files.remove(draft) }
         var check = Subprocess([cluster.executable, "config", "check", "--config", draft])
         check.environment = cluster.environmentOfNodes

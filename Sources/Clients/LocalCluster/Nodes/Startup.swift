@@ -1,6 +1,3 @@
-import Glibc
-import Primitives
-
 /// Creates or grows a local cluster, and starts its nodes.
 package struct Startup {
     private static let defaultSize = 3
@@ -31,13 +28,33 @@ package struct Startup {
         try checkSize(of: existing)
         var cluster = existing
         if isFresh {
-            try await Shutdown(existing).delete(nextSize: size ?? Startup.defaultSize)
             // For the scripts, a missing variable has always meant the default ports.
             let ports = try Cluster.requestedPorts() ?? (Invocation.script == nil ? existing.ports : Ports(offset: 0))
-            cluster = Cluster(directory: existing.directory, portsIfNew: ports)
+            cluster = existing.successor(on: ports)
         }
-        try await start(cluster, NodeConfiguration(cluster, extra: extra))
+        let configuration = NodeConfiguration(cluster, extra: extra)
+        if relay?.latency != nil { try RelayControl(cluster).requireSupport(configuration) }
+        if isFresh {
+            try checkSuccessor(cluster, configuration)
+            try await Shutdown(existing).delete(nextSize: size ?? Startup.defaultSize)
+        }
+        try await start(cluster, configuration)
         return cluster
+    }
+
+    /// Fails before the existing cluster is deleted if the new one could not start.
+    private func checkSuccessor(_ cluster: Cluster, _ configuration: NodeConfiguration) throws(LocalFailure) {
+        var check = PortCheck(cluster)
+        check.size = size ?? Startup.defaultSize
+        check.usesRelay = relay?.latency != nil
+        check.usesClientRelay = relaysClients == true
+        check.replacesCluster = true
+        let numbers = Array(1...check.size)
+        for node in numbers.map(cluster.node) {
+            try check.run(for: node, contents: configuration.contents(for: node, members: []))
+        }
+        guard let extraFile, cluster.exists else { return }
+        try configuration.checkExtra(from: extraFile, for: cluster.node(1), members: numbers)
     }
 
     /// Fails before anything is deleted or written.
@@ -161,34 +178,23 @@ package struct Startup {
     private func checkPorts(of cluster: Cluster, size: Int, _ configuration: NodeConfiguration) throws(LocalFailure) {
         let members = cluster.members
         let added = newNumbers(in: cluster, size: size)
+        let starting = members.filter { !$0.isRunning } + added.map(cluster.node)
+        for node in starting { try node.awaitRelease() }
+        var check = PortCheck(cluster)
+        check.size = members.count + added.count
+        if let relay { check.usesRelay = relay != .off }
+        if let relaysClients { check.usesClientRelay = relaysClients }
+        let restarting = RelayControl(cluster).nodesToRestart(isOn: check.usesRelay, forClients: check.usesClientRelay)
         var missing: [String] = []
-        func advice() -> String {
-            guard let free = Ports.findFree(nodes: members.count + added.count, keepsClaim: false) else { return "" }
-            let fresh = members.isEmpty ? "" : " with \(Invocation.local("up --fresh")), which deletes this cluster"
-            return "; to use free ports, export WARREN_PORT_OFFSET=\(free.offset)\(fresh)"
-        }
-        for node in members.filter({ !$0.isRunning }) + added.map(cluster.node) {
-            try node.awaitRelease()
+        for node in starting + restarting {
             let isKept = extraFile == nil && !added.contains(node.number)
             let contents =
                 isKept ? Files.bytes(node.configuration) ?? [] : configuration.contents(for: node, members: [])
-            let peerPort = cluster.ports[RelayControl(cluster).hasPort(of: node) ? .behindRelay : .peer, node.number]
-            var ports: [(host: Int, port: Int?, title: String?)] = NodeConfiguration.listeners.map {
-                (1, NodeConfiguration.port($0.key, in: contents), $0.title)
-            }
-            if members.count + added.count > 1 { ports.append((node.number, peerPort, nil)) }
-            for case (let host, let port?, let title) in ports where LoopbackSocket.isTaken(host: host, port: port) {
-                // The sockets of a process that has just been killed close one after another.
-                let limit = Interval.milliseconds(title == nil ? 500 : 20)
-                if Interruption.poll(for: limit, until: { !LoopbackSocket.isTaken(host: host, port: port) }) {
-                    continue
-                }
-                guard let title else { throw .failed("port \(port) of node \(node.number) is taken\(advice())") }
-                missing.append("\(port) (\(title))")
-            }
+            try check.run(for: node, contents: contents)
+            missing += check.missingProtocols(of: node, contents: contents)
         }
         guard !missing.isEmpty else { return }
-        Output.warn("starting without the ports that are taken: \(missing.joined(separator: ", "))\(advice())")
+        Output.warn("starting without the ports that are taken: \(missing.joined(separator: ", "))\(check.advice)")
     }
 }
 

@@ -58,12 +58,14 @@ package struct RelayControl {
         Files.text(directory + "/mode").map { .on(latency: UInt32($0) ?? 0) } ?? .off
     }
 
+    func requireSupport(_ configuration: NodeConfiguration) throws(LocalFailure) {
+        guard !configuration.serverKnows(RelayControl.setting) else { return }
+        throw .failed("the relay needs a newer release than \(cluster.executable)")
+    }
+
     /// A node follows the mode when it starts. A new latency applies at once.
     func setMode(_ mode: RelayMode) throws(LocalFailure) {
         guard let latency = mode.latency else { return try Files.remove(directory + "/mode") }
-        guard NodeConfiguration(cluster).serverKnows(RelayControl.setting) else {
-            throw .failed("the relay needs a newer release than \(cluster.executable)")
-        }
         try Files.makeDirectory(directory)
         try Files.write("\(latency)", to: directory + "/mode")
         if process.isRunning { try reload() }
@@ -83,22 +85,32 @@ package struct RelayControl {
             if cluster.members.contains(where: { hasPort(of: $0) && $0.isRunning }) { try reload() } else { try stop() }
             return []
         }
+        try PortCheck(cluster).runForRelay(of: node)
         try Files.write("", to: marker)
         try reload()
         return ["--set", "\(RelayControl.setting)=\(cluster.ports[.behindRelay, node.number])"]
+    }
+
+    /// The running nodes that do not follow these modes of the relay and of the client relay.
+    func nodesToRestart(isOn: Bool, forClients: Bool) -> [ClusterNode] {
+        let clients = ClientRelayControl(cluster)
+        return cluster.members.filter {
+            $0.isRunning && (hasPort(of: $0) != isOn || clients.hasPorts(of: $0) != forClients)
+        }
+    }
+
+    private func requireNonePaused() throws(LocalFailure) {
+        guard let paused = cluster.members.first(where: { $0.process?.isPaused == true }) else { return }
+        throw .failed("the relay needs a restart of the nodes, but node \(paused.number) is paused")
     }
 
     /// Restarts the running nodes that do not follow the modes of both relays, one at a time.
     func restartNodesForMode(isQuiet: Bool = false) async throws(LocalFailure) {
         let isOn = mode != .off
         let clients = ClientRelayControl(cluster)
-        let nodes = cluster.members.filter {
-            $0.isRunning && (hasPort(of: $0) != isOn || clients.hasPorts(of: $0) != clients.isOn)
-        }
+        let nodes = nodesToRestart(isOn: isOn, forClients: clients.isOn)
         guard !nodes.isEmpty else { return }
-        if let paused = cluster.members.first(where: { $0.process?.isPaused == true }) {
-            throw .failed("the relay needs a restart of the nodes, but node \(paused.number) is paused")
-        }
+        try requireNonePaused()
         var purpose = "\(clients.isOn ? "with" : "without") the client relay"
         if nodes.contains(where: { hasPort(of: $0) != isOn }) {
             purpose =
@@ -116,7 +128,16 @@ package struct RelayControl {
 
     /// Makes sure that all traffic between the nodes passes the relay.
     package func insert(isQuiet: Bool = false) async throws(LocalFailure) {
-        if mode == .off { try setMode(.on(latency: 0)) }
+        var check = PortCheck(cluster)
+        check.usesRelay = true
+        try check.run(for: nodesToRestart(isOn: true, forClients: check.usesClientRelay))
+        if mode == .off {
+            // The mode also applies to the nodes that are down, and to every later start.
+            for node in cluster.members { try check.runForRelay(of: node) }
+            try requireSupport(NodeConfiguration(cluster))
+            try requireNonePaused()
+            try setMode(.on(latency: 0))
+        }
         try await restartNodesForMode(isQuiet: isQuiet)
     }
 

@@ -8,7 +8,7 @@ package struct BackgroundProcess {
     let stem: String
 
     package var log: String { stem + ".log" }
-    private var process: ProcessStatus? { ProcessStatus(identity: Files.text(stem + ".pid")) }
+    var process: ProcessStatus? { ProcessStatus(identity: Files.text(stem + ".pid")) }
     package var isRunning: Bool { process != nil }
 
     /// Whether this program has not been replaced or lost its cluster.

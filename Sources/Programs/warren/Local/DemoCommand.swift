@@ -20,6 +20,7 @@ struct DemoCommand: LocalSubcommand {
                 "a failover needs three nodes, and the local cluster has \(size); add nodes with "
                     + "\(Invocation.local("up --nodes 3")), or remove it with \(Invocation.local("down --delete"))")
         }
+        try PortCheck(cluster).run(for: cluster.members)
         let nodes = size > 3 ? "\(size)" : "three"
         Output.say("Starting \(nodes) nodes, and failing a queue's leader at 1,000 messages per second.\n")
         try await Shutdown(cluster).stop()

@@ -142,6 +142,7 @@ struct CutPowerCommand: LocalSubcommand {
         guard nodes.contains(where: \.isRunning) else {
             throw LocalFailure.failed(node == "all" ? "no node is running" : "node \(nodes[0].number) is not running")
         }
+        try PortCheck(cluster).run(for: nodes)
         try await cut.prepare()
         let load = LocalLoad(cluster)
         let before = load.totalsBeforeFault
@@ -224,6 +225,7 @@ struct CorruptCommand: LocalSubcommand {
                 let command = Invocation.local("node \(node.number) stop")
                 throw LocalFailure.failed("node \(node.number) is running; stop it with \(command), or use --stop")
             }
+            try PortCheck(cluster).run(for: [node])
             try node.stop()
         }
         let seed = seed ?? .random(in: 0..<1 << 30)

@@ -201,7 +201,9 @@ struct LocalCommands: AsyncParsableCommand {
         func run(on cluster: Cluster) async throws {
             _ = try cluster.requireMembers()
             try await cluster.refreshMembership()
-            for node in nodes.isEmpty ? cluster.members : try nodes.map(cluster.member(named:)) {
+            let chosen = nodes.isEmpty ? cluster.members : try nodes.map(cluster.member(named:))
+            try PortCheck(cluster).run(for: chosen)
+            for node in chosen {
                 try await node.restartSafely()
                 Output.say("Restarted node \(node.number).")
             }

@@ -33,6 +33,7 @@ struct ProbedCluster {
         members = cluster.members
         for node in members { try node.launch() }
         for node in members { if let remark = try await node.waitUntilReady() { Output.warn(remark) } }
+        try PortCheck(cluster).run(for: members)
         if conditions.latency > 0 { try await RelayControl(cluster).insert() }
         if hasCuts { try await Partitioner(cluster).prepare() }
         hadOwnDisk = Set(members.filter(\.disk.isMounted).map(\.number))

@@ -1,7 +1,7 @@
 import AMQPClient
 import Bench
 import FaultProbes
-import Foundation
+import LocalCluster
 import ManagementClient
 import ManagementFormat
 
@@ -50,20 +50,6 @@ struct FailoverDirectory: ClusterDirectory {
 
     /// Whether a local process holds a TCP socket that listens on `port`.
     private static func isListening(_ process: Int32, on port: Int) -> Bool {
-        var sockets: Set<String> = []
-        for table in ["tcp", "tcp6"] {
-            guard let file = FileHandle(forReadingAtPath: "/proc/self/net/\(table)"), let data = try? file.readToEnd()
-            else { continue }
-            for line in String(decoding: data, as: UTF8.self).split(separator: "\n") {
-                // The fields are described in proc_net(5); state 0A is LISTEN.
-                let fields = line.split(separator: " ")
-                guard fields.count > 9, fields[3] == "0A", Int(fields[1].suffix(4), radix: 16) == port else { continue }
-                sockets.insert("socket:[\(fields[9])]")
-            }
-        }
-        let directory = "/proc/\(process)/fd"
-        return ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).contains {
-            sockets.contains((try? FileManager.default.destinationOfSymbolicLink(atPath: "\(directory)/\($0)")) ?? "")
-        }
+        !ListeningSockets().names(onPort: port).isDisjoint(with: ListeningSockets.openFiles(of: process))
     }
 }

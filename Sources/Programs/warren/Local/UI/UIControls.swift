@@ -29,6 +29,7 @@ struct UIControls {
             try node.send(SIGCONT)
         case .restart(let node):
             let isRunning = node.isRunning
+            try PortCheck(cluster).run(for: [node])
             faults.beginAction("\(isRunning ? "Restarted" : "Started") \(node.name)", isRepair: !isRunning)
             if isRunning { try node.stop(isFault: true) }
             try node.launch()

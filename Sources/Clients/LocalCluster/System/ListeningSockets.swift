@@ -1,0 +1,37 @@
+import Foundation
+
+/// The TCP sockets that listen on this machine, as proc_net(5) lists them.
+package struct ListeningSockets {
+    /// The addresses are in hexadecimal. The name is that of the socket in `/proc/PID/fd`.
+    private var sockets: [(address: Substring, port: Int?, name: String)] = []
+
+    package init() {
+        for table in ["tcp", "tcp6"] {
+            for line in (Files.bytes("/proc/self/net/\(table)") ?? []).split(separator: UInt8(ascii: "\n")) {
+                let fields = line.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) }
+                // State 0A is LISTEN.
+                guard fields.count > 9, fields[3] == "0A" else { continue }
+                sockets.append((fields[1].dropLast(5), Int(fields[1].suffix(4), radix: 16), "socket:[\(fields[9])]"))
+            }
+        }
+    }
+
+    /// - Parameter host: selects the sockets that have 127.0.0.N or all addresses; nil for any address.
+    package func names(onPort port: Int, host: Int? = nil) -> Set<String> {
+        let found = sockets.filter { socket in
+            guard let host, socket.port == port else { return socket.port == port }
+            let address = UInt32(socket.address.suffix(8), radix: 16).map(UInt32.init(bigEndian:))
+            return address == 127 << 24 | UInt32(host) || socket.address.allSatisfy { $0 == "0" }
+        }
+        return Set(found.map(\.name))
+    }
+
+    /// The files and sockets that a process has open. It is empty if this user may not see them.
+    package static func openFiles(of process: Int32) -> Set<String> {
+        let directory = "/proc/\(process)/fd"
+        return Set(
+            Files.names(in: directory).compactMap {
+                try? FileManager.default.destinationOfSymbolicLink(atPath: "\(directory)/\($0)")
+            })
+    }
+}
