@@ -93,8 +93,9 @@ class Paho:
     def connect(self, port):
         self.client.connect("127.0.0.1", port, **self.options)
         self.client.loop_start()
-        _, code = self.connacks.get(timeout=TIMEOUT)
+        flags, code = self.connacks.get(timeout=TIMEOUT)
         assert not code.is_failure, code
+        self.found_session = flags.session_present
         return self
 
     def subscribe(self, topic, qos=1):

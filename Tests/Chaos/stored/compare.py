@@ -1,0 +1,54 @@
+"""Compares what look.py finds with what the release itself showed, and with the publisher's ledger."""
+import difflib
+import json
+
+from stored.checks import expect
+from stored.look import look
+from stored.nodes import STORED
+
+
+def load(folder, name):
+    return json.loads((STORED / folder / name).read_bytes())
+
+
+def text(document):
+    return json.dumps(document, indent=1, sort_keys=True, ensure_ascii=False) + "\n"
+
+
+def without_members(document):
+    """A restore places the queues anew."""
+    return document | {"queues": {name: queue | {"members": None} for name, queue in document["queues"].items()}}
+
+
+def check(cluster, is_restored):
+    found = look(cluster, is_restored)
+    expected, ledger = load(cluster.folder, "expected.json"), load(cluster.folder, "ledger.json")
+    if is_restored:
+        for section, value in load(cluster.folder, "restored.json").items():
+            expected[section] = expected[section] | value if isinstance(value, dict) else value
+        found, expected = without_members(found), without_members(expected)
+    accept_differences(cluster.folder, expected, found, ledger, is_restored)
+    difference = "\n".join(difflib.unified_diff(
+        text(expected).splitlines(), text(found).splitlines(), "expected", "found", lineterm=""))
+    assert not difference, difference
+    there = found["messages"] | {"/ keeps-its-dead": found["dead letters sent back"]}
+    for queue, bodies in ledger.items():
+        expect(f"the bodies in {queue}", sorted(message["body"] for message in there[queue]), sorted(bodies))
+
+
+def accept_differences(folder, expected, found, ledger, is_restored):
+    """Changes `expected` where a later release rightly differs."""
+    expected["features"] = found["features"] | expected["features"]
+    for name, queue in expected["queues"].items():
+        # The first releases reported null, and RabbitMQ reports this.
+        if queue["delivery_limit"] is None and found["queues"].get(name, {}).get("delivery_limit") == "unlimited":
+            queue["delivery_limit"] = "unlimited"
+    if folder == "04d94fc":
+        # It put a message whose delay was over before all that was published earlier.
+        expected["messages"]["/ all"].sort(key=lambda message: ledger["/ all"].index(message["body"]))
+    if folder == "14ccc383" and not is_restored:
+        # Only node 1 has the uncommitted entry that returns node 2's messages at the shutdown. If another node wins the
+        # election, their consumer counts as lost, which is a failure of the oldest one.
+        oldest, found_oldest = (each["messages"]["/ held"][3]["properties"]["headers"] for each in (expected, found))
+        if found_oldest.get("x-delivery-count") == ["l", 1]:
+            oldest["x-delivery-count"] = ["l", 1]

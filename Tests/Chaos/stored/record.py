@@ -1,0 +1,73 @@
+"""Records a new folder with the executable in WARREN_BINARY. README.md has the command."""
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+
+from stored import fill, protocols, transit, work
+from stored.compare import text, without_members
+from stored.look import look
+from stored.nodes import STORED, StoredCluster, kind_of
+
+
+def record(folder, scratch):
+    target, cluster, kind = STORED / folder, StoredCluster(scratch / "new", folder), kind_of(folder)
+    if target.exists():
+        sys.exit(f"{target} exists already")
+    if kind:
+        cluster.configure("shards=4")
+    else:
+        shutil.copy(STORED / "definitions.json", cluster.directory)
+        cluster.load_definitions()
+    with cluster:
+        if kind:
+            {"protocols": protocols, "work": work, "transit": transit}[kind].fill(cluster)
+        else:
+            # The metadata remember a data directory that was replaced.
+            cluster[2].kill()
+            shutil.rmtree(cluster[2].directory / "data")
+            cluster[2].start()
+            ledger, _holders = fill.fill(cluster)
+        if kind != "transit":
+            cluster.warren("backup", cluster.directory / "backup")
+            cluster.shut_down()
+    target.mkdir()
+    (target / "written").write_text(f"{int(time.time())}\n")
+    pack(cluster.directory, target / "data.tar.xz")
+    if not kind:
+        (target / "ledger.json").write_text(text(ledger))
+        record_expectations(folder, scratch)
+
+
+def pack(directory, archive):
+    for segment in directory.glob("node-*/data/segment-*"):
+        subprocess.run(["fallocate", "--dig-holes", segment], check=True)
+    members = [
+        path.relative_to(directory) for pattern in ("backup", "*.json*", "node-*/data")
+        for path in sorted(directory.glob(pattern))]
+    subprocess.run(["tar", "-C", directory, "--sparse", "-I", "xz -9 -T1", "-cf", archive, *members], check=True)
+
+
+def record_expectations(folder, scratch):
+    with StoredCluster(scratch / "opened", folder).with_data() as cluster:
+        expected = look(cluster, is_restored=False)
+    (STORED / folder / "expected.json").write_text(text(expected))
+    with StoredCluster(scratch / "restored", folder).with_backup() as cluster:
+        restored = without_members(look(cluster, is_restored=True))
+    differences = {}
+    for section, before in without_members(expected).items():
+        after = restored[section]
+        if after != before and isinstance(after, dict):
+            differences[section] = {key: value for key, value in after.items() if value != before.get(key)}
+        elif after != before:
+            differences[section] = after
+    (STORED / folder / "restored.json").write_text(text(differences))
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
+        sys.exit("usage: python -m stored.record COMMIT[-protocols|-work|-transit]")
+    with tempfile.TemporaryDirectory() as directory:
+        record(sys.argv[1], pathlib.Path(directory))

@@ -1,0 +1,293 @@
+"""Stores and checks what is new at feature level 13. Much of it exists only during a failure.
+
+Each queue exists twice. The state of `snapshot.NAME` is in a snapshot, and that of `log.NAME` only in log entries.
+"""
+import contextlib
+import itertools
+import json
+import signal
+import subprocess
+import threading
+import time
+
+import pika
+
+from single import BINARY
+from stored.checks import await_queues, browse, expect, listed, open_channel, pad_metadata, ready, send, take, wait_for
+
+# The due times with their jitter, and how far the workers came.
+NOTES = "notes.jsonl"
+# The check takes place 24 of them after the recording.
+HOUR = 3600 * 1000
+PREFIXES, JOBS = ["snapshot.", "log."], 6000
+QUEUES = {
+    "letters": {"x-dead-letter-exchange": "both"},
+    "open": {},
+    "full": {"x-max-length": 1, "x-overflow": "reject-publish"},
+    "wide": {"x-group-by": "header:key"},
+    "regrouped": {},
+    "retries": {
+        "x-delayed-retry-type": "failed", "x-delayed-retry-min": HOUR, "x-delayed-retry-multiplier": 100,
+        "x-delayed-retry-jitter": 10},
+    "replaced": {"x-message-deduplication": True, "x-deduplication-header": "key", "x-deduplication-action": "replace"},
+    "moving": {},
+}
+HERE = {"x-queue-leader-locator": "client-local"}
+ONLY_HERE = HERE | {"x-quorum-initial-group-size": 1}
+
+
+def commit(node, queue, bodies):
+    with node.channel() as channel:
+        channel.tx_select()
+        send(channel, queue, *bodies)
+        try:
+            channel.tx_commit()
+            return True
+        except pika.exceptions.ChannelClosedByBroker:
+            return False
+
+
+def fail_again(node, channel, queue):
+    """Returns the due time after one more failure."""
+    node.require("POST", f"queues/%2F/{queue}/messages/requeue", {"state": "delayed", "all": True})
+    channel.basic_nack(channel.basic_get(queue)[0].delivery_tag)
+    return wait_for(lambda: listed(node, queue, "delayed"), what="the retry")[0]["due"]
+
+
+def pad(node, queue, exchange=""):
+    """A group writes a snapshot when that frees 4 to 8 MiB."""
+    headers = {"padding": 1} | ({"x-delay": 1000 * HOUR} if exchange else {})
+    open_channel(node).basic_publish(exchange, queue, bytes(9 << 20), pika.BasicProperties(headers=headers))
+    node.require(
+        "DELETE", f"queues/%2F/{queue}/messages",
+        {"filter": "padding = 1", "state": "delayed" if exchange else "ready"})
+
+
+def in_background(function, *arguments):
+    """Runs until the nodes are killed."""
+    def run():
+        with contextlib.suppress(OSError, pika.exceptions.AMQPError):
+            function(*arguments)
+
+    threading.Thread(target=run, daemon=True).start()
+
+
+def fill(cluster):
+    """Also writes the backup, and leaves node 3 paused."""
+    force_recovery(cluster)
+    node, channel, third, notes = cluster[0], open_channel(cluster[0]), open_channel(cluster[2]), {}
+    for name, tag in [("monitor", "protected"), ("local", "warren-loopback-only")]:
+        node.put(f"users/{name}", {"password": name, "tags": ["monitoring", tag]})
+    channel.exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "direct"})
+    for prefix in PREFIXES:
+        fill_queues(node, channel, prefix, notes)
+        third.queue_declare(prefix + "far", durable=True, arguments=ONLY_HERE)
+        third.queue_declare(prefix + "subscriber", exclusive=True)
+        channel.queue_declare(prefix + "joining", durable=True, arguments=ONLY_HERE)
+        send(channel, prefix + "joining", "copied")
+    fill_limits(node, channel)
+    # As an upgrade from 0.2.0 sets it.
+    node.put("global-parameters/internal_earlier_defaults", {"value": True})
+    cluster.warren("backup", cluster.directory / "backup")
+    notes |= silence_third_node(cluster, third)
+
+    for prefix in PREFIXES:
+        send(channel, prefix + "subscriber", prefix + "spooled")
+        node.require("POST", f"queues/quorum/%2F/{prefix}joining/replicas/add", {"node": "3"})
+        if prefix == "snapshot.":
+            pad_metadata(node)
+    for name in QUEUES.keys() - {"full"} | {"fast"}:
+        pad(node, "snapshot." + name)
+    # The API does not show when the snapshots are written.
+    time.sleep(10)
+    for prefix in PREFIXES:
+        assert [bool(message.get("moving")) for message in listed(node, prefix + "moving")] == [True] * 3 + [False]
+    assert node.get("warren/moves")["count"] == 2
+    (cluster.directory / NOTES).write_text(json.dumps(notes) + "\n")
+
+
+def force_recovery(cluster):
+    channel = open_channel(cluster[0])
+    channel.exchange_declare("both", "direct", durable=True)
+    for prefix in PREFIXES:
+        for name, arguments in QUEUES.items():
+            channel.queue_declare(prefix + name, durable=True, arguments=arguments)
+        for name in ["open", "full"]:
+            channel.queue_bind(prefix + name, "both", prefix + "letters")
+        send(channel, prefix + "letters", "before the recovery")
+    cluster.shut_down()
+    for node in cluster.nodes:
+        subprocess.run(
+            [BINARY, "recover", node.directory / "data", "--older-copy", "--unsafe", "--yes"], check=True,
+            stdout=subprocess.DEVNULL)
+    cluster.configure("consumer_disconnected_timeout=600000")
+    cluster.configure(f"sync_delay_file={cluster[2].directory / 'sync-delay'}", only=cluster[2])
+    cluster.start()
+
+
+def fill_queues(node, channel, prefix, notes):
+    # Two letters reach one of their targets, and wait for the other.
+    send(channel, prefix + "full", "in the way")
+    send(channel, prefix + "letters", "after the recovery")
+    for _ in range(2):
+        channel.basic_reject(channel.basic_get(prefix + "letters")[0].delivery_tag, requeue=False)
+    wait_for(lambda: ready(node, prefix + "open") == 2, what="the letters")
+    send(channel, prefix + "wide", "a1", "a2", "b1")
+    send(channel, prefix + "regrouped", "x1", "x2")
+    node.put(f"policies/%2F/{prefix}", {
+        "pattern": f"^{prefix}regrouped$", "definition": {"group-by": "header:key", "group-concurrency": 2}})
+    # The API shows a policy before the queue's leader has applied it.
+    time.sleep(2)
+    send(channel, prefix + "regrouped", "a1", "a2", "a3")
+    send(channel, prefix + "retries", "failing")
+    fail_again(node, channel, prefix + "retries")
+    # In 90 to 100 hours.
+    notes[prefix + "due"] = fail_again(node, channel, prefix + "retries")
+    send(channel, prefix + "replaced", "a1", "b1", "a2")
+    send(channel, prefix + "moving", "m1", "m2", "m3", "stays")
+
+    # One queue has the first message already, and may expire. The other is bound too late for it.
+    channel.queue_declare(prefix + "early", durable=True, arguments={"x-expires": 1000 * HOUR})
+    channel.queue_declare(prefix + "late", durable=True)
+    channel.queue_bind(prefix + "early", "later", prefix)
+    headers = {"x-delay": HOUR, "x-publisher-name": prefix, "x-publishing-id": 1}
+    send(channel, prefix, "due", exchange="later", **headers)
+    send(channel, "nobody", prefix + "waits", exchange="later", **{"x-delay": 500 * HOUR})
+    channel.queue_bind(prefix + "late", "later", prefix)
+    if prefix == "snapshot.":
+        pad(node, "amq.delayed-messages", exchange="later")
+
+
+def fill_limits(node, channel):
+    """These commands leave no state of their own in a snapshot, but a replay has to judge them as before."""
+    for name, limit in [("shares", 3), ("large-shares", 4600)]:
+        channel.queue_declare(name, durable=True, arguments={"x-max-length": limit, "x-overflow": "reject-publish"})
+    shares = [["t1", "t2"], ["half", "refused"], ["t3"]]
+    assert [commit(node, "shares", bodies) for bodies in shares] == [True, False, True]
+    assert [commit(node, "large-shares", [word] * 2500) for word in ("admitted", "refused")] == [True, False]
+    channel.queue_declare("fitting", durable=True, arguments={"x-max-length": 2, "x-delivery-limit": 0})
+    send(channel, "fitting", "parked")
+    channel.basic_nack(channel.basic_get("fitting")[0].delivery_tag)
+    wait_for(lambda: browse(node, "fitting", "parked"), what="the parked message")
+    send(channel, "fitting", "f1", "f2")
+    assert node.ask("POST", "queues/%2F/fitting/dead-letters/requeue")[0] == 400
+    node.delete("queues/%2F/fitting/dead-letters")
+
+
+def silence_third_node(cluster, third):
+    """It leads the queues of two fast workers, and has the destinations of two moves. Returns the jobs done."""
+    node, done = cluster[0], {prefix + "fast": 0 for prefix in PREFIXES}
+
+    def work(queue):
+        worker = cluster[2].connect().channel()
+        worker.basic_qos(prefetch_count=32)
+        for method, _, _ in worker.consume(queue):
+            time.sleep(0.005)
+            worker.basic_ack(method.delivery_tag)
+            done[queue] += 1
+
+    for queue in done:
+        third.queue_declare(queue, durable=True, arguments=HERE)
+        assert commit(node, queue, map(str, range(JOBS)))
+    for queue in done:
+        in_background(work, queue)
+    wait_for(lambda: min(done.values()) > 500, what="the workers")
+    (cluster[2].directory / "sync-delay").write_text("1000000")
+    for prefix in PREFIXES:
+        move = {"destination": prefix + "far", "count": 3}
+        in_background(node.ask, "POST", f"queues/%2F/{prefix}moving/messages/move", move)
+    wait_for(lambda: all(listed(node, prefix + "moving")[0].get("moving") for prefix in PREFIXES), what="the moves")
+    cluster[2].process.send_signal(signal.SIGSTOP)
+    # Long enough for the others to spool what is meant for it.
+    time.sleep(15)
+    return done
+
+
+def check(cluster, is_restored):
+    node, notes = cluster[0], json.loads((cluster.directory / NOTES).read_text())
+    await_queues(node)
+    channel = open_channel(node)
+    for prefix in PREFIXES:
+        check_queues(node, channel, prefix, notes, is_restored)
+    expect("the transactions", (browse(node, "shares"), ready(node, "large-shares")), (["t1", "t2", "t3"], 2500))
+    expect("the queue that was full for a requeue", browse(node, "fitting"), ["f1", "f2"])
+
+    expect("deleting the protected user", node.ask("DELETE", "users/monitor")[0], 400)
+    node.put("users/local", {"password": "local", "tags": ["management"]})
+    expect("the loopback user's tags", sorted(node.get("users/local")["tags"]), ["management", "warren-loopback-only"])
+    channel.queue_declare("new", durable=True)
+    if not is_restored:
+        expect("the defaults of a new queue", node.get("queues/%2F/new")["delivery_limit"], 20)
+        term = node.get("warren/raft/%2F/log.open")["nodes"][0]["replica"]["term"]
+        expect("the epoch in an old queue's term", term // 10**9, 1)
+        # An exclusive queue ends with its node's process, so a spool can only be read and dropped.
+        wait_for(lambda: not any(queue["exclusive"] for queue in node.get("queues")), what="no exclusive queues")
+    check_arrivals(node, is_restored)
+
+
+def check_queues(node, channel, prefix, notes, is_restored):
+    def delivers(name, *expected, **options):
+        expect(f"the deliveries of {prefix}{name}", take(channel, prefix + name, **options), list(expected))
+
+    for name, arguments in QUEUES.items():
+        channel.queue_declare(prefix + name, durable=True, arguments=arguments)
+    send(channel, prefix + "wide", "a3", "b2", "c1")
+    delivers("wide", "a1", "b1", "c1", acknowledges=False)
+    delivers("replaced", "a2", "b1")
+    shift = listed(node, prefix + "retries", "delayed")[0]["due"] - notes[prefix + "due"]
+    assert abs(shift) <= (60_000 if is_restored else 0), f"the due time of {prefix}retries has moved by {shift} ms"
+    # A restore makes blocked letters ready, forgets failures, and puts all messages into groups.
+    if is_restored:
+        delivers("letters", "before the recovery", "after the recovery")
+        delivers("moving", "m1", "m2", "m3", "stays")
+        expect(f"{prefix}regrouped", browse(node, prefix + "regrouped"), ["x1", "x2", "a1", "a2", "a3"])
+        return
+
+    expect(f"{prefix}regrouped", sorted(take(channel, prefix + "regrouped", False)), ["a1", "a2", "x1", "x2"])
+    hours = (fail_again(node, channel, prefix + "retries") - notes[prefix + "due"]) / HOUR
+    assert 8900 < hours < 10_000, f"the third delay of {prefix}retries ends {hours} hours after the second"
+    for body in ["in the way", "before the recovery", "after the recovery"]:
+        expect(f"{prefix}full", wait_for(lambda: browse(node, prefix + "full"), what=f"'{body}'"), [body])
+        channel.basic_get(prefix + "full", auto_ack=True)
+    check_fast_worker(node, prefix + "fast", notes[prefix + "fast"])
+    wait_for(lambda: not node.get("warren/moves")["count"], what="the joining replicas")
+    expect(f"the replicas of {prefix}joining", len(node.get(f"queues/%2F/{prefix}joining")["online"]), 2)
+    delivers("joining", "copied")
+
+
+def check_fast_worker(node, queue, done):
+    """The worker's messages and the reserved ones return. So may the acknowledged ones that were ahead of the log."""
+    wait_for(lambda: not node.get(f"queues/%2F/{queue}")["messages_unacknowledged"], what=f"the messages of {queue}")
+    count = ready(node, queue)
+    with node.channel() as worker:
+        worker.basic_qos(prefetch_count=300)
+        deliveries = itertools.islice(worker.consume(queue, inactivity_timeout=60), 300)
+        jobs = [(int(body), method.redelivered) for method, _, body in deliveries]
+    first, marked = jobs[0][0], sum(is_marked for _, is_marked in jobs)
+    expect(f"the jobs of {queue}", (count, jobs), (JOBS - first, [(first + n, n < marked) for n in range(300)]))
+    assert 32 < marked < 300 and first <= done <= first + marked, f"{queue} has reserved {marked} from {first} on"
+
+
+def check_arrivals(node, is_restored):
+    """Once the sources have given up what was in transit, nothing can arrive later or twice."""
+    def await_length(name, length, delayed=0):
+        def has_length():
+            queue = node.get(f"queues/%2F/{name}")
+            return (queue["messages"], queue["messages_delayed"], queue["messages_dlx"]) == (length, delayed, 0)
+
+        wait_for(has_length, what=f"{length} messages in {name}", describe=lambda: listed(node, name))
+
+    await_length("amq.delayed-messages", 0, delayed=len(PREFIXES))
+    waiting = browse(node, "amq.delayed-messages", "delayed")
+    expect("the copies that are not due", waiting, [prefix + "waits" for prefix in PREFIXES])
+    for prefix in PREFIXES:
+        expected = {"early": ["due"], "late": ["due"]}
+        if not is_restored:
+            await_length(prefix + "letters", 0)
+            await_length(prefix + "moving", 1)
+            expected |= {
+                "open": ["before the recovery", "after the recovery"], "full": [], "far": ["m1", "m2", "m3"],
+                "moving": ["stays"]}
+        for name, bodies in expected.items():
+            await_length(prefix + name, len(bodies))
+            expect(f"the messages of {prefix}{name}", browse(node, prefix + name), bodies)
