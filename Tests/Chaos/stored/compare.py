@@ -46,9 +46,16 @@ def accept_differences(folder, expected, found, ledger, is_restored):
     if folder == "04d94fc":
         # It put a message whose delay was over before all that was published earlier.
         expected["messages"]["/ all"].sort(key=lambda message: ledger["/ all"].index(message["body"]))
-    if folder == "14ccc383" and not is_restored:
-        # Only node 1 has the uncommitted entry that returns node 2's messages at the shutdown. If another node wins the
-        # election, their consumer counts as lost, which is a failure of the oldest one.
-        oldest, found_oldest = (each["messages"]["/ held"][3]["properties"]["headers"] for each in (expected, found))
-        if found_oldest.get("x-delivery-count") == ["l", 1]:
-            oldest["x-delivery-count"] = ["l", 1]
+        # It counted all messages of a lost consumer as failed, and later releases count only the oldest of its three.
+        # The release notes allow either rule for a consumer that the upgrade disconnects.
+        for index in (1, 2, 4, 5, 7, 8):
+            if "x-delivery-count" not in held_headers(found, index):
+                del held_headers(expected, index)["x-delivery-count"]
+    # Only node 1 has the uncommitted entry that returns node 2's messages at the shutdown. If another node wins the
+    # election, their consumer counts as lost, which is a failure of the oldest one.
+    if folder == "14ccc383" and not is_restored and "x-delivery-count" in held_headers(found, 3):
+        held_headers(expected, 3)["x-delivery-count"] = ["l", 1]
+
+
+def held_headers(document, index):
+    return document["messages"]["/ held"][index]["properties"]["headers"]

@@ -127,7 +127,7 @@ def check(cluster, is_restored):
     expect_stream(node, "shared", EVENTS)
     channel = open_channel(node)
     for kind in ["snapshot", "log"]:
-        check_queues(node, channel, kind + ".", is_restored)
+        check_queues(cluster, channel, kind + ".", is_restored)
         check_mqtt(node, kind + "/", is_restored)
 
     send(channel, "untyped", "high", priority=9)
@@ -155,7 +155,9 @@ def check(cluster, is_restored):
         wait_for(lambda: browse(node, "snapshot.way") == browse(node, "log.way") == ["dead"], what="blocked letters")
 
 
-def check_queues(node, channel, prefix, is_restored):
+def check_queues(cluster, channel, prefix, is_restored):
+    node = cluster[0]
+
     def delivers(name, *expected, **options):
         expect(f"the deliveries of {prefix}{name}", take(channel, prefix + name, **options), list(expected))
 
@@ -194,7 +196,8 @@ def check_queues(node, channel, prefix, is_restored):
     send(channel, prefix + "replaced", "b2")
     expect(f"the cancelled job of {prefix}replaced", browse(node, prefix + "replaced", "delayed"), [])
     # A backup of 0.3.0 has a replacement where it was published, not in the place that it has inherited.
-    delivers("replaced", *(["b2", "e1", "a2"] if is_restored else ["a2", "b2", "e1"]))
+    is_misplaced = is_restored and cluster.folder == "619b314f-work"
+    delivers("replaced", *(["b2", "e1", "a2"] if is_misplaced else ["a2", "b2", "e1"]))
 
 
 def check_mqtt(node, prefix, is_restored):
