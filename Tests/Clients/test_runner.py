@@ -108,10 +108,15 @@ def test_tests_whose_subject_has_changed_go_first(further):
     assert "chaos-console" in [job.name for job in others] and len(changed + others) == len(further)
 
 
-def test_every_test_has_its_turn_even_on_the_slowest_machine(further):
+@pytest.mark.parametrize("files", [[], ["Sources/Machines/Raft/A", "Sources/Broker/Gateway/B", "Chaos/heal", "docs/C"]])
+def test_every_test_has_its_turn_even_on_the_slowest_machine(further, files):
     waiting = {job.name for job in further}
-    for commit in range(200):
-        order, lanes_busy = selection.ranked(further, selection.Change(str(commit), "", []))[1], [0] * 4
+    for commit in range(2000):
+        if not waiting:
+            break
+        order = selection.merged(*selection.ranked(further, selection.Change(str(commit), "", files)))
+        assert len({job.name for job in order}) == len(order) == len(further)
+        lanes_busy = [0] * 4
         for job in order:
             if job is order[0] or min(lanes_busy) + job.seconds <= LEAST_SECONDS_AFTER_GATE:
                 lanes_busy[lanes_busy.index(min(lanes_busy))] += job.seconds

@@ -1,11 +1,11 @@
 """A plugin of pytest that saves the nodes' logs when a test fails. They are gone with the next cluster."""
 import contextlib
-import datetime
 import itertools
 import os
 import pathlib
 import re
 import shutil
+import time
 
 import pytest
 
@@ -24,13 +24,16 @@ def logs_and_settings(folder):
     return list(itertools.islice(found, MOST_FILES))
 
 
+def utc(seconds):
+    return f"{time.strftime('%T', time.gmtime(seconds))}.{int(seconds % 1 * 1000):03}"
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item):
     report = yield
     if not report.failed:
         return report
-    times = [datetime.datetime.fromtimestamp(time, datetime.UTC) for time in [report.start, report.stop]]
-    report.sections.append(("Time", f"The {report.when} ran from {times[0]:%T.%f} to {times[1]:%T.%f} UTC."))
+    report.sections.append(("Time", f"The {report.when} ran from {utc(report.start)} to {utc(report.stop)} UTC."))
     folders = {"cluster": pathlib.Path(os.environ.get("WARREN_CLUSTER_DIR", ROOT / ".cluster"))}
     if factory := getattr(item, "funcargs", {}).get("tmp_path_factory"):
         folders["temporary"] = factory.getbasetemp()

@@ -20,8 +20,6 @@ from .simulation import PlantedBug, Simulation, record_seeds
 
 # However slow the machine, the tests outside the gate get this many seconds, so that they still take turns.
 LEAST_SECONDS_AFTER_GATE = 300
-# With --minutes, a job that hangs is interrupted after this many seconds, so that the run can still report it.
-JOB_LIMIT_SECONDS = 1800
 
 
 def build_failed() -> NoReturn:
@@ -78,6 +76,12 @@ def beside(processes: list[ProcessTests], computing: list[Job]) -> list[Job]:
     return [*processes, *computing]
 
 
+def limit_time(jobs: list[Job]) -> None:
+    """A job that hangs is interrupted, so that the run can still report it. An idle job may wait for a whole stage."""
+    for job in jobs:
+        job.limit = 1800 if job.is_idle else max(600, 4 * job.seconds)
+
+
 @contextlib.contextmanager
 def local_load_paused(options: Options) -> Iterator[None]:
     """The load that Cluster/demo leaves running takes more than a processor on a demo build."""
@@ -98,8 +102,11 @@ def run_core(options: Options, report: Report) -> None:
     with local_load_paused(options):
         prepare(options, report)
         computing = unit_jobs(options, core.UNIT_TESTS) + Simulation(options).jobs()
+        jobs = beside(process_tests.core_jobs(options), computing)
+        if is_ci():
+            limit_time(jobs)
         with report.stage(f"testing the core of a {output_of(shell('built_kind'))} build"):
-            lanes.run(beside(process_tests.core_jobs(options), computing), 2, report.add, progress=report.progress)
+            lanes.run(jobs, 2, report.add, progress=report.progress)
 
 
 def run_parts(options: Options, report: Report) -> None:
@@ -109,8 +116,7 @@ def run_parts(options: Options, report: Report) -> None:
     count = 0 if not processes else options.lanes if process_tests.has_namespaces() else 1
     others: list[Job] = []
     if options.minutes is not None:
-        for job in unit + jobs:
-            job.limit = JOB_LIMIT_SECONDS
+        limit_time(unit + jobs)
         others = [job for job in jobs if not selection.is_in_gate(job)]
         jobs = [job for job in jobs if selection.is_in_gate(job)]
     title = "gate" if options.minutes is not None else ", ".join(part for part in options.parts if part != "unit")
@@ -133,8 +139,8 @@ def run_until_time_is_used(jobs: list[Job], lane_count: int, report: Report, dea
     changed, others = selection.ranked(jobs, change)
     deadline = max(deadline, time.monotonic() + LEAST_SECONDS_AFTER_GATE)
     with report.stage(f"further tests, in the order of commit {change.commit[:8]}"):
-        print_list(f"first those whose subject has changed since {change.base[:8]}", [job.name for job in changed])
-        report.left_out = lanes.run(changed + others, lane_count, report.add, deadline=deadline)
+        print_list(f"preferred, as their subject has changed since {change.base[:8]}", [job.name for job in changed])
+        report.left_out = lanes.run(selection.merged(changed, others), lane_count, report.add, deadline=deadline)
 
 
 def run_sanitizer(name: str, options: Options, report: Report) -> None:

@@ -97,7 +97,7 @@ class UnitTests(Job):
         names = self.tests("failed")
         if not names and (status != 0 or not re.search("Test run with [1-9]", text)):
             names = [f"crashed or ran no test (status {status})"]
-        again = UnitTests(f"{self.name}-alone", self.command, self.env, limit=self.limit)
+        again = UnitTests(f"{self.name}-alone", self.command, self.env)
         outcome.failures = [Failure(f"{self.name}: {name}", again) for name in names]
         if names:
             complaint = re.compile(" recorded an issue | failed after |Fatal error|error:|[A-Z]+: .*Sanitizer")

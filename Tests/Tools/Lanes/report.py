@@ -13,6 +13,7 @@ from .process_tests import ProcessTests
 
 # A fault that fails many tests is explained by the first few.
 REPEATED_FAILURES = 3
+SECONDS_TO_REPEAT = 240
 
 
 def clock(seconds: float) -> str:
@@ -70,6 +71,7 @@ class Report:
                 verdict = "failed again" if turn.outcome.failures else "passed"
                 failure.details.append(f"repeated alone, it {verdict}: {turn.job.log.relative_to(ROOT)}")
 
+            failure.again.limit = SECONDS_TO_REPEAT
             with self.stage(f"repeating {failure.name} alone"):
                 lanes.run([failure.again], 1, note)
 

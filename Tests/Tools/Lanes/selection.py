@@ -27,7 +27,7 @@ SUBJECTS = {
     "Sources/Clients/LocalCluster/* Sources/Programs/warren/Local/* Chaos/* Cluster/local.sh":
         "*-local_* *-faults *_faults *-released_scripts *-manual_tutorial",
     "Sources/Clients/FaultProbes/* Sources/Clients/Bench/* Sources/Programs/warren/Measuring/*":
-        "*-failover *-storm *-reports *-interruptions *_probes *-mqtt_tools",
+        "*-failover *-storm *-reports *-interruptions *_probes *-mqtt_tools *-verdicts",
     "Sources/Clients/ChaosRun/*": "*-chaos_run *-review",
     "Sources/Clients/Migration/*": "*-migration*",
     "Sources/Clients/AMQPClient/*": "*-swift_client",
@@ -35,10 +35,10 @@ SUBJECTS = {
         "*-command_line *-two_brokers *-tools_during_faults *-probes *-incidents",
     "Sources/Programs/warren/Storage/*": "*-recover *-manual_runbooks",
     "Sources/Programs/warren/Deployment/* Cluster/package Cluster/packaging/*":
-        "*-debian_package *-packaging *-pods *-rabbitmq_commands",
+        "*-debian_package *-packaging *-pods *-chart* *-rabbitmq_commands",
     "Sources/Programs/warren/Serving/* Sources/Server/Settings/*":
         "*_settings *-configuration_faults *-misspelt_keys *-operators *-starting_anew",
-    "Sources/Server/Management/* Cluster/monitoring/*": "*-monitoring *_routes *_listings *_management *-incidents",
+    "Sources/Server/Management/* Cluster/monitoring/*": "*monitoring *_routes *_listings *_management *-incidents",
     "Sources/Broker/Authentication/* Sources/Base/Networking/*":
         "*-ldap *-oauth2 *backend* *_login *-outgoing_* *-trust_store",
     "Sources/Broker/Links/*": "*-shovel* *-federation *-link_*",
@@ -116,6 +116,14 @@ def ranked(jobs: list[Job], change: Change) -> tuple[list[Job], list[Job]]:
 
     places = sorted(((place(job), job) for job in jobs), key=lambda pair: pair[0])
     return [job for (rank, _), job in places if rank < 2], [job for (rank, _), job in places if rank == 2]
+
+
+def merged(changed: list[Job], others: list[Job]) -> list[Job]:
+    """Every fourth place goes to one of the others, which a series of large changes would otherwise keep waiting."""
+    order: list[Job] = []
+    for number, job in enumerate(others):
+        order += [job, *changed[3 * number:3 * number + 3]]
+    return order + changed[3 * len(others):]
 
 
 @functools.cache
