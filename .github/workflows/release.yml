@@ -38,7 +38,7 @@ jobs:
           - name: debug
             command: |
               Cluster/build --debug --tests
-              swift test
+              swift test --build-system native
               Tests/run --debug conformance Tests/Chaos/test_chaos.py
     uses: ./.github/workflows/test.yml
     with:
