@@ -156,15 +156,20 @@ def test_starts_anew():
 """
 
 
-def test_a_failure_in_continuous_integration_leaves_its_evidence(tmp_path):
+def run_in_ci(tmp_path, tests):
+    """Runs these tests in place of a file of the core, which needs no further tools, on the executable under test."""
     checkout = Checkout(tmp_path)
-    (tmp_path / "Tests/Chaos/test_rejoin.py").write_text(DEPENDENT_TESTS)
+    (tmp_path / "Tests/Chaos/test_rejoin.py").write_text(tests)
     checkout.add_tools({"../Cluster/build": f"#!/bin/sh\nmkdir -p .build/release; ln -s {BINARY} .build/release/\n"
                         ": >.build/build.log"})
     with (tmp_path / "Cluster/common.sh").open("a") as common:
         common.write(f"prepare_python() {{ ln -s {pathlib.Path(sys.executable).parents[1]} .build/venv; }}\n")
-    done = checkout.run(
+    return checkout.run(
         ".ci/run", "Tests/Chaos/test_rejoin.py", env={"WARREN_PORT_OFFSET": str(OFFSET + 200)}, timeout=240)
+
+
+def test_a_failure_in_continuous_integration_leaves_its_evidence(tmp_path):
+    done = run_in_ci(tmp_path, DEPENDENT_TESTS)
     assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "3 passed, 1 failed, 0 skipped"), done
     summary = done.stdout.partition("== failures")[2]
     for line in ["FAILED Tests/Chaos/test_rejoin.py::TestUsers::test_only_guest[guest one]", "'left-behind'",
@@ -175,3 +180,22 @@ def test_a_failure_in_continuous_integration_leaves_its_evidence(tmp_path):
     assert "left-behind" in (kept / "test_only_guest_guest_one_/cluster/node-1/log").read_text()
     with tarfile.open(kept / "cluster.tar.gz") as archive:
         assert "cluster-chaos-files/node-1/data" in archive.getnames()
+
+
+# The grandparent of pytest is the runner.
+INTERRUPTED_TEST = """
+import os, pathlib, signal, threading
+from local_cluster import run
+
+def test_does_not_end():
+    run("Cluster/node", 2, "pause")
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    os.kill(int(pathlib.Path(f"/proc/{os.getppid()}/stat").read_text().split()[3]), signal.SIGINT)
+    threading.Event().wait()
+"""
+
+
+def test_ctrl_c_stops_the_cluster_of_a_test_that_does_not_end(tmp_path):
+    done = run_in_ci(tmp_path, INTERRUPTED_TEST)
+    assert done.returncode == 130, done
+    assert subprocess.run(["pgrep", "-af", f"{tmp_path}/.*/warren.conf"], capture_output=True).stdout == b""

@@ -3,7 +3,9 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 import threading
+import time
 from pathlib import Path
 
 from .options import ROOT
@@ -12,7 +14,9 @@ from .options import ROOT
 # therefore lowers the priority of its session as well as its own.
 WHEN_IDLE = ["sh", "-c", '{ echo 19 >/proc/self/autogroup; chrt --idle --pid 0 $$ || renice -n 19 -p $$; } '
              '>/dev/null 2>&1; exec "$@"', "-"]
-SECONDS_TO_CLEAN_UP = 60
+# After the first signal, pytest shows where it was and stops the nodes of its fixtures. If those hang, the second still
+# lets with-cluster stop its cluster. Each has so many seconds.
+ENDING = [(signal.SIGINT, 10), (signal.SIGTERM, 60), (signal.SIGKILL, 0)]
 
 _lock = threading.Lock()
 _running: set[subprocess.Popen[bytes]] = set()
@@ -59,17 +63,14 @@ def execute(command: list[str], log: Path, env: dict[str, str], limit: float | N
 
 
 def interrupt(processes: list[subprocess.Popen[bytes]]) -> None:
-    """After Ctrl-C, pytest shows where it was and stops the nodes of its fixtures."""
-    def send(process: subprocess.Popen[bytes], number: int) -> None:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, number)
-
-    for process in processes:
-        send(process, signal.SIGINT)
-    for process in processes:
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(SECONDS_TO_CLEAN_UP)
-        send(process, signal.SIGKILL)
+    for number, seconds in ENDING:
+        deadline = time.monotonic() + seconds
+        for process in processes:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, number)
+        for process in processes:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(max(0, deadline - time.monotonic()))
 
 
 def stop_all() -> None:
@@ -77,4 +78,6 @@ def stop_all() -> None:
     with _lock:
         _is_stopping = True
         processes = list(_running)
+    if processes:
+        print("stopping the running jobs", file=sys.stderr)
     interrupt(processes)
