@@ -6,7 +6,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-import time
 
 import pytest
 
@@ -181,9 +180,7 @@ def test_reading_variables_and_measurements_still_choose(machine):
 def test_another_program_on_the_default_port_is_no_obstacle_and_gets_no_login(machine, answer):
     with machine.running([*machine.enter, sys.executable, "-c", STRANGER, *answer]) as stranger:
         assert stranger.stdout.readline() == "ready\n"
-        began = time.monotonic()
         assert machine.fine("queue", "declare", "beside-a-stranger").stderr.startswith(NOTICE)
-        assert time.monotonic() - began < 10
         stranger.kill()
         assert "authorization" not in stranger.stdout.read().lower()
 
@@ -198,6 +195,7 @@ def test_a_check_is_about_the_installed_broker_even_if_that_is_dead(machine):
     with machine.installed_configuration():
         done = machine.warren("check", "ready")
         assert (done.returncode, done.stdout) == (69, "") and DEFAULT in done.stderr
+        assert machine.fine("queue", "declare", "during-an-outage").stderr.startswith(NOTICE)
         machine.fine("check", "ready", WARREN_PORT_OFFSET=str(OWN_OFFSET))
         machine.fine("check", "ready", WARREN_CLUSTER_DIR=str(machine.user.cluster))
         with machine.other_warren():

@@ -61,7 +61,7 @@ struct DefaultNodes {
             }
         }
         let notice = "using the local cluster at \(choice.addresses[0])"
-        if localOffset != 0, Ports(offset: 0).isServing {
+        if localOffset != 0, Ports(offset: 0).isServing || (purpose == .change && LocalNode.isInstalled) {
             choice.remark = notice + "; to address the broker on port 15672, give --node"
         } else if purpose == .healthCheck {
             choice.remark = notice
