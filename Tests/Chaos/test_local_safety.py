@@ -97,14 +97,14 @@ def test_nothing_is_deleted_through_a_mount(private, place, command):
 
 
 def test_nothing_is_deleted_in_a_directory_that_has_no_cluster(user):
-    files = {"zones/eu", "secret/key", "node-1/notes", "load.pid", "fault-1", "sync-delay", "relay/rule-1"}
+    files = {"zones/eu", "secret/key", "node-1/data/notes", "load.pid", "fault-1", "sync-delay", "relay/rule-1"}
     create(user.home / "project", *files)
     environment = {"WARREN_CLUSTER_DIR": "project"}
     output = user.warren("local", "up", "--fresh", "--nodes", 1, status=None, env=environment)
     for command in ("chaos heal", "local down", "local down --delete"):
         user.warren(*command.split(), env=environment)
     assert own_files(user.home / "project") == files
-    assert "node-1 does not belong to a local cluster" in output
+    assert "node-1/data does not belong to a local cluster" in output
 
 
 @needs_root
@@ -116,11 +116,12 @@ def test_a_first_fresh_start_unmounts_the_users_disk_and_keeps_its_files(private
 
 
 def test_a_cluster_leaves_the_files_that_it_has_found(user):
-    files = {"zones/eu", "filtered-orders.csv"}
+    files = {"zones/eu", "filtered-orders.csv", "node-1/notes"}
     create(user.home / "project", *files)
     secret = user.home / "project/secret"
     secret.write_text("A secret that the user has chosen for other purposes too")
-    for command in ("local up --nodes 1", "local up --nodes 1 --fresh", "local down --delete"):
+    for command in ("local up --nodes 1", "local up --nodes 1 --fresh", "local down --delete",
+                    "local up --nodes 1 --fresh", "local down --delete"):
         words, environment = command.split(), {"WARREN_CLUSTER_DIR": "project"}
         # Only root looks for what a partition has left.
         (user.sudo if os.geteuid() == 0 else user.warren)(*words, env=environment)
@@ -171,3 +172,22 @@ def test_a_node_is_not_stopped_for_a_start_that_would_fail(user):
         for command in ("local up --fresh", "local rolling-restart", "chaos corrupt 1 --stop"):
             assert f"port {5673 + OWN_OFFSET} of node" in user.warren(*command.split(), status=1)
             assert user.processes() == nodes
+
+
+@needs_root
+def test_files_of_root_are_returned_around_a_mount(private):
+    private.mount(private.cluster / "node-1/my files/backup", "--bind", private.other)
+    left = [private.inside(path) for path in [private.data / "left", private.cluster / "node-1/my files/left"]]
+    for file in left:
+        file.touch()
+    private.sudo("local", "rolling-restart")
+    assert private.is_other_untouched() and [file.stat().st_uid for file in left] == [UID, UID]
+
+
+def test_a_folder_that_becomes_a_node_keeps_its_files(user):
+    user.warren("local", "up", "--nodes", 1)
+    create(user.cluster / "node-2", "notes", "data.old/store")
+    for command in ("local up --fresh --nodes 2", "local down --delete"):
+        user.warren(*command.split())
+    left = {str(path.relative_to(user.cluster)) for path in user.cluster.rglob("*") if path.is_file()}
+    assert left == own_files(user.cluster) == {"node-2/notes", "node-2/data.old/store"}

@@ -41,14 +41,12 @@ package struct OwnDisk {
 
     // MARK: Mounting
 
-    /// Fails if the node's directory has a mount that `unmount` would leave.
-    func requireNoOtherMount() throws(LocalFailure) {
-        try MountTable().requireNone(within: node.directory, except: [node.data, draftMount])
-    }
+    /// The mount points in the node's directory that `unmount` would leave.
+    var otherMounts: [String] { MountTable().points(within: node.directory, except: [node.data, draftMount]) }
 
     /// Fails if `unmount` could not make the node's directory safe to delete.
     func checkDeletion() throws(LocalFailure) {
-        try requireNoOtherMount()
+        try MountTable.requireNone(otherMounts)
         if hasMounts { try Privileges.requireRoot("a node's disk can be unmounted") }
     }
 
@@ -120,7 +118,7 @@ package struct OwnDisk {
     package func check() throws(LocalFailure) {
         try Privileges.requireRoot("a node's disk can be mounted")
         guard !isMounted else { return try requireUnshared() }
-        try MountTable().requireNone(within: node.data)
+        try MountTable.requireNone(MountTable().points(within: node.data))
         if node.isRunning { try PortCheck(node.cluster).run(for: [node]) }
     }
 

@@ -35,11 +35,6 @@ package struct ClusterNode: Sendable {
 
     var isConfigured: Bool { Files.exists(configuration) }
     var isRemoved: Bool { Files.exists(removalFile) }
-    /// Whether its directory has no files, apart from those of a file system that is mounted for its data.
-    var isVacant: Bool {
-        guard let entries = Files.entries(of: directory) else { return !Files.exists(directory) }
-        return entries.allSatisfy { $0 == "data" && (disk.isMounted || Files.entries(of: data) == []) }
-    }
     package var disk: OwnDisk { OwnDisk(node: self) }
 
     package func address(_ service: Ports.Service) -> String { "127.0.0.1:\(cluster.ports[service, number])" }
@@ -147,9 +142,15 @@ package struct ClusterNode: Sendable {
         guard Privileges.isSetAside else { return }
         let paths = [directory, log, data] + Files.names(in: data).map { "\(data)/\($0)" }
         guard paths.contains(where: { Files.status($0)?.st_uid == 0 }) else { return }
-        try disk.requireNoOtherMount()
-        let arguments = ["-R", "-h", "--from=0", "\(geteuid()):\(getegid())", directory]
-        try Privileges.rootTool("chown", arguments, package: "coreutils").run(to: "return \(directory) to its owner")
+        try reclaim(directory, around: disk.otherMounts)
+    }
+
+    private func reclaim(_ path: String, around mounts: [String]) throws(LocalFailure) {
+        guard let real = MountTable.canonical(path), path == directory || !mounts.contains(real) else { return }
+        let hasMounts = mounts.contains { $0.hasPrefix(real + "/") }
+        let arguments = (hasMounts ? [] : ["-R"]) + ["-h", "--from=0", "\(geteuid()):\(getegid())", path]
+        try Privileges.rootTool("chown", arguments, package: "coreutils").run(to: "return \(path) to its owner")
+        for name in hasMounts ? Files.entries(of: path) ?? [] : [] { try reclaim("\(path)/\(name)", around: mounts) }
     }
 
     /// Like `reclaimFiles`, but only for a node on an image. A file system of the user's own keeps its owners.

@@ -103,7 +103,7 @@ struct NodeConfiguration {
     }
 
     func write(for node: ClusterNode, members: [Int]) throws(LocalFailure) {
-        try Files.makeDirectory(node.directory)
+        try NodeDirectory(node: node).create()
         try Files.write(contents(for: node, members: members), to: node.configuration)
     }
 

@@ -33,7 +33,7 @@ package struct PortCheck {
             addresses.append((ClientRelayControl.host(of: node.number), port))
         }
         for (host, port) in addresses where isTaken(host: host, port: port, for: node) {
-            throw .failed("port \(port) of node \(node.number) is taken\(advice)")
+            throw .failed("port \(port) of node \(node.number) is taken on 127.0.0.\(host)\(advice)")
         }
         try runForRelay(of: node)
     }
@@ -46,7 +46,8 @@ package struct PortCheck {
         for (host, port) in [(1, cluster.ports.relayControl)] + behind
         where isTaken(host: host, port: port, for: node, mayBind: false) {
             throw .failed(
-                "port \(port) of the relay is taken; \(Invocation.local("up --no-relay")) does without it\(advice)")
+                "port \(port) of the relay is taken on 127.0.0.\(host); free it, or do without the relay "
+                    + "(\(Invocation.local("up --no-relay")))\(advice)")
         }
     }
 

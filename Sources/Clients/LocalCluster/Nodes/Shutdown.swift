@@ -55,11 +55,7 @@ package struct Shutdown {
         try cluster.load.stop()
         try Healing(cluster).endFaults()
         try stop(nodes, with: SIGKILL)
-        for node in nodes {
-            try node.disk.unmount()
-            try node.reclaimFiles()
-            try Files.removeTree(node.directory)
-        }
+        for node in nodes { try NodeDirectory(node: node).delete() }
         try RelayControl(cluster).delete()
         try ClientRelayControl(cluster).setMode(isOn: false)
         try ClientRelayControl(cluster).stop()
@@ -71,8 +67,8 @@ package struct Shutdown {
 
     /// Readies a directory without a cluster for new nodes. It fails if there is anything that `delete` would delete.
     private func vacate(_ nodes: [ClusterNode]) throws(LocalFailure) {
-        let files = stateFiles + [cluster.zoneCountFile, ClusterSecrets(cluster).peerSecret]
-        if let path = nodes.first(where: { !$0.isVacant })?.directory ?? files.first(where: Files.exists) {
+        let files = nodes.compactMap { NodeDirectory(node: $0).firstOwnFile } + stateFiles.filter(Files.exists)
+        if let path = files.first {
             throw .failed(
                 "\(path) does not belong to a local cluster, so Warren does not delete it; move it, or name another "
                     + "directory in WARREN_CLUSTER_DIR")

@@ -131,8 +131,7 @@ package struct Startup {
                     "Node \(node.number) was removed from the cluster. "
                         + "Deleting its old data and adding it as a new node."
                 )
-                try node.disk.unmount()
-                try Files.removeTree(node.directory)
+                try NodeDirectory(node: node).delete()
             }
             try configuration.write(for: node, members: members.map(\.number) + added)
             // A node that knows no other would found a second cluster after losing its disk.

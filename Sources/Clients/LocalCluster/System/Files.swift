@@ -118,7 +118,7 @@ package enum Files {
 
     /// Deletes a tree, if it exists. It deletes nothing if the tree has a mount point.
     static func removeTree(_ path: String) throws(LocalFailure) {
-        try MountTable().requireNone(within: path)
+        try MountTable.requireNone(MountTable().points(within: path))
         try removeRecursively(path)
     }
 

@@ -35,13 +35,16 @@ struct MountTable {
     /// The device that is mounted at this mount point, as `major:minor`.
     func device(at path: String) -> String? { mount(at: path).map { String($0.device) } }
 
-    /// Fails if the path or anything below it is a mount point, because a recursive change would reach other files.
-    func requireNone(within path: String, except allowed: [String] = []) throws(LocalFailure) {
-        guard let top = MountTable.canonical(path) else { return }
+    /// The mount points at and below a path, through which a recursive change would reach other files.
+    func points(within path: String, except allowed: [String] = []) -> [String] {
+        guard let top = MountTable.canonical(path) else { return [] }
         let allowed = allowed.compactMap(MountTable.canonical)
-        for mount in mounts where (mount.path + "/").hasPrefix(top + "/") && !allowed.contains(mount.path) {
-            throw .failed("\(mount.path) is a mount point, whose files Warren does not touch; unmount it first")
-        }
+        return mounts.map(\.path).filter { ($0 + "/").hasPrefix(top + "/") && !allowed.contains($0) }
+    }
+
+    static func requireNone(_ points: [String]) throws(LocalFailure) {
+        guard let point = points.first else { return }
+        throw .failed("\(point) is a mount point, whose files Warren does not touch; unmount it first")
     }
 
     private func mount(at path: String) -> Mount? {
@@ -49,7 +52,7 @@ struct MountTable {
     }
 
     /// Resolves all of a path but its last component.
-    private static func canonical(_ path: String) -> String? {
+    static func canonical(_ path: String) -> String? {
         guard let parent = Files.resolved(Files.parent(of: path)), let name = path.split(separator: "/").last else {
             return nil
         }
