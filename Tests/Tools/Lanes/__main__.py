@@ -106,7 +106,8 @@ def run_core(options: Options, report: Report) -> None:
         if is_ci():
             limit_time(jobs)
         with report.stage(f"testing the core of a {output_of(shell('built_kind'))} build"):
-            lanes.run(jobs, 2, report.add, progress=report.progress)
+            # All start at once, so that no processor is left with a long job at the end.
+            lanes.run(jobs, len(jobs), report.add, progress=report.progress)
 
 
 def run_parts(options: Options, report: Report) -> None:

@@ -11,9 +11,15 @@ from pathlib import Path
 from .options import ROOT
 
 # Linux divides the processors among sessions first, and each node has its own. To yield to the nodes, a command
-# therefore lowers the priority of its session as well as its own.
-WHEN_IDLE = ["sh", "-c", '{ echo 19 >/proc/self/autogroup; chrt --idle --pid 0 $$ || renice -n 19 -p $$; } '
-             '>/dev/null 2>&1; exec "$@"', "-"]
+# therefore lowers the priority of its session as well as its own. Without root, Linux allows that ten times a second.
+WHEN_IDLE = ["sh", "-c", """{
+    for _ in 1 2 3 4 5 6 7 8; do
+        [ -w /proc/self/autogroup ] && ! echo 19 >/proc/self/autogroup || break
+        sleep 0.11
+    done
+    chrt --idle --pid 0 $$ || renice -n 19 -p $$
+} >/dev/null 2>&1; exec "$@"
+""", "-"]
 # After the first signal, pytest shows where it was and stops the nodes of its fixtures. If those hang, the second still
 # lets with-cluster stop its cluster. Each has so many seconds.
 ENDING = [(signal.SIGINT, 10), (signal.SIGTERM, 60), (signal.SIGKILL, 0)]

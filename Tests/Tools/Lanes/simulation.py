@@ -66,8 +66,9 @@ class Simulation:
             return [self.seeds("seeds", f"--seeds {options.seeds or core.SEEDS} --for 8s"), *self.planted([core.BUG])]
         jobs = list(self.plain_seeds())
         if not options.seeds:
-            models = Script("check-models", ["Tests/check-models"])
-            jobs += [*self.workloads(), models, *self.scenarios(shards=1), *self.scenarios(shards=3)]
+            # The models take minutes on one processor, so they go first.
+            jobs = [Script("check-models", ["Tests/check-models"]), *jobs, *self.workloads(),
+                    *self.scenarios(shards=1), *self.scenarios(shards=3)]
         bugs = output_of([*self.simulator, "--list-bugs"]).split() or die("the simulator lists no planted bugs")
         late = {} if options.long or options.record else read_table(PLANTED_LATE.read_text())
         return jobs + self.planted(
