@@ -160,8 +160,8 @@ def run_in_ci(tmp_path, tests):
     """Runs these tests in place of a file of the core, which needs no further tools, on the executable under test."""
     checkout = Checkout(tmp_path)
     (tmp_path / "Tests/Chaos/test_rejoin.py").write_text(tests)
-    checkout.add_tools({"../Cluster/build": f"#!/bin/sh\nmkdir -p .build/release; ln -s {BINARY} .build/release/\n"
-                        ": >.build/build.log"})
+    build = f"#!/bin/sh\nmkdir -p .build/release; ln -s {BINARY} .build/release/warren; : >.build/build.log"
+    checkout.add_tools({"../Cluster/build": build})
     with (tmp_path / "Cluster/common.sh").open("a") as common:
         common.write(f"prepare_python() {{ ln -s {pathlib.Path(sys.executable).parents[1]} .build/venv; }}\n")
     return checkout.run(
