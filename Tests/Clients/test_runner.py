@@ -35,6 +35,10 @@ def test_the_jobs_hold_every_test_file_once():
     assert len({job.name for job in process_jobs()}) == len(process_jobs())
 
 
+def test_an_empty_value_means_the_default():
+    assert parse(["--seeds", "", "--tasks", ""]) == parse([])
+
+
 def test_seeds_are_divided_without_a_gap():
     assert divide("3..9", 3) == ["3..5", "6..8", "9..9"]
     assert [divide(text, 2) for text in ["4..4", "9..3", "7"]] == [["4..4"], ["9..3"], ["7"]]

@@ -71,7 +71,10 @@ def parse(arguments: list[str]) -> Options:
         elif word in ["--debug", "--sanitize", "--long", "--record"]:
             setattr(options, word[2:], True)
         elif word in ["--seeds", "--tasks"]:
-            setattr(options, word[2:], next(words, None) or die(f"{word} needs a value (see --help)"))
+            # An empty value, as from a script's unset variable, means the default.
+            if (value := next(words, None)) is None:
+                die(f"{word} needs a value (see --help)")
+            setattr(options, word[2:], value)
         elif word == "--lanes":
             options.lanes = number(next(words, ""), "[1-9]", "--lanes takes a number from 1 to 9")
         elif word == "--minutes":
