@@ -42,4 +42,8 @@ package enum BrokerBug: Sendable {
     case commitsDespiteRefusal
     /// A transaction commits although a delivery that it acknowledges has timed out.
     case commitsRevokedDeliveries
+    /// A closing channel uses the return reason `lost` before all nodes know it.
+    case ignoresFeatureLevel
+    /// A message of a delayed exchange is dropped when it is due.
+    case dropsDueMessages
 }

@@ -79,7 +79,7 @@ package final class GatewayLoop {
         self.logger = logger
         gateway = GatewayID(node: node.nodeID, loop: loop)
         alarms = Alarms(configuration, clientMemory: connectionCount.memory)
-        largeBodies = LargeBodies(memory: configuration.resourceLimits.memory, loops: configuration.eventLoops)
+        largeBodies = LargeBodies(configuration.resourceLimits, loops: configuration.eventLoops)
         self.connectionCount = connectionCount
         #if TEST_HOOKS
             sabotage = configuration.sabotage.map { Sabotage($0) }

@@ -1,4 +1,6 @@
 package import Gateway
+package import Logging
+package import NodeTypes
 package import Primitives
 package import QueueClient
 package import QueueHost
@@ -6,7 +8,7 @@ package import Replication
 package import Topology
 
 /// A ``Gateway/BrokerNode`` that runs on a real shard. A conforming type adds only the clocks, the timers, the
-/// entropy, the alarms and the scheduling of flushes, so the server and the simulator share everything else.
+/// entropy and the calls of its driver, so the server and the simulator share everything else.
 package protocol WiredNode: BrokerNode {
     /// The node's main shard.
     var shard: Shard { get }
@@ -14,6 +16,8 @@ package protocol WiredNode: BrokerNode {
     var queues: QueueService { get }
     /// Set once, by the initializer, because the wiring refers to the node.
     var wiring: NodeWiring! { get }
+    /// See `NodeDriver.setDiskAlarm`.
+    func setDiskAlarm(_ isRaised: Bool)
 }
 
 extension WiredNode {
@@ -21,6 +25,17 @@ extension WiredNode {
     package var incarnation: Incarnation { shard.incarnation }
     package var members: [NodeID] { shard.clusterMembers }
     package var topology: Topology { shard.topology }
+
+    package func flush() { wiring.flush() }
+    package func flushed() { wiring.flushed() }
+
+    package func setAlarmedNodes(_ nodes: [NodeID]) { shard.healer.alarmedNodes = nodes }
+    package func relieveMemory(limit: UInt64, logger: Logger) { KeyRelief(limit: limit, logger: logger).run(on: self) }
+
+    package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
+        shard.note(alarm, isRaised: isRaised)
+        if alarm == .disk { setDiskAlarm(isRaised) }
+    }
 
     package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
     package func commandBudget(to node: NodeID) -> Int? { shard.commandBudget(to: node) }

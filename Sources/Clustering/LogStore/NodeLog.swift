@@ -336,7 +336,7 @@ package struct NodeLog<D: Disk>: Sendable {
         return true
     }
 
-    /// Prepares the configured number of segments synchronously, for the simulator and tests.
+    /// Prepares the configured number of segments synchronously, for tests.
     package mutating func prepareSegments() throws(LogStoreFailure) {
         try prepareSegments(atLeast: configuration.readySegments)
     }

@@ -295,7 +295,8 @@ final class HostedQueue: HostedMachine {
 
     func replaySpools() {
         guard replica.isServing, let leadership else { return }
-        for batch in leadership.spoolReplay.run(for: replica.group, on: host) { replica.propose(Proposal(batch)) }
+        let batches = leadership.spoolReplay.run(for: replica.group, on: host)
+        for batch in batches where !service.planted(.dropsOrphanedSpools) { replica.propose(Proposal(batch)) }
     }
 
     private func proposePortCommands(_ leadership: QueueLeadership) {

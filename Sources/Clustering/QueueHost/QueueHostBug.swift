@@ -7,6 +7,8 @@
 package enum QueueHostBug: Sendable {
     /// An auto-delete or expiring queue accepts consumers until the metadata deletes it.
     case endsLeasesUnsealed
+    /// A spool whose writer has died is removed without storing its messages.
+    case dropsOrphanedSpools
 }
 
 #if TEST_HOOKS

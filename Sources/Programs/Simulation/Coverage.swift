@@ -152,6 +152,27 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case mqttWill = "wills delivered"
     case mqttRetained = "retained messages delivered"
     case metadataRound = "metadata created and deleted through other nodes"
+    case unsavedStores = "failed writes of known-stores"
+    case upgradedNode = "nodes upgraded under faults"
+    case memoryAlarm = "memory alarms"
+    case exhaustedBudget = "ticks with an exhausted budget for clients"
+    case refusedPublish = "refused publishes and commits whose cause was checked"
+    case severalLastingCuts = "two links or a ring that stayed cut"
+    case blockedProbe = "publishers that were blocked while links stayed cut"
+    case routedMessage = "messages delivered through topic and headers exchanges"
+    case broadcastMessage = "messages delivered from exclusive and auto-delete queues"
+    case spooledMessage = "messages confirmed while there was a spool"
+    case orphanedSpool = "spools that outlived their writer"
+    case retakenQueue = "exclusive queues declared again after their node died"
+    case lateBinding = "delayed messages whose queue was bound after the publish"
+    case directReply = "direct replies"
+    case deletedLetter = "dead letters deleted while others were blocked"
+    // Known faults, which the checks let pass. The module's documentation describes them.
+    case exemptUnrelatedRoute = "exempted: refusals because of a route that the message does not take"
+    case exemptSilentWait = "exempted: ready nodes that leave a publisher waiting for a leader that they cannot reach"
+    case exemptVotelessMember = "exempted: queues shown as running because of a member that cannot vote"
+    case exemptOvertakenReservation = "exempted: messages overtaken while they were reserved for a fast worker"
+    case exemptFollowerAlarm = "exempted: memory alarms that the job keys of followed queues keep on"
 }
 
 /// How often rare paths were reached.

@@ -11,6 +11,7 @@ extension Simulation {
         keptDown = []
         if plan.rawLoss > 0 || plan.clientLoss > 0 { network.resetAll() }
         returnOwedDisk()
+        cluster.releases.finishUpgrade()
         let absent = beginLastingOutage()
         for node in nodes {
             process(node)?.diskSlowness = 1
@@ -33,14 +34,16 @@ extension Simulation {
         let timeout = Interval.seconds(plan.disks.away == nil ? 10 : 20)
         // A cluster that chooses its voters changes one of them every three seconds.
         reach("every member votes in time", within: timeout + .seconds(plan.layout.isChosen ? 20 : 0)) { voteless }
+        reach("the upgrade completes", within: .seconds(10)) { cluster.releases.unfinishedUpgrade }
         try? LastingOutages(script: Script(simulation: self)).endureAny()
-        endureCutPeerLink()
+        try? LastingCuts(script: Script(simulation: self)).endureAny()
         reach("blocked dead letters delay no others", within: .seconds(30)) { FailingServices.delayedLetter(self) }
         isDraining = true
         // An abandoned move keeps its messages for a minute.
         let drainTime = Interval.seconds(options.hasSingleMessages ? 150 : options.hasWorkQueues ? 90 : 30)
         reach("all queues drain, and every request is answered", within: drainTime) { undrained }
         transactions?.finish()
+        applications?.finish()
         if let streams {
             reach("the clients of streams finish", within: .seconds(30)) { streams.unfinishedWork }
             reach("retention applies", within: .seconds(15)) { streams.checker.excess }
@@ -59,6 +62,9 @@ extension Simulation {
         reach("no copy passes for late", within: .seconds(5)) { late }
         reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }
         reach("disk use is back to what is needed", within: .seconds(60)) { overfull }
+        reach("alarms end, and gateways give their memory back", invariant: "memory", within: .seconds(10)) {
+            heldResource
+        }
         checkDiskAlarm()
         reach("idle queues hold no read buffers", within: .seconds(5)) { reading }
         guard failure == nil else { return }

@@ -35,8 +35,6 @@ package final class Simulation {
     private var disturbances: [NodeID: Instant] = [:]
     private(set) var rounds: MetadataRounds!
     private(set) var freshQueues: FreshQueues!
-    private(set) var leasedQueues: LeasedQueues!
-    private(set) var policies: PolicyRounds!
     /// The nodes that must not restart yet.
     var keptDown: Set<NodeID> = []
     /// No fault begins before this moment.
@@ -48,6 +46,8 @@ package final class Simulation {
     private(set) var shovels: LinkWorkload?
     private(set) var mqtt: MQTTWorkload?
     private(set) var transactions: TransactionWorkload?
+    private(set) var applications: Applications?
+    private(set) lazy var refusals = RefusalCheck(self)
     /// The queues that cannot recover from the loss of a majority. An operator deletes them.
     var abandoned: Set<GroupID> = []
     private var hunt = LeaderHunt()
@@ -74,13 +74,12 @@ package final class Simulation {
         checker = Checker(self)
         rounds = MetadataRounds(self)
         freshQueues = FreshQueues(self)
-        leasedQueues = LeasedQueues(self)
-        policies = PolicyRounds(self)
         if options.hasStreams { streams = StreamWorkload(self) }
         if options.hasShovels { shovels = LinkWorkload(self) }
         if options.hasMQTT { mqtt = MQTTWorkload(self) }
         // A commit that was answered may be lost with most of the disks.
         if options.hasTransactions && !plan.disks.losesEntries { transactions = TransactionWorkload(self) }
+        applications = Applications(self)
         reconnectingClients = ReconnectingClient.clients(of: self)
         for _ in 0..<plan.nodes {
             volumes.append(Volume())
@@ -132,6 +131,15 @@ package final class Simulation {
                 isCalm(process, since: since)
                     && process.peers.allSatisfy { process.shard.isUp($0) && process.peerLinks[$0] != nil }
             }
+    }
+
+    /// Whether the nodes that are up have had no fault since `start`, and neither have the links between them.
+    func areLiveNodesCalm(since start: Instant) -> Bool {
+        let live = processes
+        return live.allSatisfy { a in
+            isCalm(a, since: start)
+                && live.allSatisfy { a.node >= $0.node || network.isCalm(a.node, $0.node, since: start) }
+        }
     }
 
     func fail(_ invariant: String, _ detail: String) {
@@ -283,6 +291,7 @@ package final class Simulation {
         shovels?.start()
         transactions?.start()
         mqtt?.start()
+        applications?.start()
         if options.hasWorkQueues { WorkQueueOperator(simulation: self).start() }
         if options.hasSingleMessages { MessageOperator(simulation: self).start() }
         scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
@@ -292,7 +301,7 @@ package final class Simulation {
         } else if options.leaderKills > 0 {
             killLeaders()
         } else {
-            scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
+            scheduler.after(.milliseconds(1_500)) { [unowned self] in beginFaults() }
         }
         if let role = options.operatorRole { RunbookOperator(self, role).run() }
         advance(to: max(end, now))
@@ -321,6 +330,7 @@ package final class Simulation {
 
     private func compare() {
         checker.compareStates()
+        cluster.status.check(self)
         // A comparison visits every replica.
         scheduler.after(.milliseconds(500 + 5 * UInt64(plan.load.idleQueues))) { [unowned self] in compare() }
     }

@@ -23,6 +23,10 @@ package struct SimulationOptions: Sendable {
     package var hasWorkQueues: Bool
     /// The work queues also have job keys, and an operator handles single messages. A bug of those turns this on.
     package var hasSingleMessages: Bool
+    /// The run also has the `Applications`, which one plain seed in three has anyway. A bug of those turns this on.
+    package var hasApplications: Bool
+    /// The cluster starts with an earlier release and is upgraded, as in one plain seed in six.
+    package var hasMixedReleases: Bool
     /// What an operator does in this run; nil if there is none. A bug of those procedures turns one on.
     let operatorRole: OperatorRole?
     /// If it is above 0, the only fault is that the first queue's leader is killed this many times. The run then lasts
@@ -47,7 +51,7 @@ package struct SimulationOptions: Sendable {
         seed: UInt64, duration: Interval = .seconds(60), plant: PlantedBug? = nil, losesRecords: Bool = false,
         hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false, hasAMQP10: Bool = false,
         hasTransactions: Bool = false, hasWorkQueues: Bool = false, hasSingleMessages: Bool = false,
-        hasOperator: Bool = false,
+        hasApplications: Bool = false, hasMixedReleases: Bool = false, hasOperator: Bool = false,
         leaderKills: Int = 0, shards: Int = 1, nodes: ClosedRange<Int>? = nil, zones: Int? = nil,
         scenario: Scenario? = nil, idleQueues: Int? = nil,
         workCost: Interval? = nil, traceLine: (@Sendable (String) -> Void)? = nil
@@ -65,6 +69,8 @@ package struct SimulationOptions: Sendable {
         self.hasTransactions = hasTransactions || plant?.needsTransactions == true
         self.hasSingleMessages = hasSingleMessages || plant?.singleMessageBug != nil
         self.hasWorkQueues = hasWorkQueues || hasSingleMessages || plant?.workQueueBug != nil
+        self.hasApplications = hasApplications || plant?.needsApplications == true
+        self.hasMixedReleases = hasMixedReleases || plant == .featureGateRemoved
         self.leaderKills = leaderKills
         self.shards = shards
         operatorRole = plant?.operatorRole ?? (hasOperator ? OperatorRole(seed: seed) : nil)
@@ -74,6 +80,15 @@ package struct SimulationOptions: Sendable {
         self.idleQueues = idleQueues
         self.workCost = workCost
         self.traceLine = traceLine
+    }
+
+    /// Whether the seed is free to choose all faults and limits.
+    var isRandom: Bool { plant == nil && scenario == nil && leaderKills == 0 }
+
+    /// Whether no option asks for particular workloads or nodes.
+    var isPlain: Bool {
+        let additions = [hasStreams, hasShovels, hasMQTT, hasAMQP10, hasTransactions, hasWorkQueues, hasApplications]
+        return isRandom && !choosesLayout && !additions.contains(true)
     }
 
     var choosesLayout: Bool { scenario == nil && (nodes != nil || zones != nil) }

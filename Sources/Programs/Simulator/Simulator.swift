@@ -106,6 +106,7 @@ struct Simulator: ParsableCommand {
                 hasStreams: arguments.streams, hasShovels: arguments.shovels, hasMQTT: arguments.mqtt,
                 hasAMQP10: arguments.amqp10, hasTransactions: arguments.transactions,
                 hasWorkQueues: arguments.workQueues, hasSingleMessages: arguments.singleMessages,
+                hasApplications: arguments.applications, hasMixedReleases: arguments.mixedReleases,
                 hasOperator: arguments.hasOperator,
                 leaderKills: arguments.killLeader, shards: arguments.shards, nodes: arguments.nodes?.range,
                 zones: arguments.zones,
@@ -144,6 +145,8 @@ struct Simulator: ParsableCommand {
         if arguments.workQueues { command += " --work-queues" }
         if arguments.hasOperator { command += " --operator" }
         if arguments.singleMessages { command += " --single-messages" }
+        if arguments.applications { command += " --applications" }
+        if arguments.mixedReleases { command += " --mixed-releases" }
         if arguments.shards > 1 { command += " --shards \(arguments.shards)" }
         if let nodes = arguments.nodes { command += " --nodes \(nodes)" }
         if let zones = arguments.zones { command += " --zones \(zones)" }

@@ -36,6 +36,8 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "healed-by-shrinking", "healed-during-partition", "missed-events-skipped",
         "learner-log-ignored", "queue-ids-reused", "empty-replica-counted", "alarmed-node-chosen",
         "term-reused", "unsynced-vote-counts", "first-entry-synced-alone", "slow-commits-ignored", "lease-kept-at-stop",
+        "feature-gate-removed", "compaction-before-staging", "late-answer-trusted", "delayed-message-dropped",
+        "spool-dropped",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

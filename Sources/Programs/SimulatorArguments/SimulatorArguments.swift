@@ -62,6 +62,12 @@ package struct SimulatorArguments: ParsableArguments {
     @Flag(help: "Like --work-queues, with job keys and an operator who browses, deletes and moves messages.")
     package var singleMessages = false
 
+    @Flag(help: "Add subscribers, topic and headers routing, a delayed exchange, RPC, and blocked dead letters.")
+    package var applications = false
+
+    @Flag(help: "Start with the feature level of an earlier release, and upgrade the nodes one by one.")
+    package var mixedReleases = false
+
     @Flag(name: .customLong("operator"), help: "Add an operator who follows the runbooks, on three to seven nodes.")
     package var hasOperator = false
 

@@ -2,7 +2,7 @@ package import Gateway
 package import GatewayHost
 package import Logging
 package import NIOCore
-package import NodeTypes
+import NodeTypes
 package import Primitives
 package import QueueHost
 package import Replication
@@ -45,8 +45,6 @@ package final class NodeBroker {
     /// The name that an operator has set, or else `cluster_name` from the configuration.
     package var clusterName: String { topology.clusterName ?? configuredName }
     private let configuredName: String
-    private let onFailure: (String) -> Void
-    private let onRestart: (String) -> Void
     var isAnnounced: Bool { wiring.announcer.isAnnounced }
     private var zonesDeadline: Instant?
 
@@ -65,10 +63,10 @@ package final class NodeBroker {
         queues = replication.shard.queues
         streamFiles = StreamFileThread(disk: replication.disk, eventLoop: replication.eventLoop)
         configuredName = configuration.clusterName
-        self.onFailure = onFailure
-        self.onRestart = onRestart
+        replication.onFailure = onFailure
+        replication.onRestart = onRestart
         self.loops = loops
-        replication.delegate = self
+        replication.driver.delegate = self
         let main = replication.eventLoop
         var configuration = configuration
         configuration.eventVirtualHost = defaults.vhost
@@ -122,14 +120,7 @@ extension NodeBroker: WiredNode {
 
     package func setNeedsFlush() { replication.setNeedsFlush() }
 
-    package func setAlarmedNodes(_ nodes: [NodeID]) { shard.healer.alarmedNodes = nodes }
-
-    package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
-        shard.note(alarm, isRaised: isRaised)
-        if alarm == .disk { replication.setDiskAlarm(isRaised) }
-    }
-
-    package func relieveMemory(limit: UInt64, logger: Logger) { KeyRelief(limit: limit, logger: logger).run(on: self) }
+    package func setDiskAlarm(_ isRaised: Bool) { replication.driver.setDiskAlarm(isRaised) }
 
     package var instant: Instant { .now }
 
@@ -142,11 +133,7 @@ extension NodeBroker: WiredNode {
     }
 }
 
-extension NodeBroker: ReplicationNodeDelegate {
-    package func flush(now: Instant) { wiring.flush() }
-
-    package func flushed() { wiring.flushed() }
-
+extension NodeBroker: NodeDelegate {
     package func deliver(_ output: ShardOutput) {
         let queueOutput = output.shard == 0 ? queues.takeOutput() : output.workerQueues
         for (id, answer) in queueOutput.images { imageRequests.removeValue(forKey: id)?(answer) }
@@ -166,8 +153,4 @@ extension NodeBroker: ReplicationNodeDelegate {
         if case .tick = event { noteReadiness() }
         wiring.handle(GatewayEvent(event))
     }
-
-    package func failed(_ reason: String) { onFailure(reason) }
-
-    package func restart(_ reason: String) { onRestart(reason) }
 }

@@ -130,6 +130,7 @@ final class TestNode: WiredNode {
     var wallTime: WallTime { loops[0].wallTime }
     func newSecret() -> String { loops[0].newSecret() }
     func setNeedsFlush() { wantsFlush = true }
+    func setDiskAlarm(_ isRaised: Bool) {}
     func schedule(after delay: Interval, _ work: @escaping () -> Void) { loops[0].schedule(after: delay, work) }
 
     func confirmMetadata(_ completion: @escaping (Bool) -> Void) {

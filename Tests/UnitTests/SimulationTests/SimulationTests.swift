@@ -110,6 +110,22 @@ import Testing
         expectToReach(points, with: 1...30) { SimulationOptions(seed: $0, duration: .seconds(10), hasStreams: true) }
     }
 
+    @Test func applicationsUseExchangesSpoolsAndDelays() {
+        let points: [CoveragePoint] = [
+            .routedMessage, .broadcastMessage, .spooledMessage, .retakenQueue, .lateBinding, .directReply,
+            .deletedLetter,
+        ]
+        expectToReach(points, with: 1...40) {
+            SimulationOptions(seed: $0, duration: .seconds(15), hasApplications: true)
+        }
+    }
+
+    @Test func earlierReleasesAreUpgradedUnderFaults() {
+        expectToReach([.upgradedNode], with: 1...10) {
+            SimulationOptions(seed: $0, duration: .seconds(5), hasMixedReleases: true)
+        }
+    }
+
     @Test func shovelsAreCutAndRepeatMessages() {
         let points: [CoveragePoint] = [.linkMessage, .linkRepeat, .linkCut, .linkStreamRecord, .linkFederated]
         expectToReach(points, with: 1...30) { SimulationOptions(seed: $0, duration: .seconds(10), hasShovels: true) }

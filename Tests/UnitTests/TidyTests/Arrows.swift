@@ -58,12 +58,12 @@ enum Arrows {
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
         "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
         "AMQPServer", "AMQP10Server", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
-        "StreamServer", "Links", "NodeTypes", "GatewayHost",
+        "StreamServer", "Links", "NodeTypes",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = [
         "LogStore", "PeerLink", "Replication", "Gateway", "Migration", "Authentication", "Discovery",
-        "Networking",
+        "Networking", "GatewayHost",
     ]
 
     /// Libraries of a target; for one with a pure core, those of the core.
@@ -117,6 +117,7 @@ enum Arrows {
         "Migration": ["NIOCore", "NIOPosix"],
         "Networking": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL"],
         "Gateway": ["Synchronization"],
+        "GatewayHost": ["Synchronization"],
     ]
 
     static func allows(_ imported: String, in file: SourceFile) -> Bool {

@@ -4,7 +4,6 @@ extension Rules {
     /// Exceptions to the limit. Each may shrink but not grow, and none may be added.
     static let largerTypes: [String: Int] = [
         "Checker": 38,
-        "DiskLogWriter": 31,
         "FaultPlan": 56,
         "RaftCore": 34,
         "ServerConfiguration": 32,

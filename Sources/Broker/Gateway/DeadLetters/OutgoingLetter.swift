@@ -85,6 +85,7 @@ struct OutgoingLetter {
         if envelope.routingProperties?.headers?["x-cancel"]?.isAffirmative == true {
             route.queues.removeAll { broker.node.topology.replacesJobs(in: $0) }
         }
+        if broker.planted(.dropsDueMessages) { route.queues = [] }
         let head = DelayedRoute.head(of: envelope, scan, with: nil)
         routed = RoutedLetter(
             head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,

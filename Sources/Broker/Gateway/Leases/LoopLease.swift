@@ -46,7 +46,7 @@ package final class LoopLease {
     }
 
     private unowned let broker: GatewayLoop
-    private(set) var status = LeaseStatus()
+    package private(set) var status = LeaseStatus()
     private var hasHeldCommands = false
     /// The deletions that are not fenced yet.
     private var deletions: [QueueName: LogIndex] = [:]

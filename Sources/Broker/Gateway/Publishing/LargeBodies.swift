@@ -10,9 +10,9 @@ struct LargeBodies {
     static let minSize = 256 << 10
     /// The longest time that a body waits for a reservation.
     static let timeout = Interval.seconds(30)
-    /// The divisor that derives `limit` from the node's memory limit, and the bounds of the result.
+    /// The divisor that derives `limit` from the node's memory limit, and the largest result.
     private static let share: UInt64 = 8
-    private static let bounds: ClosedRange<UInt64> = (16 << 20)...(256 << 20)
+    private static let largestLimit: UInt64 = 256 << 20
 
     /// The byte budget for incoming bodies and unanswered commands.
     let limit: Int
@@ -27,12 +27,10 @@ struct LargeBodies {
     /// The one publisher that may exceed the limit. Incomplete bodies that fill it could otherwise never be finished.
     private var favoured: Publisher?
 
-    /// - Parameters:
-    ///   - memory: the node's memory limit, in bytes.
-    ///   - loops: event loops of the node, each with a limit of its own.
-    init(memory: UInt64, loops: Int) {
-        let share = memory / LargeBodies.share
-        limit = Int(min(max(share, LargeBodies.bounds.lowerBound), LargeBodies.bounds.upperBound)) / max(1, loops)
+    /// - Parameter loops: event loops of the node, each with a limit of its own.
+    init(_ limits: ResourceLimits, loops: Int) {
+        limit =
+            max(Int(min(limits.memory / LargeBodies.share, LargeBodies.largestLimit)), limits.minShare) / max(1, loops)
     }
 
     var hasWaiters: Bool { !waiters.isEmpty }
@@ -139,6 +137,9 @@ extension Publisher {
 }
 
 extension GatewayLoop {
+    /// The bytes of this loop's incomplete bodies and unanswered commands.
+    package var publishedBytes: Int { largeBodies.receiving + largeBodies.unanswered }
+
     /// Resumes reading large bodies while memory is available.
     @inline(__always)
     func admitBodies() {

@@ -32,6 +32,8 @@ package final class ClientBudget {
         loops = max(1, configuration.eventLoops)
     }
 
+    /// The bytes that are charged on all loops of the node.
+    package var heldBytes: Int { memory.heldBytes }
     package var isTight: Bool { memory.heldBytes > limit / 2 }
     package var isExhausted: Bool { memory.heldBytes > limit }
 

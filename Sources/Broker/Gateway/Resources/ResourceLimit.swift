@@ -64,7 +64,8 @@ package struct ResourceLimits: Hashable, Sendable {
     }
 
     /// The smallest share for clients. A tiny memory limit is a way to block publishers, and should not refuse them.
-    private static let minShare = 16 << 20
+    /// Only the simulator lowers it.
+    package var minShare = 16 << 20
     /// Room for one transaction of the largest size, with its bookkeeping.
     private static let largestTransaction: UInt64 = 320 << 20
 
@@ -72,21 +73,21 @@ package struct ResourceLimits: Hashable, Sendable {
     /// where half is too little for one transaction of the largest size.
     package var transactions: Int {
         let share = min(memory / 4 * 3, max(memory / 2, ResourceLimits.largestTransaction))
-        return max(ResourceLimits.minShare, Int(clamping: share))
+        return max(minShare, Int(clamping: share))
     }
 
     /// The bytes of answers that the node's clients may leave unread: an eighth of the memory limit.
-    package var unreadReplies: Int { max(ResourceLimits.minShare, Int(clamping: memory / 8)) }
+    package var unreadReplies: Int { max(minShare, Int(clamping: memory / 8)) }
 
     /// The bytes that may wait for the node's clients, or for their turn to be executed: a quarter of the memory limit.
-    package var clients: Int { max(ResourceLimits.minShare, Int(clamping: memory / 4)) }
+    package var clients: Int { max(minShare, Int(clamping: memory / 4)) }
 
     /// The bytes of messages that the node's shovels and federation links may hold: an eighth of the memory limit.
-    package var links: Int { max(ResourceLimits.minShare, Int(clamping: memory / 8)) }
+    package var links: Int { max(minShare, Int(clamping: memory / 8)) }
 
     /// The bytes of chunks that the node's stream readers may hold: a sixteenth of the memory limit, within bounds.
     var streamReaders: Int { min(max(Int(clamping: memory / 16), 8 << 20), 256 << 20) }
 
     /// The bytes of blocked transactions that are freed at a time while a memory alarm lasts: a sixteenth of the limit.
-    var alarmRelief: Int { max(ResourceLimits.minShare / 2, Int(clamping: memory / 16)) }
+    var alarmRelief: Int { max(minShare / 2, Int(clamping: memory / 16)) }
 }

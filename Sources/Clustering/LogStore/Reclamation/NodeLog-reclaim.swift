@@ -1,3 +1,5 @@
+import Primitives
+
 /// The result of one step of log compaction.
 package enum ReclaimProgress: Hashable, Sendable {
     /// No segment holds enough garbage to be worth compacting.
@@ -51,8 +53,8 @@ extension NodeLog {
         return retiredSegments
     }
 
-    /// Runs one step of compaction synchronously, for the simulator and tests. Call `takeRelocations()` after each
-    /// write and before the next step.
+    /// Runs one step of compaction synchronously, for tests. Call `takeRelocations()` after each write and
+    /// before the next step.
     /// - Parameter isLive: Returns, for each entry, whether it is still needed; see `ReclaimJob.ask`.
     package mutating func reclaimStep(
         isLive: ([EntryLocation]) -> [Bool]
@@ -95,7 +97,7 @@ extension NodeLog {
                 if !batch.isEmpty { return work(.load(batch)) }
             case .confirming:
                 let group = reclaimer.nextGroup()
-                guard !group.isEmpty else {
+                guard !group.isEmpty, !reclaimer.planted(.trustsLateAnswer) else {
                     reclaimer.settle(until: stagedCount)
                     continue
                 }

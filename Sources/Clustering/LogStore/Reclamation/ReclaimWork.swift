@@ -56,6 +56,9 @@ package struct ReclaimWork<D: Disk>: Sendable {
         return records.reduce(0) { $0 + Int($1.length) + SegmentAccount.directoryShare }
     }
 
+    /// The segment that the work removes from the log, if it does.
+    package var retiredSegment: UInt32? { if case .retire(_, let spare, _) = kind { spare.segment } else { nil } }
+
     package func run() -> ReclaimOutcome {
         do throws(LogStoreFailure) {
             switch kind {

@@ -1,3 +1,5 @@
+import Primitives
+
 /// The state machine that compacts one log segment, the *victim*, at a time. `NodeLog` drives it; the log's caller does
 /// the I/O and says which entries are still needed. A *group* here is a batch of records, not a Raft group.
 ///
@@ -44,6 +46,7 @@ struct SegmentReclaimer: Sendable {
     private(set) var checkSegment: UInt32 = 0
     /// The record lists of sealed segments whose footers are damaged, rebuilt by scanning the files.
     private var known: [SegmentContents]
+    var planted = BugSwitch<LogBug>()
 
     /// The maximum number of records in one request that asks which records are still needed.
     static var groupLimit: Int { 4_096 }

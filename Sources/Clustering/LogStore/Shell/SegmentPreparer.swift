@@ -2,11 +2,7 @@ import Primitives
 
 /// Creates zero-filled segment files in the background, in small steps so that the log's own syncs are not delayed.
 final class SegmentPreparer<D: Disk>: Sendable {
-    enum Outcome: Sendable {
-        /// Indirect, so that the writer can copy an absent outcome in each round without looking up type metadata.
-        indirect case ready(PreparedSegment<D.File>)
-        case failed(DiskFailure, SpareSegment?)
-    }
+    typealias Outcome = PreparationOutcome<D.File>
 
     /// New segments are zero-filled in steps of this size and interval (16 MiB/s), so that each sync stays about as
     /// short as the log's own. If the log is written faster than that, its segments are only partly zero-filled.

@@ -1,14 +1,14 @@
 import Primitives
 
 /// The records of one call to `NodeLog.stage`, waiting to be written.
-struct Submission: Sendable {
+package struct Submission: Sendable {
     var ticket: UInt64
     var records: [LogRecord]
     var byteCount: Int
     /// The precomputed checksums of the Raft entries in this batch; empty if the log writer must compute them.
     var entryChecksums: [UInt32] = []
 
-    init(ticket: UInt64, records: [LogRecord]) {
+    package init(ticket: UInt64, records: [LogRecord]) {
         self.ticket = ticket
         self.records = records
         byteCount = records.reduce(0) { $0 + $1.payloadLength + DirectoryItem.singleSize }

@@ -19,6 +19,16 @@ package struct AuthenticatedPeer: Hashable, Sendable {
     package var found: StoreMark?
 }
 
+#if TEST_HOOKS
+    extension AuthenticatedPeer {
+        /// A peer of the simulator, which runs no handshake.
+        package init(simulated identity: PeerIdentity, cluster: ClusterID?, features: UInt64, found: StoreMark?) {
+            self.init(
+                identity: identity, cluster: cluster, version: 0, features: features, attempt: 0, lane: 0, found: found)
+        }
+    }
+#endif
+
 /// The result of one handshake step: the bytes to send and the new state.
 package struct HandshakeStep: Sendable {
     package enum Outcome: Sendable {

@@ -1,4 +1,5 @@
 package import Primitives
+package import Topology
 
 /// The timeouts and limits of a shard.
 package struct ShardConfiguration: Sendable {
@@ -79,6 +80,10 @@ package struct ShardConfiguration: Sendable {
     package var readAhead = 1 << 20
     /// A metadata command from this node fails if it is not applied within this time.
     package var topologyTimeout = Interval.seconds(10)
+    /// The interval at which the peers' log positions are saved; see `KnownStores`.
+    package var knownStoresInterval = Interval.seconds(5)
+    /// The highest feature level that this node supports. Only the simulator lowers it, to act as an earlier release.
+    package var featureLevel = FeatureLevel.newest
 
     package init() {}
 

@@ -42,7 +42,7 @@ package final class CopyVerifier {
 
     init(_ shard: any CopyVerifierHost) { self.shard = shard }
 
-    var isIsolating: Bool { isPending || silenceLimit != nil }
+    package var isIsolating: Bool { isPending || silenceLimit != nil }
 
     /// Decides whom this start waits for.
     ///

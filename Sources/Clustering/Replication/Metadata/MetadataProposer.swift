@@ -115,10 +115,10 @@ final class MetadataProposer {
     /// On the leader, raises the feature level to the highest that all nodes support. All of them must be connected,
     /// because a node that is down may return with an older release.
     func raiseFeatureLevelIfPossible() {
-        guard shard.topology.featureLevel < .newest, let replica = shard.replicas[.topology], replica.isServing else {
+        var level = shard.configuration.featureLevel
+        guard shard.topology.featureLevel < level, let replica = shard.replicas[.topology], replica.isServing else {
             return
         }
-        var level = FeatureLevel.newest
         for member in shard.clusterMembers where member != shard.node {
             guard let peer = shard.peers[member], peer.isLinked, let known = peer.featureLevel else { return }
             level = min(level, known)

@@ -33,27 +33,33 @@ final class LogInbox: Sendable {
                 defer { list = [] }
                 return list
             }
-            node.withLock { $0 }?.value.logCompleted(completions)
+            node.withLock { $0 }?.value.driver.logCompleted(completions)
         }
     }
 
     func asked(_ locations: [EntryLocation], answer: @escaping @Sendable ([Bool]) -> Void) {
-        onNode { node in
-            // Flush first: a snapshot or truncation must be in the log before compaction drops the entries it replaces.
-            node.flush()
-            node.shard.workers.isLive(locations, answer: answer)
-            if !node.workers.isEmpty { node.setNeedsFlush() }
-        }
+        onNode { $0.driver.answerLiveness(of: locations, answer) }
     }
 
-    func relocated(_ relocations: [Relocation]) {
+    func relocated(_ relocations: [Relocation]) { onNode { $0.driver.relocated(relocations) } }
+
+    func spaceChanged(_ space: LogSpace) {
         onNode { node in
-            node.shard.lifecycle.relocated(relocations, now: .now)
-            node.setNeedsFlush()
+            let metadata: Logger.Metadata = ["directory": "\(node.configuration.directory)"]
+            switch space {
+            case .sufficient: node.logger.notice("the disk has space for the log again", metadata: metadata)
+            case .short:
+                node.logger.error(
+                    """
+                    the disk is full: cannot allocate another log segment; writes continue in the preallocated segments
+                    """,
+                    metadata: metadata)
+            case .exhausted:
+                node.logger.error("the disk is full: this node stores nothing until space is freed", metadata: metadata)
+            }
+            node.driver.logSpaceChanged(space)
         }
     }
-
-    func spaceChanged(_ space: LogSpace) { onNode { $0.logSpaceChanged(space) } }
 
     func scrubbed(_ report: ScrubReport) {
         onNode { node in
@@ -65,8 +71,7 @@ final class LogInbox: Sendable {
                         "problem": "\(problem.what)",
                     ])
             }
-            node.shard.repair.scrubbed(report, now: .now)
-            node.setNeedsFlush()
+            node.driver.foundDamage(report)
         }
     }
 
@@ -78,7 +83,7 @@ final class LogInbox: Sendable {
 
     func failed(_ reason: String) {
         onNode { node in
-            node.delegate?.failed(
+            node.onFailure(
                 "cannot write the log in \(node.configuration.directory): \(reason). Recent writes may not "
                     + "have reached the disk: check the disk, then start the node again")
         }

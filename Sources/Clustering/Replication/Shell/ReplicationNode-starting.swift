@@ -57,12 +57,7 @@ package final class OpenedStore: Sendable {
     /// Nil once the node has taken them. They grow with the queues, and this object can live as long as the process.
     private let contents: Mutex<(NodeLog<FileDisk>, RecoveredStore)?>
     let opening: StoreOpening
-    /// The log positions of the peers' data directories, as saved by an earlier process.
-    let knownStores: [StoreID: ProcessFrame]
-    /// Whether the data directory is a file-level copy; see `DirectoryStamp`.
-    let isCopy: Bool
-    /// Whether an operator has run `warren recover` since the last start.
-    let isTrusted: Bool
+    let directory: DirectoryFacts
 
     /// Opens the data directory and recovers the log. Logs the progress every second, and then the result. This call
     /// blocks, so it must not run on an event loop.
@@ -93,7 +88,6 @@ package final class OpenedStore: Sendable {
                     metadata: ["directory": "\(configuration.directory)/\(name)"])
             }
             var randomness = SystemRandomNumberGenerator()
-            isTrusted = order.isTrusted
             if order.acceptsOlderCopy { try OpenedStore.orderRecovery(on: disk) }
             (log, recovered) = try NodeLog.open(
                 disk: disk, configuration: configuration.log,
@@ -106,9 +100,9 @@ package final class OpenedStore: Sendable {
                 logger.info("opening the data directory", metadata: OpenedStore.metadata(progress))
             }
             do throws(DiskFailure) { try NextStart().write(to: disk) } catch { throw .disk(error) }
-            knownStores = KnownStores.read(from: disk)
             // Check whether the data directory was copied, as from a backup. One that was just emptied counts as new.
-            isCopy = order.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
+            let isCopy = order.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
+            directory = DirectoryFacts(on: disk, isCopy: isCopy, isTrusted: order.isTrusted)
             // Rewrite the file `stamp`, whose inode reveals a copied directory. On a full disk the old one stays valid.
             if !isCopy { try? DirectoryStamp.renew(on: disk) }
         } catch {
@@ -188,12 +182,11 @@ extension ReplicationNode {
             scrub: store.configuration.scrub, onScrub: { inbox.scrubbed($0) })
         self.init(
             configuration: store.configuration, opening: store.opening,
-            knownStores: store.knownStores, recovered: recovered, disk: log.disk,
+            directory: store.directory, recovered: recovered, disk: log.disk,
             io: ShardIO(writer: writer, reader: reader), services: services, eventLoop: eventLoop,
             otherLoops: otherLoops, workerLoops: workerLoops, logger: logger)
         inbox.workers.withLock { [workers] in $0 = workers }
         inbox.node.withLock { $0 = UncheckedReference(self) }
-        shard.copyVerifier.start(isCopy: store.isCopy, isTrusted: store.isTrusted)
     }
 
     /// Listens for peers, connects to them and starts replication.
@@ -211,10 +204,10 @@ extension ReplicationNode {
         reportDamage()
         var link = PeerLinkConfiguration(
             identity: PeerIdentity(node: configuration.node, store: shard.store, incarnation: shard.incarnation),
-            cluster: clusterID, listen: configuration.listen, peers: endpoints,
+            cluster: driver.peers.clusterID, listen: configuration.listen, peers: endpoints,
             secrets: configuration.secrets)
         link.bindPort = configuration.bindPort
-        link.features = FeatureLevel.newest.bits
+        link.features = configuration.shard.featureLevel.bits
         link.hasPrivateDescriptors = configuration.ownsProcess
         link.found = shard.histories.found
         link.liveness = configuration.liveness
@@ -229,7 +222,7 @@ extension ReplicationNode {
                 frame: { writer.lastFrame }, wall: { .now }),
             logger: logger)
         links.bootstrap = StoreReport(members: shard.founders).encoded()
-        links.delegate = self
+        links.delegate = driver.peers
         self.peerLinks = links
         link.limits.backedUpBytes = min(link.limits.backedUpBytes, configuration.shard.tickBytesLimit)
         for (position, worker) in workers.enumerated() {
@@ -241,9 +234,8 @@ extension ReplicationNode {
             throw .peers("\(error)")
         }
         io.snapshotThread.start()
-        if let decision = formation?.decision { act(on: decision) }
         startTicking()
-        flush()
+        driver.start(links: links)
     }
 
     /// Logs the damage, data loss and voting restrictions that recovery found.
@@ -287,50 +279,5 @@ extension ReplicationNode {
             but will never vote or lead again, so the cluster needs a majority without it. To fix this, stop the node, \
             delete its data directory and start it; it then copies all data from the other nodes
             """, metadata: ["directory": directory])
-    }
-
-    /// Every node derives the cluster ID from the initial members, so it needs no separate consensus.
-    var clusterID: ClusterID? {
-        let members = shard.founders
-        guard !members.isEmpty else { return nil }
-        var high = SeededRandom(seed: 0)
-        var low = SeededRandom(seed: 1)
-        for member in members {
-            high = SeededRandom(seed: high.next() ^ member.store.high ^ UInt64(member.node.rawValue))
-            low = SeededRandom(seed: low.next() ^ member.store.low ^ UInt64(member.node.rawValue))
-        }
-        return ClusterID(high: high.next(), low: low.next())
-    }
-
-    func act(on decision: Formation.Decision) {
-        let delay = configuration.mayHaveJoiners ? Formation.joinersTimeout : formation?.foundingDelay ?? .zero
-        switch decision {
-        case .wait: break
-        case .found where Instant.now - startedAt < delay: break
-        case .found(let members):
-            logger.info("bootstrapping the cluster", metadata: ["members": "\(members.map(\.node))"])
-            join(members)
-        case .join(let founders):
-            let isKnown = founders.contains { $0.node == configuration.node }
-            logger.notice(
-                """
-                this data directory is empty and the cluster already exists: the node \(isKnown ? "rejoins" : "joins") \
-                it
-                """,
-                metadata: ["directory": "\(configuration.directory)", "store": "\(shard.store)"])
-            join(founders)
-        }
-    }
-
-    private func join(_ founders: [GroupDescriptor.Member]) {
-        let waiting = formation?.waiting ?? []
-        formation = nil
-        shard.found(members: founders, now: .now)
-        peerLinks?.bootstrap = StoreReport(members: founders).encoded()
-        peerLinks?.cluster = clusterID
-        // Reconnect to the peers that are still waiting for a cluster: the new handshake tells them its founders.
-        let unsafe = UncheckedReference(self)
-        eventLoop.execute { for peer in waiting { unsafe.value.peerLinks?.reset(peer, .closed) } }
-        setNeedsFlush()
     }
 }

@@ -23,7 +23,7 @@ extension ReplicationNode {
 
     private func offerLeaderships() {
         shard.balancer.handOver(now: .now)
-        flush()
+        driver.flush()
     }
 
     private func awaitHandOver(until deadline: Instant, offerAt: Instant, _ promise: EventLoopPromise<Void>) {
@@ -55,11 +55,10 @@ extension ReplicationNode {
 
     /// Stops the timers and worker shards and closes the peer links. `storeCloser` may be run once this has completed.
     package func stop() -> EventLoopFuture<Void> {
-        flush()
+        driver.stop()
         stopTimers()
         for line in leaderships.takeAll() { line.log(to: logger, of: shard, at: .now) }
-        // After a restart, the saved log positions may be the only evidence that a peer was rolled back.
-        let noted = noteKnownStores().recover { _ in }
+        let noted = lastSave?.recover { _ in } ?? eventLoop.makeSucceededVoidFuture()
         let closed = peerLinks?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
         return .andAllSucceed([closed, noted] + workers.map { $0.stop() }, on: eventLoop)
     }

@@ -1,19 +1,21 @@
 package import LogStore
 import Logging
 package import NIOCore
+import NIOPosix
 package import PeerLink
 package import Primitives
 import Topology
 
-/// The I/O shell of the main shard. It connects the shard to the clock, the node log and the peer links.
+/// The server's shell around a ``NodeDriver``. It connects the driver to the clocks, the node log and the peer links.
 ///
-/// Confined to its event loop. All inputs of one loop iteration share a tick, at whose end the shard's output is
-/// collected and performed.
+/// Confined to its event loop.
 package final class ReplicationNode {
     /// The configuration at startup. Only the peers' addresses change later.
     package internal(set) var configuration: NodeConfiguration
     /// The main shard. The other shards are reached through `Shard.workers`.
     package let shard: Shard
+    /// Set once, by the initializer.
+    package private(set) var driver: NodeDriver!
     /// What opening the data directory found, and how long it took.
     package let opening: StoreOpening
     /// The event loop on which all methods must be called.
@@ -27,12 +29,12 @@ package final class ReplicationNode {
     private(set) var workers: [WorkerLoop] = []
     let digests: DigestBoard
     var peerLinks: PeerLinks?
-    var formation: Formation?
-    let admission: PeerAdmission
     /// Whether the data directory has been used, but lacks the record of the cluster that it belongs to.
     let isLost: Bool
-    /// The receiver of the node's output and events. It must be set before `start`.
-    package weak var delegate: (any ReplicationNodeDelegate)?
+    /// Called with the reason if the node cannot go on, for example because its disk has failed. The process must end.
+    package var onFailure: (String) -> Void = { _ in }
+    /// Called with the reason if the process has to be restarted. The data directory tells the next start what to do.
+    package var onRestart: (String) -> Void = { _ in }
 
     /// When this instance was created, which is after log recovery.
     package let startedAt = Instant.now
@@ -40,34 +42,22 @@ package final class ReplicationNode {
     private var hasLoggedJoiners = false
     /// Leadership changes of queues that have not been logged yet.
     var leaderships = LeadershipSummary()
-    private(set) var rollbackFiles: RollbackFiles
-    private var nextKnownStores = Instant.zero
+    /// The last write of `KnownStores`, which a stop waits for.
+    private(set) var lastSave: EventLoopFuture<Void>?
     private var isRestarting = false
     private var majorities = MajorityWatch()
     private var writeFailures = WriteFailureLog()
-    private var nextFlush = NextFlush.unplanned
-
-    private enum NextFlush {
-        case unplanned, scheduled
-        /// The break after a very long tick, which a finished disk read must not cut short.
-        case afterBreak
-    }
-
-    private var isFlushing = false
-    private var needsFlush = false
     private let timer: ShardTimer
     private var ticker: RepeatedTask?
 
     init(
         configuration: NodeConfiguration, opening: StoreOpening,
-        knownStores: [StoreID: ProcessFrame], recovered: RecoveredStore,
+        directory: DirectoryFacts, recovered: RecoveredStore,
         disk: FileDisk, io: ShardIO, services: [any MachineService.Type],
         eventLoop: any EventLoop, otherLoops: [any EventLoop], workerLoops: [any EventLoop], logger: Logger
     ) {
         self.configuration = configuration
         self.opening = opening
-        self.rollbackFiles = RollbackFiles(
-            disk: disk, thread: io.snapshotThread, logger: logger, knownStores: knownStores)
         self.disk = disk
         self.eventLoop = eventLoop
         self.otherLoops = otherLoops + workerLoops
@@ -78,7 +68,6 @@ package final class ReplicationNode {
         self.shard = Shard(
             node: configuration.node, peers: configuration.peers.map(\.node), recovered: recovered,
             configuration: configuration.shard, services: services, seed: .random(in: .min ... .max), now: .now)
-        admission = PeerAdmission(shard)
         isLost = shard.founders.isEmpty && !recovered.isFresh
         precondition(workerLoops.count == shard.layout.workers)
         let unsafe = UncheckedReference(self)
@@ -89,70 +78,10 @@ package final class ReplicationNode {
             workers.append(thread)
             return thread
         }
-        shard.rollbacks.restore(knownStores)
-        if shard.founders.isEmpty {
-            formation = Formation(
-                node: configuration.node, store: recovered.storeID,
-                configured: configuration.peers.map(\.node) + [configuration.node])
-        }
+        driver = NodeDriver(shard, directory: directory, mayHaveJoiners: configuration.mayHaveJoiners, shell: self)
     }
 
-    // MARK: Ticks
-
-    /// Schedules a flush, which ends the tick, after the events that are already pending on the loop.
-    package func setNeedsFlush() {
-        needsFlush = true
-        guard nextFlush == .unplanned, !isFlushing else { return }
-        nextFlush = .scheduled
-        let unsafe = UncheckedReference(self)
-        eventLoop.execute { unsafe.value.scheduledFlush() }
-    }
-
-    private func scheduledFlush() {
-        nextFlush = .unplanned
-        flush()
-    }
-
-    /// The maximum number of flush passes in a tick. Each pass handles the local work that the previous one caused.
-    private static let passLimit = 4
-
-    func flush() {
-        isFlushing = true
-        if nextFlush == .afterBreak { nextFlush = .unplanned }
-        let began = Instant.now
-        for pass in 0..<ReplicationNode.passLimit {
-            needsFlush = false
-            delegate?.flush(now: pass == 0 ? began : .now)
-            // Read the wall clock before the monotonic one, so a pause between them cannot push timestamps ahead.
-            let wall = WallTime.now
-            let output = shard.flush(now: .now, wall: wall)
-            io.perform(output, answer: answerShard)
-            for (peer, payload) in output.payloads { peerLinks?.send(payload, to: peer) }
-            shard.workers.post(after: output)
-            deliver(output)
-            if !needsFlush { break }
-        }
-        followPeers()
-        peerLinks?.flush()
-        delegate?.flushed()
-        noteBackedUpPeers()
-        isFlushing = false
-        publishDigests()
-        var deadline = shard.nextDeadline
-        // The event loop reads no socket while a task is due, so a long tick is followed by a short break.
-        let length = Instant.now - began
-        if length > .milliseconds(20) && nextFlush == .unplanned {
-            nextFlush = .afterBreak
-            timer.clear()
-            deadline = .now + .milliseconds(2)
-        } else if needsFlush || shard.hasPostponedWork {
-            if length < .milliseconds(3) { setNeedsFlush() } else { deadline = .now + .microseconds(100) }
-        }
-        timer.fire(by: deadline) { [self] in
-            shard.tick(now: .now)
-            flush()
-        }
-    }
+    package func setNeedsFlush() { driver.setNeedsFlush() }
 
     /// Passes the result of a read or of snapshot work to the main shard; from any thread.
     private lazy var answerShard: @Sendable (@escaping @Sendable (Shard) -> Void) -> Void = {
@@ -164,14 +93,7 @@ package final class ReplicationNode {
     }
 
     private func handle(_ report: WorkerReport) {
-        let effects = shard.workers.handle(report, frame: io.writer.lastFrame, now: .now)
-        for (peer, payload) in effects.output.payloads { peerLinks?.send(payload, to: peer) }
-        // Check for congested peer links now, so that the worker hears of them before it gets credit to send more.
-        if !effects.output.payloads.isEmpty { noteBackedUpPeers() }
-        deliver(effects.output)
-        for peer in effects.drained { delegate?.observe(.peerLinkDrained(peer)) }
-        for (peer, reason) in effects.resets { peerLinks?.reset(peer, reason) }
-        setNeedsFlush()
+        driver.handle(report)
         guard report.byteCount > 0 else { return }
         // Let the worker send more deliveries only after the next flush, which tells it which consumers are paused.
         eventLoop.execute { [window = workers[report.shard - 1].reports, bytes = report.byteCount] in
@@ -179,52 +101,15 @@ package final class ReplicationNode {
         }
     }
 
-    private func deliver(_ output: ShardOutput) {
-        for event in output.events { report(event) }
-        delegate?.deliver(output)
-    }
-
-    func logCompleted(_ completions: [LogCompletion]) {
-        shard.histories.noteDurable(frame: io.writer.lastFrame)
-        shard.logCompleted(completions, now: .now)
-        if nextFlush != .unplanned { return }
-        flush()
-    }
-
-    /// During a disk alarm, the shards and the node log give back all the space that they can.
-    package func setDiskAlarm(_ isRaised: Bool) {
-        shard.logBudget.setDiskAlarm(isRaised, now: .now)
-        io.writer.setDiskAlarm(isRaised)
-        setNeedsFlush()
-    }
-
-    func logSpaceChanged(_ space: LogSpace) {
-        let metadata: Logger.Metadata = ["directory": "\(configuration.directory)"]
-        switch space {
-        case .sufficient: logger.notice("the disk has space for the log again", metadata: metadata)
-        case .short:
-            logger.error(
-                "the disk is full: cannot allocate another log segment; writes continue in the preallocated segments",
-                metadata: metadata)
-        case .exhausted:
-            logger.error(
-                "the disk is full: this node stores nothing until space is freed",
-                metadata: metadata)
-        }
-        delegate?.observe(.logSpaceChanged(space))
-        setNeedsFlush()
-    }
-
     // MARK: Time
 
-    private static let delegateTick = Interval.milliseconds(100)
     /// How long bootstrapping may wait for the other nodes before a notice is logged.
     private static let formationNoticeDelay = Interval.seconds(5)
 
     /// Starts the periodic timer for housekeeping and `NodeEvent.tick`.
     func startTicking() {
         let unsafe = UncheckedReference(self)
-        let interval = TimeAmount.nanoseconds(Int64(ReplicationNode.delegateTick.nanoseconds))
+        let interval = TimeAmount.nanoseconds(Int64(NodeDriver.tickInterval.nanoseconds))
         ticker = eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in
             unsafe.value.ticked()
         }
@@ -236,27 +121,22 @@ package final class ReplicationNode {
     }
 
     private func ticked() {
-        delegate?.observe(.tick(.now))
-        if !workers.isEmpty { shard.histories.noteDurable(frame: io.writer.lastFrame) }
-        if let decision = formation?.decision { act(on: decision) }
+        driver.ticked()
         if configuration.mayHaveJoiners { watchJoiners() }
-        if !hasLoggedWaiting, let formation, Instant.now - startedAt >= ReplicationNode.formationNoticeDelay {
+        if !hasLoggedWaiting, let formation = driver.peers.formation,
+            Instant.now - startedAt >= ReplicationNode.formationNoticeDelay
+        {
             hasLoggedWaiting = true
             logger.notice("the cluster is not bootstrapped yet: \(formation.waitingFor)")
         }
         watchMajorities()
         writeFailures.review(disk.writeFailures, now: .now, to: logger)
         for line in leaderships.takeDue(at: .now) { line.log(to: logger, of: shard, at: .now) }
-        receiveDigests()
-        admitUnknownPeers()
-        shard.copyVerifier.review(isListening: { peerLinks?.isListening($0) ?? false }, now: .now)
-        if nextKnownStores <= .now { noteKnownStores() }
-        setNeedsFlush()
     }
 
     /// Runs on a node whose configuration lists no peers. Warns if the cluster turns out to have other nodes.
     private func watchJoiners() {
-        guard formation == nil, !hasLoggedJoiners, !shard.peerNodes.isEmpty else { return }
+        guard driver.peers.formation == nil, !hasLoggedJoiners, !shard.peerNodes.isEmpty else { return }
         hasLoggedJoiners = true
         logger.warning(
             """
@@ -264,16 +144,6 @@ package final class ReplicationNode {
             cluster_formation.classic_config.nodes. Otherwise this node bootstraps a second cluster if it starts \
             without its data while they are down
             """)
-    }
-
-    /// Saves the peers' log positions for the next start.
-    /// - Returns: a future that completes when the write has finished or failed.
-    @discardableResult
-    func noteKnownStores() -> EventLoopFuture<Void> {
-        nextKnownStores = .now + KnownStores.interval
-        syncPeerFrames()
-        return rollbackFiles.save(
-            shard.rollbacks.knownStores, isUnverifiedCopy: shard.copyVerifier.isPending, on: eventLoop)
     }
 
     private func watchMajorities() {
@@ -294,16 +164,16 @@ package final class ReplicationNode {
 
     // MARK: Restarting
 
-    /// Lets `leave` write instructions for the next start, then asks the delegate to restart the process.
-    func restart(_ reason: String, _ leave: (inout NextStart, FileDisk) throws(DiskFailure) -> Void) {
+    /// Lets `leave` write instructions for the next start, then has the process restarted.
+    private func restart(_ reason: String, _ leave: (inout NextStart, FileDisk) throws(DiskFailure) -> Void) {
         guard !isRestarting else { return }
         isRestarting = true
         do throws(DiskFailure) {
             var order = try NextStart(on: disk)
             try leave(&order, disk)
-            delegate?.restart(reason)
+            onRestart(reason)
         } catch {
-            delegate?.failed("\(reason); \(configuration.directory) cannot be written: \(error)")
+            onFailure("\(reason); \(configuration.directory) cannot be written: \(error)")
         }
     }
 
@@ -325,6 +195,72 @@ package final class ReplicationNode {
             for (peer, traffic) in workers where peer == status.endpoint.node { status.traffic += traffic }
             return status
         }
+    }
+}
+
+extension ReplicationNode: NodeShell {
+    package var now: Instant { .now }
+    package var wall: WallTime { .now }
+
+    package func execute(_ task: @escaping () -> Void) {
+        eventLoop.assumeIsolatedUnsafeUnchecked().execute { withExtendedLifetime(self, task) }
+    }
+
+    package func setTimer(_ time: Instant) { timer.set(time) { [self] in driver.timerFired() } }
+    package func perform(_ output: ShardOutput) { io.perform(output, answer: answerShard) }
+    package var lastFrame: UInt64 { io.writer.lastFrame }
+    package func setDiskAlarm(_ isRaised: Bool) { io.writer.setDiskAlarm(isRaised) }
+    package func lendSegment() { io.writer.lendSegment() }
+
+    /// If the write fails on a copied directory, the peers have to check it again at the next start.
+    package func renewStamp() {
+        io.snapshotThread.submit { [disk, logger] _ in
+            do throws(DiskFailure) {
+                try DirectoryStamp.renew(on: disk)
+            } catch {
+                logger.warning("cannot write the file 'stamp': \(error)")
+            }
+        }
+    }
+
+    package func save(_ knownStores: [StoreID: ProcessFrame]) {
+        lastSave = io.snapshotThread.runIfActive(eventLoop: eventLoop) { [disk, logger] in
+            do throws(DiskFailure) {
+                try KnownStores.write(knownStores, to: disk)
+            } catch {
+                logger.warning("cannot save the peers' log positions: \(error)")
+            }
+        }
+    }
+
+    package func end(_ ending: NodeEnding) {
+        switch ending {
+        case .setAside(let reason):
+            // The old contents are kept, since they may include data that no other node has.
+            let outcome = "the directory's contents are set aside, and the node copies all data from the other nodes"
+            restart("\(reason): \(outcome)") { order, disk throws(DiskFailure) in
+                _ = try order.scheduleSetAside(on: disk)
+            }
+        case .outrun(let known):
+            // Start numbers derive from the clock. Either it was behind when this data directory was created, or the
+            // node has run on another directory since it last used this one.
+            restart("the peers have seen a later start of this node, so its clock is or was behind") {
+                order, disk throws(DiskFailure) in
+                var randomness = SystemRandomNumberGenerator()
+                order.leastIncarnation = known.overtaken(using: &randomness)
+                try order.write(to: disk)
+            }
+        case .refused(let reason): onFailure(reason)
+        case .newerMetadata:
+            onFailure(
+                "the metadata in \(configuration.directory) was written by a newer release: start the node "
+                    + "with that release")
+        }
+    }
+
+    package func note(_ notice: NodeNotice) {
+        if case .event(let event) = notice { leaderships.add(event, at: .now) }
+        notice.log(to: logger, of: shard, configuration)
     }
 }
 

@@ -44,14 +44,14 @@ struct ShardIO: Sendable {
 final class ShardTimer {
     private let eventLoop: any EventLoop
     private var timer: Scheduled<Void>?
-    private var deadline = Instant.distantFuture
+    private(set) var deadline = Instant.distantFuture
     private var isCancelled = false
 
     init(on eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    /// Schedules `action` for `time`, unless the timer is already set to fire by then.
-    func fire(by time: Instant, _ action: @escaping () -> Void) {
-        guard time < deadline else { return }
+    /// Schedules `action` for `time`, in place of the previous one.
+    func set(_ time: Instant, _ action: @escaping () -> Void) {
+        guard !isCancelled else { return }
         timer?.cancel()
         deadline = time
         let delay = TimeAmount.nanoseconds(Int64(clamping: (time - .now).nanoseconds))
@@ -60,9 +60,6 @@ final class ShardTimer {
             action()
         }
     }
-
-    /// Lets the next `fire` replace an earlier time.
-    func clear() { if !isCancelled { deadline = .distantFuture } }
 
     func cancel() {
         isCancelled = true

@@ -102,7 +102,7 @@ final class WorkerLoop: @unchecked Sendable {
     }
 
     /// Processes the mailbox and runs `body` while holding the worker's lock. Called on the worker's event loop.
-    private func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value {
+    func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value {
         turnstile.withLockVoid { lock.lock() }
         defer { lock.unlock() }
         drainMailbox()
@@ -126,7 +126,7 @@ final class WorkerLoop: @unchecked Sendable {
 
     // MARK: Ticks
 
-    private func setNeedsFlush() {
+    func setNeedsFlush() {
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
         eventLoop.execute { [self] in
@@ -137,29 +137,30 @@ final class WorkerLoop: @unchecked Sendable {
 
     private func flush(isTimerDue: Bool = false) {
         guard !isStopped else { return }
-        let (output, hasWorkLeft, deadline) = withWorker { worker in
-            if isTimerDue { worker.shard.tick(now: .now) }
-            // Read the wall clock before the monotonic one, so a pause between them cannot push timestamps ahead.
-            let wall = WallTime.now
-            let output = worker.route(worker.shard.flush(now: .now, wall: wall))
-            return (output, worker.shard.hasPostponedWork, worker.shard.nextDeadline)
-        }
-        for (peer, route) in output.routes { connections?.setRoute(route, to: peer) }
-        for work in output.work {
-            io.perform(work) { [self] in add(.task($0)) }
-            for (peer, payload) in work.payloads { connections?.send(payload, to: peer) }
-        }
-        if let report = output.report { self.report(report) }
-        for route in connections?.flush() ?? [] {
-            if withWorker({ $0.setBackedUp(route, true, now: .now) }) { setNeedsFlush() }
-        }
+        let delivered = flushWorker(isTimerDue: isTimerDue)
         if nextTraffic <= .now {
             nextTraffic = .now + Self.trafficInterval
             lastTraffic.withLockedValue { $0 = connections?.traffic ?? [] }
         }
-        if let bytes = output.report?.byteCount, bytes > 0 { reports.sent(bytes) }
-        if hasWorkLeft { setNeedsFlush() }
-        timer.fire(by: deadline) { [self] in flush(isTimerDue: true) }
+        if delivered > 0 { reports.sent(delivered) }
+    }
+}
+
+extension WorkerLoop: WorkerShell {
+    var now: Instant { .now }
+    var wall: WallTime { .now }
+    func inspect(_ output: ShardOutput) {}
+    func setRoute(_ route: PeerRoute?, to peer: NodeID) { connections?.setRoute(route, to: peer) }
+    func post(_ report: WorkerReport) { self.report(report) }
+    func flushConnections() -> [PeerRoute] { connections?.flush() ?? [] }
+
+    func perform(_ work: ShardOutput) {
+        io.perform(work) { [self] in add(.task($0)) }
+        for (peer, payload) in work.payloads { connections?.send(payload, to: peer) }
+    }
+
+    func setTimer(by time: Instant) {
+        if time < timer.deadline { timer.set(time) { [self] in flush(isTimerDue: true) } }
     }
 }
 

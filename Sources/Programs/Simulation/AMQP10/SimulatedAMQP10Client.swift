@@ -54,6 +54,9 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         gateway = adapter.gateway
         socket.onRead = { [weak self] in self?.decode($0) }
         sender.onEvent = { [unowned self] in onEvent($0) }
+        sender.onRefusal = { [unowned self] in
+            simulation.refusals.refused($0, by: socket.process, isLeaving: !isOpen, isCommit: $1)
+        }
         flush()
         scheduleFlowChange()
     }
@@ -70,6 +73,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
     // MARK: Operations
 
     func publish(_ message: OutgoingMessage) {
+        socket.process.simulation.refusals.sent(message, through: socket.process)
         sender.enqueue(message)
         flush()
     }

@@ -36,6 +36,13 @@ extension Checker {
         return nil
     }
 
+    /// The numbers under which the queues know a message.
+    func copies(of message: UInt64) -> [(number: UInt64, group: GroupID)] {
+        guard message <= published.count else { return [] }
+        let stamp = published[Int(message) - 1].stamp
+        return zip(message..., published[(Int(message) - 1)...].prefix { $0.stamp == stamp }).map { ($0, $1.group) }
+    }
+
     /// Records that the message's transaction was rolled back, so no queue may ever store it.
     func withdrawn(_ message: UInt64) { published[Int(message) - 1].isWithdrawn = true }
 
@@ -102,14 +109,7 @@ extension Checker {
         }
     }
 
-    func confirmed(_ message: UInt64) {
-        let stamp = published[Int(message) - 1].stamp
-        var number = message
-        while number <= published.count, published[Int(number) - 1].stamp == stamp {
-            isStored(number)
-            number += 1
-        }
-    }
+    func confirmed(_ message: UInt64) { for copy in copies(of: message) { isStored(copy.number) } }
 
     private func isStored(_ message: UInt64) {
         let group = published[Int(message) - 1].group
@@ -151,6 +151,7 @@ extension Checker {
         if !isRedelivered && !takesLetters { checkFirstDelivery(message, stamp, by: process, consumer) }
         let index = Int(message) - 1
         guard published[index].group == group else { return nil }
+        if isRedelivered && !published[index].isReceived { checkOvertaken(message, stamp, in: group, consumer) }
         published[index].isReceived = true
         published[index].settleableDeliveries += 1
         return message
@@ -175,6 +176,20 @@ extension Checker {
                     + "\(newest)")
         }
         consumer.newest[line] = stamp.number
+    }
+
+    /// A message that is marked as redelivered, but that no client has had, may come late only if it was sent before.
+    private func checkOvertaken(
+        _ message: UInt64, _ stamp: MessageStamp, in group: GroupID, _ consumer: SimulatedConsumer
+    ) {
+        guard let line = published[Int(message) - 1].line, consumer.newest[line] ?? 0 > stamp.number,
+            let records = models[group]?.records, records.assignments[message, default: 0] < 2
+        else { return }
+        guard records.reserved.contains(message) else {
+            return fail(
+                "FIFO", "\(consumer.tag) got message \(message) after a later one, although it was not sent before")
+        }
+        simulation.coverage.add(.exemptOvertakenReservation)
     }
 
     /// Whether a message has left its queue in any way, or waits there as a dead letter.

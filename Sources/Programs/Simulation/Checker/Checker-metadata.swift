@@ -29,6 +29,8 @@ extension Checker {
             }
             if isOnce && hasChanged { checkFirst(applied.request, entry.index) }
             simulation.rounds.applied(applied)
+            simulation.refusals.observe(applied.changes, at: entry.index)
+            simulation.applications?.tenant.observe(applied.changes, in: topology)
         }
         for feature in [ClusterFeature.queueTypes, .untypedQueueDefaults] where enabledAt[feature] == nil {
             if topology.isEnabled(feature) { enabledAt[feature] = entry.index }

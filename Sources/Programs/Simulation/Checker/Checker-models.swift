@@ -9,6 +9,7 @@ extension Checker {
         if simulation.shovels?.checker.apply(entry) == true { return }
         if simulation.streams?.checker.apply(entry) == true { return }
         if simulation.mqtt?.model.apply(entry) == true { return }
+        if simulation.applications?.tenant.apply(entry) == true { return }
         var model =
             models.removeValue(forKey: group)
             ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))

@@ -25,9 +25,9 @@ extension Checker {
                     isLive($0, in: group)
                 }) {
                     fail("live entries", "\(process.node) needs \(index) of \(group) and does not have it")
-                } else if let model = models[group], model.applied == state.applied,
+                } else if let expected = machine(of: group), expected.appliedIndex == state.applied,
                     let machine = process.shard(of: group).queues.machine(of: group),
-                    machine.stateHash() != model.machine.stateHash()
+                    machine.stateHash() != expected.stateHash()
                 {
                     fail("equal states", "\(group) of \(process.node) differs at \(state.applied)")
                 }
@@ -38,8 +38,12 @@ extension Checker {
     /// Whether the model still needs an entry. A snapshot transfer omits entries whose messages a later committed
     /// command acknowledges, so a replica may lack them until it applies that command.
     private func isLive(_ index: LogIndex, in group: GroupID) -> Bool {
-        guard let model = models[group] else { return simulation.mqtt?.model.isLive(index, in: group) ?? true }
-        return model.machine.liveIndices.contains { $0.contains(index) }
+        guard let machine = machine(of: group) else { return simulation.mqtt?.model.isLive(index, in: group) ?? true }
+        return machine.liveIndices.contains { $0.contains(index) }
+    }
+
+    private func machine(of group: GroupID) -> QueueMachine? {
+        models[group]?.machine ?? simulation.applications?.tenant.machines[group]
     }
 
     /// An interrupted snapshot transfer may overwrite only uncommitted entries. The recovered log must therefore be at

@@ -10,6 +10,8 @@ final class ClientPool {
     var simulation: Simulation { process.simulation }
     var random: SeededRandom
     private var connections: [SimulatedConnection] = []
+    /// The connections that a single client uses.
+    private var ownConnections: [SimulatedConnection] = []
     private var connectionClients: [any SimulatedConnectionClient] = []
     private var users: [QueueWorkload] = []
     private var movers: [QueueMover] = []
@@ -34,7 +36,7 @@ final class ClientPool {
 
     /// Ends the clients of a dead process. They still read the bytes that it had sent.
     func crash() {
-        for connection in connections {
+        for connection in connections + ownConnections {
             connection.socket.read()
             connection.leave()
         }
@@ -84,6 +86,14 @@ final class ClientPool {
         let connection = SimulatedConnection(newSocket())
         connections.append(connection)
         return connection.openChannel()
+    }
+
+    /// A connection that no other client uses; nil before the node serves clients.
+    func openConnection(vhost: String = "/") -> SimulatedConnection? {
+        guard let socket = openSocket() else { return nil }
+        ownConnections.removeAll { !$0.socket.isConnected }
+        ownConnections.append(SimulatedConnection(socket, vhost: vhost))
+        return ownConnections.last
     }
 
     /// A new socket for a client of another protocol; nil before the node serves clients.

@@ -25,6 +25,7 @@ final class SimulatedAMQPClient: SimulatedClient {
     func publish(_ message: OutgoingMessage) {
         var properties = BasicProperties()
         properties.priority = message.options.priority
+        properties.replyTo = message.replyTo
         properties.expiration = message.options.expiration.map { "\($0)" }
         if let delay = message.options.delay { properties.headers = ["x-delay": .int64(Int64(delay))] }
         if message.isNumbered {
@@ -36,6 +37,7 @@ final class SimulatedAMQPClient: SimulatedClient {
             properties.headers = properties.headers ?? [:]
             properties.headers?["\(name)"] = .string(value)
         }
+        channel.process.simulation.refusals.sent(message, in: channel.vhost, through: channel.process)
         lastPublishTag += 1
         publishes.append((lastPublishTag, message.stamp.message))
         let publish = BasicPublish(
@@ -121,9 +123,12 @@ final class SimulatedAMQPClient: SimulatedClient {
         }
         let messages = publishes.filter(isAnswered).map(\.message)
         publishes.removeAll(where: isAnswered)
+        let process = channel.process
         guard !messages.isEmpty else {
-            let process = channel.process
             return process.simulation.fail("confirms", "\(process.node) answered publish \(tag), which is not pending")
+        }
+        for message in messages where !isStored {
+            process.simulation.refusals.refused([message], by: process, isLeaving: !isOpen)
         }
         onEvent(.answered(messages: messages, isStored: isStored))
     }

@@ -6,6 +6,7 @@ struct ReceivedMethod {
     var method: Method
     var body = Bytes()
     var headers: FieldTable?
+    var replyTo: String?
 }
 
 /// A client's end of a channel. It assembles frames into messages, and matches replies to requests.
@@ -29,6 +30,7 @@ final class SimulatedChannel {
     }
 
     var process: SimulatedProcess { connection.process }
+    var vhost: String { connection.vhost }
     var isSettled: Bool { requests.isEmpty }
     var pendingRequest: String? { requests.first?.asked.name }
 
@@ -72,6 +74,7 @@ final class SimulatedChannel {
             let header = try ContentHeader(payload: payload)
             let properties = try BasicProperties(decoding: header.properties)
             pending?.heard.headers = properties.headers
+            pending?.heard.replyTo = properties.replyTo
             pending?.size = Int(header.bodySize)
             finishContent()
         case .body:

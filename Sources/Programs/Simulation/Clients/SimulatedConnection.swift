@@ -5,6 +5,9 @@ import Primitives
 /// The client's end of an AMQP 0-9-1 connection: encodes and decodes frames, and passes them to its channels.
 final class SimulatedConnection {
     let socket: SimulatedSocket
+    let vhost: String
+    /// Whether the broker has said that it does not take publishes for now.
+    private(set) var isBlocked = false
     var process: SimulatedProcess { socket.process }
     private var channels: [SimulatedChannel] = []
     private var lastChannel: UInt16 = 0
@@ -12,13 +15,14 @@ final class SimulatedConnection {
 
     private static let channelLimit: UInt16 = 1_000
 
-    /// Connects to the virtual host `/` as the user that every new cluster has.
-    init(_ socket: SimulatedSocket) {
+    /// Connects as the user that every new cluster has.
+    init(_ socket: SimulatedSocket, vhost: String = "/") {
+        self.vhost = vhost
         self.socket = socket
         socket.onRead = { [weak self] in self?.decode($0) }
         socket.onClose = { [weak self] in self?.endChannels() }
         socket.connect(to: ClientConnection.self, port: 5_672)
-        let capabilities: FieldTable = ["consumer_cancel_notify": .bool(true)]
+        let capabilities: FieldTable = ["consumer_cancel_notify": .bool(true), "connection.blocked": .bool(true)]
         socket.output.write(ProtocolHeader.octets)
         send(
             .connectionStartOk(
@@ -26,7 +30,7 @@ final class SimulatedConnection {
                     clientProperties: ["capabilities": .table(capabilities)], mechanism: "PLAIN",
                     response: Bytes("\0guest\0guest"))))
         send(.connectionTuneOk(ConnectionTuneOk(channelMax: 2_047, frameMax: 131_072, heartbeat: 0)))
-        send(.connectionOpen(ConnectionOpen(virtualHost: "/")))
+        send(.connectionOpen(ConnectionOpen(virtualHost: vhost)))
     }
 
     /// Whether more channels can be opened.
@@ -88,8 +92,14 @@ final class SimulatedConnection {
         if frame.channel > 0 {
             // Frames for a closed channel are dropped.
             try channels.first { $0.number == frame.channel }?.receive(frame.type, payload)
-        } else if frame.type == .method, case .connectionClose(let close) = try Method(payload: payload) {
-            process.simulation.fail("frames", "\(process.node) closed a connection: \(close.replyText)")
+        } else if frame.type == .method {
+            switch try Method(payload: payload) {
+            case .connectionBlocked: isBlocked = true
+            case .connectionUnblocked: isBlocked = false
+            case .connectionClose(let close):
+                process.simulation.fail("frames", "\(process.node) closed a connection: \(close.replyText)")
+            default: break
+            }
         }
     }
 }

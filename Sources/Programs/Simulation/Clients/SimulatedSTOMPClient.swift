@@ -78,6 +78,7 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
     func publish(_ message: OutgoingMessage) {
         let receipt = !simulation.isDraining && random.oneIn(8) ? nil : newReceipt()
         publishes.append((receipt, message.stamp.message))
+        simulation.refusals.sent(message, through: socket.process)
         let prefix = message.exchange.isEmpty ? "/amq/queue/" : "/exchange/\(message.exchange)/"
         let headers: [Header] = [
             ("destination", prefix + message.routingKey), ("receipt", receipt),
@@ -237,6 +238,9 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
     }
 
     private func handleError(_ frame: STOMPFrame) {
+        if frame.string("message") == "Message refused" {
+            simulation.refusals.refused(publishes.map(\.message), by: socket.process, isLeaving: !isOpen)
+        }
         state = .ended
         let reason: ClientEvent.CloseReason =
             switch frame.string("message") {

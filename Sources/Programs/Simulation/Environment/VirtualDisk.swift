@@ -217,6 +217,15 @@ final class VirtualDisk: Disk, @unchecked Sendable {
         return copy
     }
 
+    /// Returns a copy without the changes of the directory that are not synced.
+    func durableCopy() -> VirtualDisk {
+        let copy = copy()
+        (copy.names, copy.changes) = (durableNames, [])
+        return copy
+    }
+
+    var isFull: Bool { space == 0 }
+
     /// Limits the capacity so that only `count` bytes are free.
     func fill(leaving count: Int) {
         capacity = Set(names.values).reduce(count) { $0 + files[$1].bytes.count }

@@ -128,10 +128,7 @@ final class VirtualNetwork {
         let receiver = link.ends[end]
         let sender = link.ends[1 - end]
         link.bytes[end] += payload.count
-        if link.bytes[end] > simulation.plan.backedUpBytes && !link.isBackedUp[end] {
-            link.isBackedUp[end] = true
-            sender.peerLinkBackedUp(receiver.node, link)
-        }
+        if link.bytes[end] > simulation.plan.backedUpBytes { link.isBackedUp[end] = true }
         guard !link.dropped.contains(link.connection(of: shard)) else {
             return sender.loop(after: VirtualNetwork.userTimeout) { [unowned self] in
                 if link.isUsable { close(link, by: 1 - end) }

@@ -31,13 +31,10 @@ final class VirtualPeerLink {
     /// By end and connection, the number of payloads and pings that have arrived.
     var arrivals: [[Int: UInt64]] = [[:], [:]]
     let began: Instant
-    /// Whether the workers open their connections on first use, as they do in a large cluster.
-    private let opensOnUse: Bool
 
     init(_ lower: SimulatedProcess, _ upper: SimulatedProcess) {
         ends = [lower, upper]
         began = lower.now
-        opensOnUse = min(lower.shard.peerNodes.count, upper.shard.peerNodes.count) >= GroupDescriptor.voterLimit
     }
 
     func end(of process: SimulatedProcess) -> Int { ends[0] === process ? 0 : 1 }
@@ -47,7 +44,8 @@ final class VirtualPeerLink {
     func route(of process: SimulatedProcess) -> PeerRoute? {
         guard !ends[0].workers.isEmpty, ends[0].workers.count == ends[1].workers.count else { return nil }
         var route = PeerRoute(peer: other(than: process).identity, attempt: began.nanoseconds)
-        route.opensOnUse = opensOnUse
+        // Only releases that open them on first use have workers here.
+        route.opensOnUse = true
         return route
     }
 

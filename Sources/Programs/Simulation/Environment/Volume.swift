@@ -21,8 +21,6 @@ struct Volume {
     var isCopy = false
     /// Whether `warren recover` has run since the last start.
     var isTrusted = false
-    /// The last known log position of other nodes' data directories, which a server keeps in `KnownStores`.
-    var knownStores: [StoreID: ProcessFrame] = [:]
 
     /// Returns a block-level snapshot, which holds what a power failure would leave now.
     func snapshot(_ random: inout SeededRandom) -> Volume {

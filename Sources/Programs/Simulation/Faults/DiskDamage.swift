@@ -182,7 +182,7 @@ struct DiskDamage {
 
     /// Whether a start would find every record on the disk.
     var isRepaired: Bool {
-        guard let process = simulation.process(node), !process.isWriting, !process.log.hasWork else { return false }
+        guard let process = simulation.process(node), process.writer.isIdle else { return false }
         return disk.observed {
             guard let contents = try? StoreInspection(disk: disk).contents() else { return false }
             var reader = EntryReader(disk: disk)

@@ -102,7 +102,7 @@ struct FaultPlan {
     /// The most operations in a burst, about twice the mean. It is 1 for clients that wait for each answer.
     var burst: UInt64 = 1
 
-    /// The feature level that the nodes support.
+    /// The feature level of the release with which the cluster starts.
     var featureLevel = FeatureLevel.newest
 
     /// No disk is damaged, lost or away.
@@ -253,6 +253,11 @@ struct FaultPlan {
                 self[keyPath: fault] = nil
             }
             freshQueues = .milliseconds(50)
+        case .compactionBeforeStaging: sync = .milliseconds(8)
+        case .spoolDropped:
+            prepareForScript()
+            shard.sessionExpiry = .seconds(60)
+            for fault in [\FaultPlan.crash, \.crashAll, \.powerLoss, \.stop] { self[keyPath: fault] = nil }
         case .answeredByOne:
             freshQueues = .milliseconds(20)
             latency = .milliseconds(3)

@@ -13,6 +13,7 @@ struct LoadPlan {
     var isSteady = false
     /// Whether the random clients rest from the first confirm until the final phase, which leaves the disks idle.
     var clientsRest = false
+    var limits = LimitPlan()
 }
 
 extension FaultPlan {
@@ -30,6 +31,8 @@ extension FaultPlan {
         if let role = options.operatorRole { prepare(for: role, options) }
         if options.hasWorkQueues { drawWorkQueues(options) }
         if options.hasSingleMessages { drawJobQueues(options) }
+        drawLimits(options)
+        drawRelease(options)
         // A group of one or two members does not survive the damage of its logs.
         if options.streamMemberChanges != nil {
             damage = nil
@@ -45,6 +48,14 @@ extension FaultPlan {
         if options.plant == .unpacedElections { (shard.campaignLimit, shard.sweepLimit) = (1 << 20, 1 << 20) }
         load.idleQueues = options.idleQueues ?? load.idleQueues
         load.workCost = options.workCost ?? load.workCost
+    }
+
+    private mutating func drawLimits(_ options: SimulationOptions) {
+        var random = SeededRandom(seed: options.seed ^ 0x11_A175_5EED)
+        // A disk is put back only when the others have saved their evidence of its later writes.
+        let intervals: [UInt64] = disks.copies == nil ? [500, 5_000] : [100, 100, 1_000]
+        shard.knownStoresInterval = .milliseconds(random.element(of: intervals) ?? 0)
+        if options.isRandom { load.limits = LimitPlan(nodes: nodes, &random) }
     }
 
     /// No planted bug needs these conditions, so they have their own generator and leave the other draws alone.

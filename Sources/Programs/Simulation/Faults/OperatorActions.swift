@@ -54,11 +54,6 @@ final class OperatorActions {
         return process.shard.readiness.groupsThatNeedThisNode(apart: apart)
     }
 
-    /// What `check ready` answers.
-    private func isReady(_ node: NodeID) -> Bool {
-        simulation.process(node).map { $0.isAnnounced && $0.shard.readiness.serviceObstacle == nil } ?? false
-    }
-
     // MARK: Rolling disk replacement
 
     /// Replaces the disk of the next node once the one before is ready, and the next one is not needed.
@@ -66,7 +61,7 @@ final class OperatorActions {
         let node = NodeID(UInt16(renewals % UInt64(simulation.size)) + 1)
         let previous = NodeID(UInt16((renewals + UInt64(simulation.size) - 1) % UInt64(simulation.size)) + 1)
         guard simulation.checker.topologyApplied > .zero, let process = simulation.process(node),
-            renewals == 0 || isReady(previous), !simulation.hasMissedDismissal(process),
+            renewals == 0 || simulation.process(previous)?.isReady == true, !simulation.hasMissedDismissal(process),
             groupsThatNeed(process).isEmpty, isComplete(but: renewals == 0 ? [node] : [node, previous])
         else { return }
         renewals += 1

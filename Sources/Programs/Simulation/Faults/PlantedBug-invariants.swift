@@ -90,6 +90,9 @@ extension PlantedBug {
         case .queueIDsReused: OperatorChecks.uniqueIDs
         case .emptyReplicaCounted: OperatorChecks.trueTolerance
         case .alarmedNodeChosen: OperatorChecks.placement
+        case .featureGateRemoved: Releases.invariant
+        case .compactionBeforeStaging, .lateAnswerTrusted: SimulatedLogWriter.invariant
+        case .delayedMessageDropped, .spoolDropped: DeliveryLedger.invariant
         }
     }
 

@@ -102,10 +102,11 @@ extension Simulation {
         disk.fill(leaving: random.oneIn(2) ? 0 : Int(random.next(below: 256 << 10)))
         trace.note(node, "full", 0, 0)
         disturbed(node, until: now + .seconds(8))
-        process(node)?.setDiskAlarm(true)
+        // A node that does not measure the shortage in time learns of it from its log.
+        if random.oneIn(2) { process(node)?.broker.resources.isDiskLow = true }
         scheduler.after(some(.milliseconds(200), .seconds(6))) { [unowned self] in
             disk.free()
-            process(node)?.setDiskAlarm(false)
+            process(node)?.broker.resources.isDiskLow = false
         }
     }
 

@@ -2,6 +2,7 @@ import GatewayHost
 import Primitives
 import Raft
 import Replication
+import Topology
 
 extension Simulation {
     func beginFaults() {
@@ -44,6 +45,11 @@ extension Simulation {
                 network.setSlowness(1, b, a)
             }
         }
+        chain(plan.load.limits.memoryPressure) { [unowned self] in
+            process(anyNode)?.broker.resources.pressureUntil = now + some(.milliseconds(200), .seconds(4))
+        }
+        cluster.releases.beginUpgrade()
+        applications?.beginFaults()
         beginDamage()
         beginStoreFaults()
         OperatorActions(self).begin()
@@ -51,15 +57,17 @@ extension Simulation {
         ZoneFaults(simulation: self).begin()
         chain(plan.disks.majority) { [unowned self] in loseMajority() }
         chain(plan.rounds) { [unowned self] in rounds.turn() }
-        chain(plan.freshQueues) { [unowned self] in freshQueues.turn() }
+        chain(plan.freshQueues) { [unowned self] in if checksMetadata { freshQueues.turn() } }
         chain(plan.freshQueues.map { $0 * 40 }) { [replaced = ReplacedQueues(self)] in replaced.turn() }
-        chain(plan.freshQueues.map { $0 * 2 }) { [bindings = BindingRounds(self)] in bindings.turn() }
-        chain(plan.leasedQueues) { [unowned self] in leasedQueues.turn() }
-        chain(plan.policies) { [unowned self] in policies.turn() }
+        chain(plan.freshQueues.map { $0 * 2 }) { [unowned self, bindings = BindingRounds(self)] in
+            if checksMetadata { bindings.turn() }
+        }
+        chain(plan.leasedQueues) { [leased = LeasedQueues(self)] in leased.turn() }
+        chain(plan.policies) { [unowned self, policies = PolicyRounds(self)] in if checksMetadata { policies.turn() } }
         chain(retryCycle) { [unowned self] in RetryCycle.turn(self) }
         chain(retryCycle) { [unowned self] in FailingServices.turn(self) }
         chain(plan.stop) { [unowned self] in
-            if let process = process(anyNode) { stop(process, attempts: 15) }
+            if let process = process(anyNode) { stop(process) }
         }
         chain(plan.transfer) { [unowned self] in
             guard let process = process(anyNode) else { return }
@@ -75,6 +83,9 @@ extension Simulation {
         revive()
     }
 
+    /// Whether a change is promised to be visible on other nodes. The first release cannot be asked about its metadata.
+    private var checksMetadata: Bool { checker.topology.isEnabled(.returningStores) }
+
     /// Transfers one of the process's leaderships, and cancels the transfer after 300 ms.
     private func transfer(from process: SimulatedProcess, to target: NodeID) {
         let led = process.replicaGroups.filter { process.shard(of: $0).replicaState(of: $0)?.role == .leader }
@@ -88,7 +99,7 @@ extension Simulation {
     }
 
     /// Stops a process gracefully, after trying to transfer its leaderships.
-    private func stop(_ process: SimulatedProcess, attempts: Int) {
+    func stop(_ process: SimulatedProcess, attempts: Int = 15) {
         process.loop(after: .milliseconds(20)) { [unowned self] in
             guard hasFaults else { return process.revive() }
             guard process.shard.balancer.ledGroups > 0, attempts > 0 else {
@@ -104,7 +115,7 @@ extension Simulation {
     func exit(_ process: SimulatedProcess) {
         coverage.add(.orderlyStop)
         if plant != .leaseKeptAtStop { process.broker.wiring.stop() }
-        process.flush()
+        process.driver.stop()
         // Its last messages arrive before its connections are closed.
         scheduler.after(.milliseconds(2)) { [unowned self] in
             guard process.isAlive else { return }

@@ -4,35 +4,6 @@ import Replication
 
 // Liveness while one fault lasts. The checks after healing would not notice a cluster that merely waits for it to end.
 extension Simulation {
-    /// Cuts one peer link for a while. Every queue with three voters has to get a leader that all nodes reach.
-    func endureCutPeerLink() {
-        guard failure == nil, options.leaderKills == 0, options.scenario == nil, random.oneIn(3), lostNode == nil,
-            canSpare([]),
-            let a = pick(nodes),
-            let b = pick(nodes.filter { $0 != a })
-        else { return }
-        trace.note(a, "stays cut", UInt64(b.rawValue), 0)
-        coverage.add(.lastingCut)
-        network.cut(a, b)
-        network.cut(b, a)
-        advance(to: now + .seconds(2))
-        reach("all nodes serve while a link stays cut", within: .seconds(5) + idlePassTime) { unreachableLeader }
-        network.heal(a, b)
-        network.heal(b, a)
-    }
-
-    private var unreachableLeader: String? {
-        for group in expectedGroups where members(of: group).count >= 3 {
-            for process in processes {
-                guard let leader = process.shard.leader(of: group).node,
-                    leader == process.node || process.shard.isUp(leader) && process.shard.isLinked(leader),
-                    self.process(leader)?.shard(of: group).replicaState(of: group)?.isServing == true
-                else { return "\(process.node) reaches no leader of \(group); " + states(of: group) }
-            }
-        }
-        return nil
-    }
-
     /// Returns an undamaged node that is to stay down at first, while the damaged one starts on what it has.
     func beginLastingOutage() -> NodeID? {
         guard plan.damage != nil, lostNode == nil, strays.isSettled, strays.away.isEmpty, random.oneIn(2),

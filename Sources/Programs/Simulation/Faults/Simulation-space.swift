@@ -19,7 +19,7 @@ extension Simulation {
         let limit = plan.shard.obsoleteLogLimit / 64
         reach("a disk alarm frees what can be freed", within: .seconds(10)) {
             // The end of an earlier fault may clear the alarm.
-            for process in sound where !process.log.hasDiskAlarm { process.setDiskAlarm(true) }
+            for process in sound { process.broker.resources.isDiskLow = true }
             return sound.compactMap { process in
                 (obsoleteExcess(of: process, limit: limit) ?? linkedExcess(of: process)).map {
                     "\(process.node): \($0)"
@@ -65,7 +65,8 @@ extension Simulation {
         if live - needed > groups * group { return "\(live) live bytes in \(groups) groups that need \(needed)" }
         let size = accounts.reduce(0) { $0 + ($1.isSealed ? $1.size : 0) }
         if size > 3 * segment + 4 * live { return "\(size) bytes of segments for \(live) live ones" }
-        let files = (try? process.disk.list())?.count { StreamFileName($0) == nil } ?? 0
+        let files =
+            (try? process.disk.list())?.count { StreamFileName($0) == nil && !$0.hasPrefix("known-stores") } ?? 0
         if files > accounts.count + 6 { return "\(files) files for \(accounts.count) segments" }
         return nil
     }

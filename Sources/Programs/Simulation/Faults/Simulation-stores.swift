@@ -247,7 +247,7 @@ extension Simulation {
         let node = process.node
         guard knowsStores, !process.disk.isOff else { return }
         // One more log frame may be in flight, and end up in the copy.
-        let mark = StoreMark(incarnation: process.shard.incarnation, frame: process.log.lastFrame + 1)
+        let mark = StoreMark(incarnation: process.shard.incarnation, frame: process.lastFrame + 1)
         strays.copies[node] = StrayDisks.OldCopy(volume: volume(of: node).snapshot(&random), mark: mark)
     }
 
@@ -288,10 +288,10 @@ extension Simulation {
         let identity = PeerIdentity(node: node, store: store, incarnation: next)
         return nodes.allSatisfy { other in
             guard !few.contains(other) else { return true }
-            process(other)?.hearFrames(of: identity)
+            process(other)?.driver.peers.noteFrames(of: identity)
             // The peer may restart before it meets the node, so its stored evidence must suffice too.
             var memory = StoreHighWaterMarks()
-            memory.restore(volume(of: other).knownStores)
+            memory.restore(KnownStores.read(from: disk(of: other).durableCopy()))
             return memory.hasRolledBack(identity, found: copy.mark)
                 && process(other)?.shard.rollbacks.wouldNotice(identity, finding: copy.mark) ?? false
         }
@@ -306,7 +306,7 @@ extension Simulation {
         }
     }
 
-    /// Restarts a node on an empty data directory after peers refused its rolled-back one, as `ReplicationNode` does.
+    /// Restarts a node on an empty data directory after peers refused its rolled-back one, as `NextStart` does.
     func setAside(_ process: SimulatedProcess) {
         let node = process.node
         if strays.stranded == node {

@@ -64,6 +64,7 @@ extension QueueModel {
                 guard let message = live[position] else { continue }
                 live[position]?.location = .held(id, number: number)
                 live[position]?.wasDelivered = true
+                records.reserved.insert(message.stamp.message)
                 consumers[id]?.held[number] = position
                 receivers[message.stamp.message, default: []].append(
                     Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation))

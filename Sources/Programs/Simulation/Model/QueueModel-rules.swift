@@ -117,6 +117,7 @@ extension QueueModel {
                     hasDropped = true
                 }
                 end(position, as: .dropped)
+                records.dropped += 1
             case .dead(let reason):
                 guard message.death == nil else { continue }
                 if let objection = objection(to: reason, of: message) {
@@ -143,6 +144,11 @@ extension QueueModel {
             fail(worst.invariant, worst.detail)
         }
         checkLength(hasDropped: hasDropped)
+    }
+
+    mutating func checkDropsAreCounted() {
+        guard case let counted = machine.traffic.removals.droppedOrPurged, counted != records.dropped else { return }
+        fail("removals are counted", "\(records.dropped) messages were dropped or purged, and \(counted) are counted")
     }
 
     /// Compares all message positions with the state machine's, in time proportional to the queue's length.
@@ -224,6 +230,7 @@ extension QueueModel {
             if let key = message.job, message.death == nil { work.jobs.noteDelivery(of: key, at: position) }
             message.location = .held(id, number: number)
             message.wasDelivered = true
+            records.assignments[message.stamp.message, default: 0] += 1
             if consumer.creditLimit != nil && !message.isMarked {
                 credit.unmarked.insert(.init(tag: consumer.tag, message: message.stamp.message))
             }

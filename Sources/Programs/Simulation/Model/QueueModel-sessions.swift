@@ -60,6 +60,7 @@ extension QueueModel {
             if rules.limits != self.rules.limits { noteLimitsChanged() }
             self.rules = rules
             if !rules.singleActiveConsumer { active = ActiveConsumer() }
+        case .forgetKeys(let kept): forgetKeys(keeping: Int(kept))
         case .upgrade(let next): version = max(version, next)
         case .sealUnused:
             if !consumers.contains(where: { $0.key.number != 0 && $0.value.isAttached && !$0.value.takesDeadLetters }) {

@@ -108,7 +108,7 @@ struct QueueModel {
     var consumersOf: [SessionID: [UInt32]] = [:]
     var highest: [GatewayID: (incarnation: UInt32, number: UInt64)] = [:]
     var incarnations: [NodeID: Incarnation] = [:]
-    private var newestOfPublisher: [UInt64: UInt64] = [:]
+    var records = MessageRecords()
     private var numbered = NumberedMessages()
 
     /// The version of the state machine's behaviour.
@@ -268,6 +268,7 @@ struct QueueModel {
         if hasRules { reconcile() }
         if work.jobs.isUsed { checkJobs() }
         checkCredit()
+        checkDropsAreCounted()
         if work.isUsed {
             checkRates()
             checkProgress()
@@ -357,6 +358,7 @@ struct QueueModel {
         if options.group != 0 { work.isUsed = true }
         if work.jobs.isUsed { work.jobs.notePublish(stamp, job?.header, at: position) }
         stamp.message = number
+        if isRefused { records.refused.insert(number) }
         let isMoved = job?.header.action == .receipt || job?.header.action == .move
         if isMoved && checkRepeat(ofMoved: number, at: position, options, name, isRefused: isRefused) { return }
         // Moved messages keep their order like dead letters, except delayed ones, for which there is always room.
@@ -374,10 +376,10 @@ struct QueueModel {
             // A publisher may repeat a refused message that was dead-lettered, and a mover one that was erased.
         } else if let known = fates[stamp.message] {
             guard case .refused? = known else { return fail("dedup", "message \(stamp.message) was stored twice") }
-        } else if !isMoved, let newest = newestOfPublisher[stamp.publisher], newest >= stamp.number {
+        } else if !isMoved, let newest = records.newestOfPublisher[stamp.publisher], newest >= stamp.number {
             fail("FIFO", "message \(stamp.number) of publisher \(stamp.publisher) was stored after \(newest)")
         }
-        newestOfPublisher[stamp.publisher] = max(stamp.number, newestOfPublisher[stamp.publisher] ?? 0)
+        records.newestOfPublisher[stamp.publisher] = max(stamp.number, records.newestOfPublisher[stamp.publisher] ?? 0)
         var message = Message(stamp: stamp, group: options.group)
         message.priority = rank(of: options.priority)
         if let delay = options.delay, delay > 0 {
@@ -398,6 +400,7 @@ struct QueueModel {
             }
             if options.isDeadLetter && !isBehindRefusal { checkRefusal(ofLetter: stamp) }
             guard rules.overflow == .rejectPublishDeadLetter && rules.hasDeadLetterExchange else {
+                if rules.overflow == .rejectPublishDeadLetter && !options.isKept { records.dropped += 1 }
                 if !(isMoved && work.jobs.erased.contains(number)) { fates[number] = .some(.refused) }
                 return
             }
@@ -418,6 +421,7 @@ struct QueueModel {
         keepPromise(of: position, to: nil)
         fates[message.stamp.message] = fate
         if fate == .purged { work.jobs.erased.insert(message.stamp.message) }
+        if fate == .purged || fate == .discarded && !message.hasEnded { records.dropped += 1 }
         if fate == .deadLettered { letters.noteSettled(message) }
     }
 

@@ -16,7 +16,9 @@ final class SimulatedBroker {
     let queues: QueueService
     private(set) var wiring: NodeWiring!
     private var lastPieceTicket: UInt64 = 0
-    var pieceRequests: [UInt64: (PieceAnswer) -> Void] = [:]
+    private lazy var streamFiles = SimulatedStreamFiles(process)
+    var resources = SimulatedResources()
+    private var pieceRequests: [UInt64: (PieceAnswer) -> Void] = [:]
     var loop: GatewayLoop { wiring.brokers.main }
     /// The gateways of all loops that have started, the main one first.
     var loops: [GatewayLoop] { wiring.brokers.accessors.compactMap { $0() } }
@@ -32,8 +34,7 @@ final class SimulatedBroker {
         let executors: [any LoopExecutor] = (0..<count).map { _ in
             SimulatedLoop(process, plan: plan, seed: random.next())
         }
-        var configuration = BrokerConfiguration()
-        configuration.backlogLimit = 2_048
+        var configuration = process.simulation.plan.load.limits.broker(on: process.node)
         if process.simulation.transactions != nil { configuration.maxMessageSize = TransactionWorkload.maxMessageSize }
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
         if process.simulation.mqtt != nil { configuration.topicBridge = MQTTRouter.self }
@@ -54,6 +55,7 @@ final class SimulatedBroker {
 
     /// The copy of the topology on the loop that is furthest behind. Clients may rely on what it contains.
     var oldestTopology: Topology { loops.map(\.node.topology).min { $0.lastApplied < $1.lastApplied } ?? topology }
+    var oldestApplied: LogIndex { loops.map(\.node.topology.lastApplied).min() ?? .zero }
 
     /// Makes the gateways release their queues when the process ends, so that no reference cycle is left in memory.
     func crash() {
@@ -77,18 +79,43 @@ final class SimulatedBroker {
         for loop in loops { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
     }
 
-    func handle(_ event: GatewayEvent) {
-        if case .leaderMessage(let message, let group, let node, _) = event {
-            process.simulation.trace.log("\(process.node) heard of \(group) from \(node): \(message)")
+}
+
+extension SimulatedBroker: NodeDelegate {
+    func flush() {
+        wiring.flush()
+        process.prepare(shard)
+    }
+
+    func deliver(_ output: ShardOutput) {
+        let simulation = process.simulation
+        let queueOutput = output.shard == 0 ? queues.takeOutput() : output.workerQueues
+        // Without streams there is only the search for orphaned files, which must not draw random numbers.
+        if simulation.streams != nil || simulation.shovels != nil {
+            streamFiles.run(queueOutput.streamJobs, of: output.shard)
         }
-        wiring.handle(event)
+        output.forEachEvent(with: queueOutput) { event in
+            if case .leaderMessage(let message, let group, let node, _) = event {
+                simulation.trace.log("\(process.node) heard of \(group) from \(node): \(message)")
+            }
+            wiring.handle(event)
+        }
+        for (ticket, answer) in queueOutput.pieces { pieceRequests.removeValue(forKey: ticket)?(answer) }
+    }
+
+    func observe(_ event: NodeEvent) {
+        wiring.handle(GatewayEvent(event))
+        guard case .tick = event else { return }
+        let reading = resources.measure(process)
+        loop.alarms.observe(reading)
     }
 }
 
 extension SimulatedBroker: WiredNode {
     func setNeedsFlush() { process.setNeedsFlush() }
+    func setDiskAlarm(_ isRaised: Bool) { process.driver.setDiskAlarm(isRaised) }
     var instant: Instant { process.now }
     var wallTime: WallTime { process.wall }
-    func newSecret() -> String { "secret" }
+    func newSecret() -> String { process.secret }
     func schedule(after delay: Interval, _ action: @escaping () -> Void) { process.loop(after: delay, action) }
 }

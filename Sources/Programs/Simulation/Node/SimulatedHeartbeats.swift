@@ -47,8 +47,9 @@ extension SimulatedProcess {
             guard let stream = stream(to: peer) else { continue }
             let heartbeat = Heartbeat(
                 node: node, incarnation: shard.incarnation, sequence: heartbeats.sequence, sentAt: now,
-                diskAge: writeBegan.map { now - $0 } ?? .zero, loopAge: loopAge, digest: publishedDigests[peer] ?? 0,
-                frame: log.lastFrame, wall: wall)
+                diskAge: writer.writeBegan.map { now - $0 } ?? .zero, loopAge: loopAge,
+                digest: publishedDigests[peer] ?? 0,
+                frame: lastFrame, wall: wall)
             simulation.network.send(from: node, over: stream) { [identity] receiver in
                 receiver.receive(heartbeat, from: identity, over: stream)
             }
@@ -104,19 +105,33 @@ extension SimulatedProcess {
         return true
     }
 
-    /// Passes what the peers' last heartbeats reported on to the shard, as `ReplicationNode` does at every tick.
-    func receiveDigests() {
-        for peer in peers {
-            let linked = peerLinks[peer]?.other(than: self).identity
-            if let linked, heartbeats.witness.isRewound(linked) { shard.rollbacks.rewound(linked) }
-            guard case .up = liveness.status(of: peer), let heartbeat = liveness.report(of: peer) else { continue }
-            if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
-                shard.rollbacks.heard(linked, frame: frame)
-            }
-            let wall = simulation.plant == .ownClockCounts ? nil : heartbeat.wall
-            shard.clock.receive(wall, sequence: heartbeat.sequence, from: peer, now: now)
-            shard.leaders.receive(digest: heartbeat.digest, from: peer, now: now)
+    /// Gives the failure detector an input, and hands its verdicts to the loop.
+    func watch(_ body: (inout NodeLiveness, inout [LivenessVerdict]) -> Void) {
+        var verdicts: [LivenessVerdict] = []
+        body(&liveness, &verdicts)
+        guard !verdicts.isEmpty else { return }
+        loop(after: .microseconds(10)) { [unowned self] in
+            simulation.checker.takeovers.watchAllPeers(of: node)
+            driver.peers.livenessChanged(verdicts)
+            for verdict in verdicts { follow(verdict) }
         }
+    }
+
+    private func follow(_ verdict: LivenessVerdict) {
+        switch verdict {
+        case .up(let peer, let incarnation):
+            simulation.trace.note(node, "up", UInt64(peer.rawValue), UInt64(incarnation.rawValue))
+            if let link = peerLinks[peer], link.other(than: self).shard.incarnation < incarnation { peerLinkDown(link) }
+        case .suspected(let peer, let reason):
+            simulation.trace.log("\(node) suspects \(peer): \(reason)")
+            simulation.trace.note(node, "suspects", UInt64(peer.rawValue), 0)
+        case .stalled(let time): simulation.trace.note(node, "stalled", time.nanoseconds, 0)
+        }
+    }
+
+    /// A connection of a dead process was reset by its kernel.
+    func peerReset(_ peer: NodeID, _ incarnation: Incarnation) {
+        watch { $0.linkReset(peer, incarnation, now: now, into: &$1) }
     }
 }
 

@@ -45,6 +45,6 @@ final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
     func schedule(after delay: Interval, _ action: @escaping () -> Void) { process.loop(after: delay, action) }
     var instant: Instant { process.now }
     var wallTime: WallTime { process.wall }
-    func newSecret() -> String { "secret" }
+    func newSecret() -> String { process.secret }
     func newSeed() -> UInt64 { random.next() }
 }

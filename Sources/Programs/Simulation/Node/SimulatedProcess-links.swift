@@ -13,25 +13,21 @@ extension SimulatedProcess {
 
     /// Returns the reason to refuse a peer, or nil to admit it.
     func refusal(of far: SimulatedProcess) -> PeerRefusal? {
-        let refusal = admission.refusal(
-            of: far.identity, found: far.shard.histories.found, level: simulation.plan.featureLevel,
-            heard: heartbeats.witness.frames(of: far.shard.store), isRewound: heartbeats.witness.isRewound(far.identity)
-        )
+        let peer = AuthenticatedPeer(
+            simulated: far.identity, cluster: far.driver.peers.clusterID, features: level.bits & far.level.bits,
+            found: far.level >= ClusterFeature.returningStores.level ? far.shard.histories.found : nil)
+        let refusal = driver.peers.refusal(of: peer)
         refused[far.shard.store] = refusal == nil ? nil : far.shard.incarnation
         if refusal.map({ $0.code != .retired && $0.known == nil }) ?? shard.rollbacks.suspects(far.identity) {
             // The node's earlier acknowledgements no longer count.
             simulation.checker.restarted(far, at: self)
-            setNeedsFlush()
         }
         if let refusal { return refusal }
-        if !shard.peerNodes.contains(far.node) {
-            setNeedsFlush()
-            if far.formation == nil {
-                shard.addPeer(far.node)
-            } else if formation == nil {
-                _ = admission.join(far.identity, host: "", address: "", now: now)
+        if !peers.contains(far.node) {
+            guard driver.peers.admits(peer, at: Self.address(of: far.node)) else {
+                return PeerRefusal(.unknownNode, "")
             }
-            return PeerRefusal(.unknownNode, "")
+            addPeer(far.node)
         }
         if let link = peerLinks[far.node], link.other(than: self).shard.store != far.shard.store,
             case .up = liveness.status(of: far.node)
@@ -42,45 +38,33 @@ extension SimulatedProcess {
         return .outrun(far.identity, by: known)
     }
 
-    /// Passes the log positions from a peer's heartbeats to the shard's rollback detection.
-    func hearFrames(of peer: PeerIdentity) {
-        shard.rollbacks.heard(heartbeats.witness.frames(of: peer.store), of: peer)
-    }
-
     /// Handles a peer's refusal of this process.
     func refused(_ refusal: PeerRefusal, by peer: NodeID) {
         guard !isEnding else { return }
         simulation.trace.log("\(node) is refused by \(peer): \(refusal)")
-        if let action = admission.refused(refusal, isMember: formation == nil, now: now) { perform(action) }
-        if refusal.code == .older { setNeedsFlush() }
+        driver.peers.notAdmitted(refusal)
     }
 
-    func perform(_ action: PeerAdmission.Action) {
-        switch action {
-        case .exit: end { $0.giveUp($1) }
-        case .setAside: end { $0.setAside($1) }
-        case .restart(let known): end { $0.startAgain($1, after: known) }
-        case .resetLink(let peer, let store):
-            guard let link = peerLinks[peer], link.other(than: self).shard.store == store else { return }
-            loop(after: .zero) { [unowned self] in simulation.network.close(link, by: link.end(of: self)) }
-        case .logError(let text): simulation.trace.log("\(node): \(text)")
+    /// Learns of a node that is about to join.
+    func addPeer(_ peer: NodeID) {
+        if !peers.contains(peer) { peers.append(peer) }
+        liveness.add(peer, now: now)
+        shard.addPeer(peer)
+        simulation.checker.takeovers.watchAllPeers(of: node)
+        setNeedsFlush()
+    }
+
+    func updatePeers(keeping kept: [NodeID]) {
+        for peer in peers where !kept.contains(peer) {
+            reset(peer, .closed)
+            liveness.remove(peer)
         }
+        for peer in shard.peerNodes { liveness.add(peer, now: now) }
+        peers = shard.peerNodes
+        simulation.checker.takeovers.watchAllPeers(of: node)
     }
 
-    func admitUnknownPeers() {
-        guard simulation.plan.layout.isChosen, formation == nil else { return }
-        for peer in admission.unlistedPeers {
-            guard let far = peerLinks[peer]?.other(than: self) else { continue }
-            if admission.join(far.identity, host: "", address: "", now: now) == .proposed { setNeedsFlush() }
-        }
-    }
-
-    /// Lets `successor` replace this process after the current pass of the loop.
-    private func end(_ successor: @escaping (Simulation, SimulatedProcess) -> Void) {
-        guard !isEnding else { return }
-        isEnding = true
-        loop(after: .microseconds(100)) { [unowned self] in successor(simulation, self) }
-    }
+    private static func address(of node: NodeID) -> PeerAddress { PeerAddress(host: "\(node)", port: 1) }
 
     private func meet(_ far: SimulatedProcess) {
         // A node whose own disk was also rolled back cannot detect the peer's rollback.
@@ -110,17 +94,7 @@ extension SimulatedProcess {
         for connection in link.connections { schedule(ConnectionWatchdog(), for: connection, of: link) }
         meet(far)
         watch { $0.connected(far.node, far.shard.incarnation, now: now, into: &$1) }
-        if formation != nil {
-            guard let report = try? StoreReport(decoding: report) else {
-                return simulation.fail("formation", "\(node) cannot read the store report of \(far.node)")
-            }
-            if let decision = formation?.reported(by: far.node, store: far.shard.store, report: report) {
-                act(on: decision)
-            }
-        }
-        shard.workers.peerLinkOpened(to: far.node, route: link.route(of: self))
-        shard.peerLinkUp(far.identity, knowing: simulation.plan.featureLevel, now: now)
-        setNeedsFlush()
+        driver.peers.peerLinkUp(far.identity, bootstrap: report)
     }
 
     /// Pings a connection and resets the peer link when it is silent, as `PeerChannelHandler` does.
@@ -140,22 +114,6 @@ extension SimulatedProcess {
         }
     }
 
-    func act(on decision: Formation.Decision) {
-        switch decision {
-        case .wait: break
-        case .found(let members), .join(let members):
-            let waiting = formation?.waiting ?? []
-            formation = nil
-            shard.found(members: members, now: now)
-            bootstrap = StoreReport(members: members).encoded()
-            loop(after: .zero) { [unowned self] in
-                for link in waiting.compactMap({ peerLinks[$0] }) {
-                    simulation.network.close(link, by: link.end(of: self))
-                }
-            }
-        }
-    }
-
     func peerLinkDown(_ link: VirtualPeerLink) {
         let end = link.end(of: self)
         guard !link.isClosed[end] else { return }
@@ -164,11 +122,57 @@ extension SimulatedProcess {
         let far = link.ends[1 - end].node
         if peerLinks[far] === link { peerLinks[far] = nil }
         simulation.trace.note(node, "link down", UInt64(far.rawValue), 0)
-        formation?.forget(far)
-        hearFrames(of: link.ends[1 - end].identity)
-        shard.peerLinkDown(far, now: now)
-        shard.workers.peerLinkClosed(to: far)
-        broker.handle(.peerLinkReset(far))
-        setNeedsFlush()
+        driver.peers.peerLinkDown(far, reason: .closed)
+    }
+
+    func received(_ payload: Bytes, from peer: NodeID) {
+        simulation.trace.note(node, "receive", UInt64(peer.rawValue), UInt64(CRC32C.checksum(payload)))
+        driver.peers.received(payload, from: peer)
+    }
+
+    func send(_ payload: Bytes, to peer: NodeID, fromShard number: Int) {
+        simulation.trace.note(node, "send", UInt64(peer.rawValue), UInt64(CRC32C.checksum(payload)))
+        guard let link = peerLinks[peer] else { return }
+        simulation.cluster.releases.check(payload, from: self, to: link.other(than: self))
+        simulation.network.send(payload, from: self, shard: number, over: link)
+    }
+
+    func peerLinkDrained(_ peer: NodeID, _ link: VirtualPeerLink) {
+        loop(after: .zero) { [unowned self] in
+            guard peerLinks[peer] === link else { return }
+            if let route = link.route(of: self) { for worker in workers { worker.drained(route) } }
+            driver.peers.peerLinkDrained(peer)
+        }
+    }
+}
+
+extension SimulatedProcess: PeerTransport {
+    func send(_ payload: Bytes, to peer: NodeID) { send(payload, to: peer, fromShard: 0) }
+    func flush() {}
+    func isBackedUp(_ peer: NodeID) -> Bool { peerLinks[peer].map { $0.isBackedUp[1 - $0.end(of: self)] } ?? false }
+
+    func reset(_ peer: NodeID, _ reason: PeerLinkDownReason) {
+        if reason != .closed { simulation.fail("peer protocol", "\(node) resets \(peer): \(reason)") }
+        if let link = peerLinks[peer] { simulation.network.close(link, by: link.end(of: self)) }
+    }
+
+    func linkedPeer(_ peer: NodeID) -> PeerIdentity? { peerLinks[peer]?.other(than: self).identity }
+    func features(of peer: NodeID) -> UInt64? { peerLinks[peer].map { level.bits & $0.other(than: self).level.bits } }
+    func route(to peer: NodeID) -> PeerRoute? { peerLinks[peer]?.route(of: self) }
+    func address(of peer: NodeID) -> PeerAddress? { Self.address(of: peer) }
+    func liveness(of peer: NodeID) -> LivenessStatus { liveness.status(of: peer) }
+    func silence(of peer: NodeID) -> Interval { liveness.silence(of: peer, now: now) }
+    func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.witness.frames(of: store) }
+    func isRewound(_ process: PeerIdentity) -> Bool { heartbeats.witness.isRewound(process) }
+
+    func lastHeartbeat(of peer: NodeID) -> Heartbeat? {
+        var heartbeat = liveness.report(of: peer)
+        if simulation.plant == .ownClockCounts { heartbeat?.wall = nil }
+        return heartbeat
+    }
+
+    func isListening(_ peer: NodeID) -> Bool {
+        simulation.process(peer) != nil && !simulation.network.isCut(node, peer)
+            && !simulation.network.isCut(peer, node)
     }
 }

@@ -8,15 +8,17 @@ import QueueHost
 import Replication
 import Topology
 
-/// One process of a node: production's shard, node log, detector and queue clients, with a virtual shell around them.
-///
-/// The shell works like `ReplicationNode` and `NodeBroker`: simultaneous inputs share a tick, whose work is done at its
-/// end. A process lives from a start to a crash, and its disk survives it.
+/// One process of a node: production's `NodeDriver` and failure detector, in a virtual shell. A process lives from a
+/// start to a crash, and its disk survives it.
 final class SimulatedProcess {
     unowned let simulation: Simulation
     let node: NodeID
-    private(set) var peers: [NodeID]
+    /// The highest feature level of the process's release.
+    let level: FeatureLevel
+    /// The nodes that the peer links know.
+    var peers: [NodeID]
     let shard: Shard
+    private(set) var driver: NodeDriver!
     private(set) var workers: [SimulatedWorker] = []
     let disk: VirtualDisk
     private(set) var isAlive = true
@@ -32,12 +34,9 @@ final class SimulatedProcess {
     var random: SeededRandom
     private(set) var broker: SimulatedBroker!
     private(set) var clients: ClientPool!
-    var log: NodeLog<VirtualDisk>
+    private(set) var writer: SimulatedLogWriter!
     var reader: EntryReader<VirtualDisk>
-    private lazy var streamFiles = SimulatedStreamFiles(self)
     var liveness: NodeLiveness
-    var formation: Formation?
-    let admission: PeerAdmission
     /// The encoded `StoreReport` that the handshake of a peer link sends.
     var bootstrap: Bytes
     var peerLinks: [NodeID: VirtualPeerLink] = [:]
@@ -50,21 +49,10 @@ final class SimulatedProcess {
     var heartbeats = SimulatedHeartbeats()
     var publishedDigests: [NodeID: UInt64] = [:]
 
-    var isFlushScheduled = false
-    var isFlushing = false
-    var needsFlush = false
-    var timerDeadline = Instant.distantFuture
-    var timerGeneration: UInt64 = 0
+    private var timerGeneration: UInt64 = 0
+    /// When the last write of a small file ends.
+    private var lastFileJob = Instant.zero
 
-    var isWriting = false
-    var isWriterAwake = false
-    var writeBegan: Instant?
-    var lastWrite = Instant.zero
-    var isAttestationDue = false
-    /// The last attempt to make a segment ready met a full disk.
-    var lacksSegments = false
-    /// The earliest time to retry after the preparation of a segment has failed.
-    var nextPreparation = Instant.zero
     /// The factor by which the disk is currently slowed.
     var diskSlowness: UInt64 = 1 { didSet { simulation.disturbed(node, until: now + .seconds(4)) } }
     /// The disk answers nothing before this moment.
@@ -73,11 +61,14 @@ final class SimulatedProcess {
     }
     /// When the disk operations that began during the fault phase are complete.
     var diskBusyUntil = Instant.zero
-    /// The previous write, if it is to be misdirected.
-    var misdirection: DiskDamage.Misdirection?
+    /// The sizes of the snapshots that a planted bug has changed, until their marks are written.
+    var plantedSnapshotSizes: [GroupID: Int] = [:]
 
-    var plantedLog = PlantedLogState()
-
+    var log: NodeLog<VirtualDisk> { writer.log }
+    /// What `check ready` answers.
+    var isReady: Bool { isAnnounced && shard.readiness.serviceObstacle == nil }
+    /// Keeps a reply to an earlier process from reaching a channel with the same number.
+    var secret: String { "secret\(startedAt.nanoseconds)" }
     var isAnnounced: Bool { broker.wiring.announcer.isAnnounced }
 
     init(
@@ -88,71 +79,51 @@ final class SimulatedProcess {
         self.node = node
         self.peers = peers
         self.disk = disk
-        self.log = log
+        level = simulation.cluster.releases.installed(on: node)
         self.random = random
         reader = EntryReader(disk: disk)
         let now = simulation.now
         startedAt = now
         var configuration = simulation.plan.shard
         configuration.zone = simulation.plan.layout.zone(of: node)
-        // Now and then a node starts with fewer shards, so that its peers relay to it.
-        if case let most = UInt64(simulation.options.shards), most > 1 {
+        configuration.featureLevel = level
+        // Now and then a node starts with fewer shards, so that its peers relay to it, as they do to older releases.
+        if case let most = UInt64(simulation.options.shards), most > 1, level >= ClusterFeature.largeClusters.level {
             configuration.shards = Int(self.random.oneIn(4) ? 1 + self.random.next(below: most) : most)
         }
         shard = Shard(
             node: node, peers: peers, recovered: recovered, configuration: configuration,
             services: [QueueService.self, MQTTStoreService.self],
             seed: self.random.next(), now: now)
-        admission = PeerAdmission(shard)
-        shard.rollbacks.restore(simulation.volume(of: node).knownStores)
         liveness = NodeLiveness(configuration: simulation.options.liveness, nodes: peers, now: now)
         bootstrap = StoreReport(members: shard.founders).encoded()
-        if shard.founders.isEmpty {
-            formation = Formation(node: node, store: recovered.storeID, configured: peers + [node])
-        }
+        writer = SimulatedLogWriter(log, of: self)
         shard.workers.start(recovered) { worker in
             workers.append(SimulatedWorker(worker, of: self, seed: self.random.next()))
             return workers[workers.count - 1]
         }
+        let volume = simulation.volume(of: node)
+        let directory = DirectoryFacts(on: disk, isCopy: volume.isCopy, isTrusted: volume.isTrusted)
+        driver = NodeDriver(shard, directory: directory, shell: self)
         broker = SimulatedBroker(self, seed: self.random.next())
+        driver.delegate = broker
         clients = ClientPool(self, random: SeededRandom(seed: self.random.next()))
     }
 
     func start() {
-        if simulation.options.operatorRole != nil {
-            let volume = simulation.volume(of: node)
-            shard.copyVerifier.start(isCopy: volume.isCopy, isTrusted: volume.isTrusted)
-            simulation.setVolume(of: node) { $0.isTrusted = false }
-        }
+        simulation.setVolume(of: node) { $0.isTrusted = false }
         simulation.checker.takeovers.watchAllPeers(of: node)
-        loop(after: .milliseconds(100)) { [unowned self] in ticked() }
+        loop(after: NodeDriver.tickInterval) { [unowned self] in ticked() }
         thread(after: .milliseconds(random.next(below: 25))) { [unowned self] in pulse() }
         clients.start()
-        loop(after: .milliseconds(random.next(below: 20))) { [unowned self] in reclaim() }
-        loop(after: .milliseconds(100 + random.next(below: 500))) { [unowned self] in scrub() }
-        flush()
+        writer.start()
+        driver.start(links: self)
     }
 
-    /// Learns of a node that is about to join.
-    func addPeer(_ peer: NodeID) {
-        peers.append(peer)
-        liveness.add(peer, now: now)
-        shard.addPeer(peer)
-        simulation.checker.takeovers.watchAllPeers(of: node)
-        setNeedsFlush()
-    }
-
-    /// Follows the removal and the admission of nodes.
-    private func followPeers() {
-        let kept = admission.takeKeptPeers()
-        guard peers != kept || peers != shard.peerNodes else { return }
-        for peer in peers where !kept.contains(peer) {
-            if let link = peerLinks[peer] { simulation.network.close(link, by: link.end(of: self)) }
-            liveness.remove(peer)
-        }
-        for peer in shard.peerNodes { liveness.add(peer, now: now) }
-        peers = shard.peerNodes
-        simulation.checker.takeovers.watchAllPeers(of: node)
+    private func ticked() {
+        driver.ticked()
+        clients.tick()
+        loop(after: NodeDriver.tickInterval) { [unowned self] in ticked() }
     }
 
     // MARK: Threads
@@ -225,147 +196,29 @@ final class SimulatedProcess {
 
     // MARK: Ticks
 
-    func setNeedsFlush() {
-        needsFlush = true
-        guard !isFlushScheduled, !isFlushing else { return }
-        isFlushScheduled = true
-        // A pass of the loop takes time, so the inputs that arrive meanwhile share one flush.
-        loop(after: .microseconds(5 + random.next(below: 60))) { [unowned self] in
-            isFlushScheduled = false
-            flush()
-        }
-    }
+    func setNeedsFlush() { driver.setNeedsFlush() }
 
-    func flush() {
-        guard isAlive else { return }
-        isFlushing = true
-        for _ in 0..<4 {
-            needsFlush = false
-            broker.wiring.flush()
-            let output = flush(shard)
-            let queueOutput = shard.queues.takeOutput()
-            start(output, of: shard)
-            shard.workers.post(after: output)
-            deliver(output, queueOutput)
-            if !needsFlush { break }
-        }
-        followPeers()
-        broker.wiring.flushed()
-        isFlushing = false
-        if shard.leaders.takeDigestChange() {
-            for peer in peers { publishedDigests[peer] = shard.leaders.digest(for: peer) }
-        }
-        if needsFlush || shard.hasPostponedWork { setNeedsFlush() }
-        setTimer()
-    }
-
-    /// Ends a tick of one shard, and shows its output to the checker.
-    func flush(_ shard: Shard) -> ShardOutput {
+    /// Applies the run's settings and planted bug to a shard, whose replicas come and go.
+    func prepare(_ shard: Shard) {
         // The workload is too small to have its batches cut otherwise.
         if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
-        plantBugs(in: shard)
         if shard.clock.usesLocalClock { simulation.clocks.trustClock(of: node) }
-        let output = shard.flush(now: now, wall: wall)
-        simulation.checker.observe(self, shard, output)
-        charge(for: output)
-        return output
-    }
-
-    func plantBugs(in shard: Shard) {
-        if let bug = simulation.plant?.raftBug { shard.plant(bug) }
-        if let bug = simulation.plant?.queueBug(of: node) { shard.queues.plant(bug) }
-        if let bug = simulation.plant?.queueHostBug { shard.queues.plant(bug) }
-        if let bug = simulation.plant?.streamBug { shard.queues.streams.planted.activeBug = bug }
-        if let bug = simulation.plant?.shardBug { shard.plant(bug) }
-        guard let bug = simulation.plant?.mqttBug else { return }
+        guard let plant = simulation.plant else { return }
+        if let bug = plant.raftBug { shard.plant(bug) }
+        if let bug = plant.queueBug(of: node) { shard.queues.plant(bug) }
+        if let bug = plant.queueHostBug { shard.queues.plant(bug) }
+        if let bug = plant.streamBug { shard.queues.streams.planted.activeBug = bug }
+        if let bug = plant.shardBug { shard.plant(bug) }
+        guard let bug = plant.mqttBug else { return }
         shard.mqttStores?.planted.activeBug = bug
         broker.plant(bug)
     }
 
-    /// Starts the disk and network work of a shard.
-    func start(_ output: ShardOutput, of shard: Shard) {
-        if !output.records.isEmpty { submit(output.records, ticket: output.ticket) }
-        if !output.releases.isEmpty { log.release(output.releases) }
-        for (peer, payload) in output.payloads {
-            simulation.trace.note(node, "send", UInt64(peer.rawValue), UInt64(CRC32C.checksum(payload)))
-            guard let link = peerLinks[peer] else { continue }
-            if shard.number > 0 && link.route(of: self).map(workers[shard.number - 1].uses) != true { continue }
-            simulation.network.send(payload, from: self, shard: shard.number, over: link)
-        }
-        for request in output.reads { read(request, for: shard) }
-        for work in output.snapshotWork { perform(work, for: shard) }
-    }
-
-    /// Passes the events of any shard to the gateways.
-    func deliver(_ output: ShardOutput, _ queueOutput: QueueOutput) {
-        // Without streams there is only the search for orphaned files, which must not draw random numbers.
-        if simulation.streams != nil || simulation.shovels != nil {
-            streamFiles.run(queueOutput.streamJobs, of: output.shard)
-        }
-        output.forEachEvent(with: queueOutput) { broker.handle($0) }
-        for (ticket, answer) in queueOutput.pieces { broker.pieceRequests.removeValue(forKey: ticket)?(answer) }
-        if output.events.contains(.copyVerified) { simulation.setVolume(of: node) { $0.isCopy = false } }
-        for action in output.events.compactMap(PeerAdmission.action) { perform(action) }
-    }
-
-    func setTimer() {
-        let deadline = shard.nextDeadline
-        guard deadline < timerDeadline else { return }
-        timerDeadline = deadline
-        timerGeneration += 1
-        let generation = timerGeneration
-        loop(at: max(deadline, now)) { [unowned self] in
-            guard generation == timerGeneration else { return }
-            timerDeadline = .distantFuture
-            plantBugs(in: shard)
-            shard.tick(now: now)
-            flush()
-        }
-    }
-
-    func ticked() {
-        simulation.setVolume(of: node) { $0.knownStores = shard.rollbacks.knownStores }
-        if !workers.isEmpty { shard.histories.noteDurable(frame: log.lastFrame) }
-        broker.handle(.tick(now))
-        clients.tick()
-        receiveDigests()
-        admitUnknownPeers()
-        if simulation.options.operatorRole != nil {
-            shard.copyVerifier.review(isListening: { simulation.process($0) != nil }, now: now)
-            let free: UInt64 = simulation.cluster.alarmed == node ? 0 : 1 << 40
-            broker.loop.alarms.observe(ResourceReading(memoryUsed: nil, diskFree: free))
-        }
-        setNeedsFlush()
-        loop(after: .milliseconds(100)) { [unowned self] in ticked() }
-    }
-
-    // MARK: Messages
-
-    func received(_ payload: Bytes, from peer: NodeID) {
-        simulation.trace.note(node, "receive", UInt64(peer.rawValue), UInt64(CRC32C.checksum(payload)))
-        if !shard.receive(payload, from: peer, now: now) {
-            simulation.fail("peer protocol", "\(node) did not understand a payload of \(peer)")
-        }
-        setNeedsFlush()
-    }
-
-    func peerLinkBackedUp(_ peer: NodeID, _ link: VirtualPeerLink) {
-        loop(after: .zero) { [unowned self] in
-            guard peerLinks[peer] === link else { return }
-            shard.setBackedUp(peer, true, now: now)
-            if let route = link.route(of: self) { for worker in workers { worker.setBackedUp(route, true) } }
-            setNeedsFlush()
-        }
-    }
-
-    func peerLinkDrained(_ peer: NodeID, _ link: VirtualPeerLink) {
-        guard peerLinks[peer] === link else { return }
-        loop(after: .zero) { [unowned self] in
-            shard.setBackedUp(peer, false, now: now)
-            if let route = link.route(of: self) { for worker in workers { worker.setBackedUp(route, false) } }
-            broker.handle(.peerLinkDrained(peer))
-            setNeedsFlush()
-        }
+    /// Shows the output of a shard's tick to the checks.
+    func inspect(_ output: ShardOutput, of shard: Shard) {
+        simulation.checker.observe(self, shard, output)
+        simulation.cluster.releases.check(output, of: self, shard)
+        charge(for: output)
     }
 
     /// Proposes a change of the metadata without waiting for it, and returns the request's counter.
@@ -375,41 +228,73 @@ final class SimulatedProcess {
         if case .setQueueMembers = command { simulation.cluster.healing.noteOperator(request) }
         return request.counter
     }
+}
 
-    // MARK: Liveness
+extension SimulatedProcess: NodeShell {
+    /// A pass of the loop takes time, so the inputs that arrive meanwhile share one flush.
+    func execute(_ task: @escaping () -> Void) { loop(after: .microseconds(5 + random.next(below: 60)), task) }
 
-    /// Gives the failure detector an input, and hands its verdicts to the loop.
-    func watch(_ body: (inout NodeLiveness, inout [LivenessVerdict]) -> Void) {
-        var verdicts: [LivenessVerdict] = []
-        body(&liveness, &verdicts)
-        guard !verdicts.isEmpty else { return }
-        loop(after: .microseconds(10)) { [unowned self] in
-            for verdict in verdicts { handle(verdict) }
-            setNeedsFlush()
+    func setTimer(_ time: Instant) {
+        timerGeneration += 1
+        loop(at: time) { [unowned self, generation = timerGeneration] in
+            guard generation == timerGeneration else { return }
+            prepare(shard)
+            driver.timerFired()
         }
     }
 
-    func handle(_ verdict: LivenessVerdict) {
-        simulation.checker.takeovers.watchAllPeers(of: node)
-        switch verdict {
-        case .up(let peer, let incarnation):
-            simulation.trace.note(node, "up", UInt64(peer.rawValue), UInt64(incarnation.rawValue))
-            if let link = peerLinks[peer], link.other(than: self).shard.incarnation < incarnation { peerLinkDown(link) }
-            shard.nodeUp(peer, incarnation, now: now)
-            broker.handle(.nodeUp(peer))
-        case .suspected(let peer, let reason):
-            simulation.trace.log("\(node) suspects \(peer): \(reason)")
-            simulation.trace.note(node, "suspects", UInt64(peer.rawValue), 0)
-            shard.nodeSuspected(peer, hasEnded: reason.isEnd, now: now)
-            broker.handle(.nodeDown(peer))
-        case .stalled(let time):
-            simulation.trace.note(node, "stalled", time.nanoseconds, 0)
-            shard.nodeStalled(for: time, now: now)
+    func perform(_ output: ShardOutput) {
+        if shard.copyVerifier.isIsolating { simulation.cluster.operatorChecks.verifiedAt[node] = now }
+        inspect(output, of: shard)
+        perform(output, of: shard)
+    }
+
+    var lastFrame: UInt64 { writer.lastFrame }
+    func setDiskAlarm(_ isRaised: Bool) { writer.post { $0.hasDiskAlarm = isRaised } }
+    func lendSegment() { writer.post { $0.lendsSegment = true } }
+
+    /// A virtual file has no inode, so the volume holds what the stamp says. The directory's sync is real.
+    func renewStamp() {
+        runFileJob { [unowned self] in
+            guard !disk.isFull, (try? disk.syncDirectory()) != nil else { return }
+            simulation.setVolume(of: node) { $0.isCopy = false }
         }
     }
 
-    /// A connection of a dead process was reset by its kernel.
-    func peerReset(_ peer: NodeID, _ incarnation: Incarnation) {
-        watch { $0.linkReset(peer, incarnation, now: now, into: &$1) }
+    func save(_ knownStores: [StoreID: ProcessFrame]) {
+        runFileJob { [unowned self] in
+            if (try? KnownStores.write(knownStores, to: disk)) == nil { simulation.coverage.add(.unsavedStores) }
+        }
+    }
+
+    private func runFileJob(_ job: @escaping () -> Void) {
+        lastFileJob = max(lastFileJob, now, diskStalledUntil) + simulation.plan.sync
+        thread(after: lastFileJob - now, job)
+    }
+
+    func announce(_ report: StoreReport, cluster: ClusterID?) { bootstrap = report.encoded() }
+    func publish(digests: [NodeID: UInt64]) { publishedDigests = digests }
+
+    /// Replaces this process after the current pass of the loop.
+    func end(_ ending: NodeEnding) {
+        guard !isEnding else { return }
+        isEnding = true
+        loop(after: .microseconds(100)) { [unowned self] in
+            switch ending {
+            case .setAside: simulation.setAside(self)
+            case .outrun(let known): simulation.startAgain(self, after: known)
+            case .refused: simulation.giveUp(self)
+            case .newerMetadata: simulation.fail(Releases.invariant, "\(node) has metadata of a newer release")
+            }
+        }
+    }
+
+    func note(_ notice: NodeNotice) {
+        switch notice {
+        case .error(let text): simulation.trace.log("\(node): \(text)")
+        case .unreadableReport(let peer, _):
+            simulation.fail("formation", "\(node) cannot read the store report of \(peer)")
+        case .event, .founding, .joining, .joinRequest, .failureTimeout: break
+        }
     }
 }

@@ -5,7 +5,7 @@ import Primitives
 import QueueHost
 import Replication
 
-/// A worker shard of a simulated process, driven as `WorkerLoop` drives it.
+/// The thread of a worker shard in a simulated process.
 ///
 /// The worker's inputs and reports have separate delays. It pauses and stalls together with the main loop.
 final class SimulatedWorker {
@@ -27,7 +27,6 @@ final class SimulatedWorker {
     }
 
     var shard: Shard { worker.shard }
-    var isHoldingOutput: Bool { worker.isHoldingOutput }
 
     private func delay() -> Interval {
         let isLate = random.oneIn(32) && !process.simulation.plan.load.isSteady
@@ -56,37 +55,8 @@ final class SimulatedWorker {
         setNeedsFlush()
     }
 
-    func setBackedUp(_ route: PeerRoute, _ isBackedUp: Bool) {
-        handleMail()
-        if worker.setBackedUp(route, isBackedUp, now: process.now) { setNeedsFlush() }
-    }
-
-    // MARK: Ticks
-
-    private func setNeedsFlush() {
-        guard !isFlushScheduled else { return }
-        isFlushScheduled = true
-        process.loop(after: delay()) { [unowned self] in
-            isFlushScheduled = false
-            flush()
-        }
-    }
-
-    func flush(isTimerDue: Bool = false) {
-        guard process.isAlive else { return }
-        handleMail()
-        process.plantBugs(in: shard)
-        if isTimerDue { shard.tick(now: process.now) }
-        let output = worker.route(process.flush(shard))
-        for (peer, route) in output.routes { routes[peer] = route }
-        for work in output.work { process.start(work, of: shard) }
-        if let report = output.report {
-            lastReport = max(lastReport, process.now + delay())
-            process.loop(at: lastReport) { [unowned process] in process.handle(report) }
-        }
-        if !output.routes.isEmpty { receiveEarly() }
-        if shard.hasPostponedWork { setNeedsFlush() }
-        setTimer()
+    func drained(_ route: PeerRoute) {
+        if withWorker({ $0.setBackedUp(route, false, now: now) }) { setNeedsFlush() }
     }
 
     private func receiveEarly() {
@@ -95,19 +65,63 @@ final class SimulatedWorker {
         for (route, payload) in payloads { received(payload, over: route) }
     }
 
-    private func setTimer() {
-        let deadline = shard.nextDeadline
-        guard deadline < timerDeadline else { return }
-        timerDeadline = deadline
-        process.loop(at: max(deadline, process.now)) { [unowned self] in
-            guard timerDeadline == deadline else { return }
+    private func flush(isTimerDue: Bool) {
+        handleMail()
+        process.prepare(shard)
+        flushWorker(isTimerDue: isTimerDue)
+        if !early.isEmpty { receiveEarly() }
+    }
+}
+
+extension SimulatedWorker: WorkerShell {
+    var now: Instant { process.now }
+    var wall: WallTime { process.wall }
+
+    func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value {
+        handleMail()
+        return body(worker)
+    }
+
+    func inspect(_ output: ShardOutput) { process.inspect(output, of: shard) }
+    func setRoute(_ route: PeerRoute?, to peer: NodeID) { routes[peer] = route }
+
+    func perform(_ work: ShardOutput) {
+        process.perform(work, of: shard)
+        for (peer, payload) in work.payloads where isConnected(to: peer) {
+            process.send(payload, to: peer, fromShard: shard.number)
+        }
+    }
+
+    /// Whether the worker's connection to a peer belongs to the present peer link.
+    private func isConnected(to peer: NodeID) -> Bool { routes[peer] != nil && routes[peer] == process.route(to: peer) }
+
+    func post(_ report: WorkerReport) {
+        lastReport = max(lastReport, now + delay())
+        process.loop(at: lastReport) { [unowned process] in process.driver.handle(report) }
+    }
+
+    func flushConnections() -> [PeerRoute] {
+        process.peers.compactMap { process.isBackedUp($0) && isConnected(to: $0) ? routes[$0] : nil }
+    }
+
+    func setNeedsFlush() {
+        guard !isFlushScheduled else { return }
+        isFlushScheduled = true
+        process.loop(after: delay()) { [unowned self] in
+            isFlushScheduled = false
+            flush(isTimerDue: false)
+        }
+    }
+
+    func setTimer(by time: Instant) {
+        guard time < timerDeadline else { return }
+        timerDeadline = time
+        process.loop(at: time) { [unowned self] in
+            guard timerDeadline == time else { return }
             timerDeadline = .distantFuture
             flush(isTimerDue: true)
         }
     }
-
-    /// Whether the worker's connection to a peer belongs to this peer link.
-    func uses(_ route: PeerRoute) -> Bool { routes[route.peer.node] == route }
 }
 
 extension SimulatedWorker: WorkerPort {
@@ -139,16 +153,6 @@ extension SimulatedProcess {
     func answer(_ asking: Shard, _ input: @escaping () -> Void) {
         guard asking === shard else { return workers[asking.number - 1].add { _ in input() } }
         input()
-        setNeedsFlush()
-    }
-
-    /// The main loop handles the report of a worker.
-    func handle(_ report: WorkerReport) {
-        let events = shard.workers.handle(report, frame: log.lastFrame, now: now)
-        start(events.output, of: shard)
-        deliver(events.output, events.output.workerQueues)
-        for peer in events.drained { broker.handle(.peerLinkDrained(peer)) }
-        for (peer, reason) in events.resets { simulation.fail("peer protocol", "\(node) resets \(peer): \(reason)") }
         setNeedsFlush()
     }
 }

@@ -82,6 +82,14 @@ extension QueueModel {
         work.jobs.owners[key].map { $0.wasDelivered && $0.rememberedUntil > time } ?? false
     }
 
+    /// A memory alarm costs the oldest of the remembered keys.
+    mutating func forgetKeys(keeping kept: Int) {
+        let remembered = work.jobs.owners.filter { isRemembered($0.key) }.sorted {
+            $0.value.position < $1.value.position
+        }
+        for (key, _) in remembered.dropLast(kept) { work.jobs.owners[key] = nil }
+    }
+
     private func isFree(_ key: JobKey, forMoveTo position: UInt64) -> Bool {
         guard key != .absent, !isRemembered(key) else { return false }
         guard let owner = waitingJob(key)?.message, owner.expiry > time, owner.reservation == nil else { return true }

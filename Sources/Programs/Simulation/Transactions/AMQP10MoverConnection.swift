@@ -173,8 +173,8 @@ final class AMQP10MoverConnection: MoverConnection {
         case .performative(.detach(let handle, _, let error), _):
             if error?.condition == "amqp:link:detach-forced" { simulation.coverage.add(.moveTimeout) }
             isImpaired = true
-            if handle == Role.coordinator.rawValue { onEvent(.closed) }
-        case .performative(.end, _), .performative(.close, _): onEvent(.closed)
+            if handle == Role.coordinator.rawValue { onEvent(.closed(failsCommit: false)) }
+        case .performative(.end, _), .performative(.close, _): onEvent(.closed(failsCommit: false))
         default: break
         }
     }

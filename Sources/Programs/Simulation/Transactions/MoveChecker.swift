@@ -10,6 +10,8 @@ final class MoveChecker {
         /// All messages sent in the transaction, including those that the broker had to refuse.
         fileprivate(set) var results: [UInt64] = []
         var isCommitRequested = false
+        /// Whether the broker had to refuse one of the results.
+        var hasFlaw = false
         fileprivate var outcome: TransactionOutcome?
 
         fileprivate init(jobs: [UInt64]) { self.jobs = jobs }

@@ -26,7 +26,7 @@ enum MoverEvent {
     case begun
     case ended(TransactionOutcome)
     /// The broker has ended a session or the connection.
-    case closed
+    case closed(failsCommit: Bool)
 }
 
 /// The broker's answer to the end of a transaction.

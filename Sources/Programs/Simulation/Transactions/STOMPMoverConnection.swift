@@ -81,7 +81,7 @@ final class STOMPMoverConnection: MoverConnection {
             let text = String(decoding: frame.body, as: UTF8.self)
             if text.contains("unknown delivery tag") { simulation.fail("no surprise", "a mover was told: \(text)") }
             if text.contains("in time") { simulation.coverage.add(.moveTimeout) }
-            onEvent(.closed)
+            onEvent(.closed(failsCommit: text.contains("partial tx") || text.contains("the transaction")))
         default: break
         }
     }

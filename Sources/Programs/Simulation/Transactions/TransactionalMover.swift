@@ -10,6 +10,7 @@ final class TransactionalMover {
     private struct Job {
         let delivery: String
         let message: UInt64
+        let receivedAt: Instant
     }
 
     private let connection: any MoverConnection
@@ -67,17 +68,28 @@ final class TransactionalMover {
                     queue.group, by: process, SimulatedConsumer("mover", prefetch: Self.prefetch),
                     isRedelivered: isRedelivered, body)
             else { return }
-            jobs.append(Job(delivery: delivery, message: message))
+            jobs.append(Job(delivery: delivery, message: message, receivedAt: simulation.now))
             after(.milliseconds(random.next(below: 20))) { $0.turn() }
         case .begun: work()
         case .ended(let outcome):
             guard let move = move.take() else { return }
             workload.checker.ended(move, outcome)
+            if move.isCommitRequested && outcome != .committed { checkCause(ofFailed: move) }
             if outcome == .committed || !connection.keepsJobsAfterRollback { jobs.removeFirst(move.jobs.count) }
             connection.request(jobs: max(0, Self.prefetch - jobs.count))
             after(.milliseconds(random.next(below: 20))) { $0.turn() }
-        case .closed: leave()
+        case .closed(let failsCommit):
+            if failsCommit, let move { checkCause(ofFailed: move) }
+            leave()
         }
+    }
+
+    private func checkCause(ofFailed move: MoveChecker.Move) {
+        guard !move.hasFlaw, let oldest = jobs.first?.receivedAt else { return }
+        // The consumer timeout begins when the broker sends a job, and a slow client reads it much later.
+        let mayHaveTimedOut = simulation.now - oldest > .milliseconds(TransactionWorkload.consumerTimeout / 2)
+        guard !mayHaveTimedOut, simulation.isCalm(process, since: oldest) else { return }
+        simulation.refusals.refused(move.results, by: process, isLeaving: false, isCommit: true)
     }
 
     private func after(_ delay: Interval, _ action: @escaping (TransactionalMover) -> Void) {
@@ -112,7 +124,10 @@ final class TransactionalMover {
             misbehaves(oneIn: 6) ? [TransactionWorkload.jobs] : TransactionWorkload.targets.prefix(random.pick(1, 2))
         for queue in move.jobs.flatMap({ _ in names }).compactMap(workload.queue) {
             let flaw: ResultFlaw? = misbehaves(oneIn: 16) ? random.pick(.oversized, .invalidAddress) : nil
-            if flaw != nil { simulation.coverage.add(.moveFlaw) }
+            if flaw != nil {
+                move.hasFlaw = true
+                simulation.coverage.add(.moveFlaw)
+            }
             let size = flaw == .oversized ? TransactionWorkload.maxMessageSize + 1 : MessageStamp.size
             let stamp = workload.checker.newResult(of: move, in: queue.group)
             connection.send(stamp.body(count: size), to: queue.name, flaw: flaw)

@@ -17,14 +17,14 @@ final class LeasedQueues {
     func turn() {
         guard let process = simulation.process(simulation.anyNode) else { return }
         let number = simulation.random.next(below: LeasedQueues.count)
-        process.loop(after: .zero) { [unowned self] in
+        process.loop(after: .zero) { [self] in
             guard let channel = process.clients.openChannel() else { return }
             let name = "\(LeasedQueues.prefix)\(number)"
             let arguments: FieldTable = number == 0 ? [:] : ["x-expires": .int64(Int64(number) * 100)]
             channel.ask(
                 .queueDeclare(QueueDeclare(queue: name, durable: true, autoDelete: number == 0, arguments: arguments))
             ) { _ in }
-            channel.ask(.basicConsume(BasicConsume(queue: name, consumerTag: name))) { [unowned self] _ in
+            channel.ask(.basicConsume(BasicConsume(queue: name, consumerTag: name))) { [self] _ in
                 process.loop(after: simulation.some(.milliseconds(1), .milliseconds(300))) {
                     channel.ask(.basicCancel(BasicCancel(consumerTag: name))) { _ in channel.close {} }
                 }

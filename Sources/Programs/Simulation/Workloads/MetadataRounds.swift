@@ -44,7 +44,10 @@ final class MetadataRounds {
             return
         }
         let topology = simulation.checker.topology
-        guard topology.isBootstrapped, topology.featureLevel >= simulation.plan.featureLevel,
+        // Below this level a repeated request takes effect again, which is one of the planted bugs.
+        let level =
+            simulation.plant == .requestRepeated ? simulation.plan.featureLevel : ClusterFeature.singleRequests.level
+        guard topology.isBootstrapped, topology.featureLevel >= level,
             let process = simulation.process(simulation.anyNode), process.isAnnounced,
             process.busyUntil <= simulation.now, process.shard.topologyLeader != nil
         else { return }

@@ -37,7 +37,7 @@ final class PolicyRounds {
         rejected.removeAll { message, at in
             checker.hasDied(message, in: queue.group) || simulation.now - at >= PolicyRounds.timeout
         }
-        process.loop(after: .zero) { [unowned self] in
+        process.loop(after: .zero) { [self] in
             if isSet == true && !simulation.random.oneIn(4) {
                 reject(queue, process)
             } else if rejected.isEmpty {
@@ -54,7 +54,7 @@ final class PolicyRounds {
             kind: .user, vhost: "/", name: "letters", pattern: "^\(PolicyRounds.queue)$", scope: .queues,
             definition: ["dead-letter-exchange": .string(QueueHabits.letters)])
         let command: TopologyCommand = next ? .putPolicy(policy) : .deletePolicy(.user, vhost: "/", name: "letters")
-        process.broker.propose(command) { [unowned self] result in
+        process.broker.propose(command) { [self] result in
             changingSince = nil
             // Unreachable nodes learn of the change later.
             guard case .success = result, simulation.isUndisturbed else { return }
@@ -71,7 +71,7 @@ final class PolicyRounds {
         stamp.body(count: MessageStamp.size).withUnsafeBytes {
             channel.publish(BasicPublish(routingKey: queue.name), BasicProperties(), $0)
         }
-        channel.ask(.basicGet(BasicGet(queue: queue.name))) { [unowned self] heard in
+        channel.ask(.basicGet(BasicGet(queue: queue.name))) { [self] heard in
             if case .basicGetOk(let get) = heard.method, let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) }) {
                 if isSet == true { rejected.append((stamp.message, simulation.now)) }
                 channel.send(.basicReject(BasicReject(deliveryTag: get.deliveryTag, requeue: isSet != true)))

@@ -14,6 +14,8 @@ final class QueueMover {
 
     private var waiting: [(tag: UInt64, message: UInt64)] = []
     private var isCommitting = false
+    /// The messages of the last transaction.
+    private var copies: [UInt64] = []
 
     init(_ pool: ClientPool, _ channel: SimulatedChannel, from source: QueueRecord, to target: QueueRecord) {
         self.pool = pool
@@ -44,13 +46,18 @@ final class QueueMover {
         case .basicCancel: checker.expectGone(source.group, "the mover of \(source.name) was cancelled")
         case .channelClose(let close):
             pool.forget(self)
-            // A full target fails the commit, which leaves the source unchanged.
-            guard close.replyCode != ReplyCode.internalError.rawValue, !close.replyText.contains("partial tx") else {
-                return
-            }
+            if close.replyText.contains("partial tx") { return checkFailedCommit(close.replyText, source) }
+            guard close.replyCode != ReplyCode.internalError.rawValue else { return }
             checker.expectGone(source.group, "a mover's channel was closed: \(close.replyText)")
         default: break
         }
+    }
+
+    private func checkFailedCommit(_ text: String, _ source: QueueRecord) {
+        // A queue replaces the single active consumer of a node that was unreachable.
+        guard !text.contains("replaced a consumer") || checker.models[source.group]?.rules.singleActiveConsumer != true
+        else { return }
+        simulation.refusals.refused(copies, by: pool.process, isLeaving: false, isCommit: true)
     }
 
     /// Moves some waiting messages in one transaction, which is sometimes rolled back.
@@ -59,7 +66,7 @@ final class QueueMover {
         isCommitting = true
         let count = min(waiting.count, Int(1 + pool.random.next(below: 4)))
         let isTakenBack = !simulation.isDraining && pool.random.oneIn(8)
-        var copies: [UInt64] = []
+        copies = []
         for (tag, message) in waiting.prefix(count) {
             let stamp = checker.newMessage(publisher, PublishOptions())
             copies.append(stamp.message)

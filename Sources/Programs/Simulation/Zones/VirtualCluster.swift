@@ -7,7 +7,9 @@ final class VirtualCluster {
     private unowned let simulation: Simulation
     private let layout: ClusterLayout
     private(set) var nodes: [NodeID]
+    let releases: Releases
     var healing = HealingCheck()
+    var status = StatusCheck()
     var operatorChecks = OperatorChecks()
     /// The node whose disk is too full, as an operator's runs have it now and then.
     var alarmed: NodeID?
@@ -18,6 +20,7 @@ final class VirtualCluster {
         let layout = simulation.plan.layout
         self.simulation = simulation
         self.layout = layout
+        releases = Releases(simulation)
         nodes = (1...UInt16(layout.nodes - layout.joiners)).map { NodeID($0) }
     }
 

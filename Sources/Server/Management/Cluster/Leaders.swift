@@ -47,15 +47,3 @@ struct Leaders {
         return answer
     }
 }
-
-extension NodeBroker {
-    /// Returns nil instead of a guess at the leader if this node has seen no term of a replicated queue.
-    func knownLeader(of queue: QueueRecord) -> NodeID? { knownLeader(of: queue.group, isTransient: queue.isTransient) }
-
-    fileprivate func knownLeader(of group: GroupID, isTransient: Bool) -> NodeID? {
-        let known = leader(of: group)
-        // An idle replica may not have been told yet that its leader has failed.
-        guard let node = known.node, isUp(node) else { return nil }
-        return isTransient || known.term > .zero ? node : nil
-    }
-}

@@ -171,11 +171,7 @@ struct QueueSummary: Encodable, Sendable {
         online = record.members.filter { broker.isOnline($0, for: record) }.map(name)
         leader = broker.knownLeader(of: record).map(name)
         node = leader
-        if !record.isTransient && !broker.hasQuorum(record) {
-            state = "minority"
-        } else {
-            state = leader == nil ? "down" : "running"
-        }
+        state = broker.state(of: record).rawValue
     }
 
     mutating func show(_ numbers: QueueNumbers) {

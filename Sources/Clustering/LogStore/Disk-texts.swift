@@ -1,7 +1,7 @@
 package import Primitives
 
 // Small text files beside the log, which operators can read.
-extension FileDisk {
+extension Disk {
     /// Returns the first `limit` bytes of a text file, or nil if the file does not exist.
     package func text(of name: String, limit: Int) throws(DiskFailure) -> String? {
         let file: File

@@ -1,3 +1,4 @@
+import Gateway
 import Logging
 import Primitives
 import QueueHost
@@ -22,7 +23,7 @@ final class KeyRelief: Sendable {
         self.logger = logger
     }
 
-    func run(on broker: NodeBroker) {
+    func run(on broker: some WiredNode) {
         broker.onEachShard { [self] in total.add($0.rememberedKeyCount, ordering: .relaxed) }
         broker.schedule(after: KeyRelief.countingTime) { [self, weak broker] in
             let count = total.load(ordering: .relaxed)
@@ -39,9 +40,9 @@ final class KeyRelief: Sendable {
     }
 }
 
-extension NodeBroker {
+extension WiredNode {
     fileprivate func onEachShard(_ task: @escaping @Sendable (QueueService) -> Void) {
-        for number in 0..<queues.shardCount { shard.workers.run(on: number, now: .now) { task($0.queues) } }
+        for number in 0..<queues.shardCount { shard.workers.run(on: number, now: instant) { task($0.queues) } }
         setNeedsFlush()
     }
 }

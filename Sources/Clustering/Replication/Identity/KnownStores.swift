@@ -1,4 +1,4 @@
-package import LogStore
+import LogStore
 package import PeerLink
 package import Primitives
 
@@ -8,10 +8,9 @@ package import Primitives
 package enum KnownStores {
     private static let fileName = "known-stores"
     private static let sizeLimit = 1 << 16
-    static let interval = Interval.seconds(5)
 
     /// Reads the saved log positions. If the file is missing or unreadable, the node relies on what its peers report.
-    package static func read(from disk: FileDisk) -> [StoreID: ProcessFrame] {
+    package static func read(from disk: some Disk) -> [StoreID: ProcessFrame] {
         var stores: [StoreID: ProcessFrame] = [:]
         guard let text = try? disk.text(of: fileName, limit: sizeLimit) else { return stores }
         for line in text.split(separator: "\n") {
@@ -23,10 +22,10 @@ package enum KnownStores {
         return stores
     }
 
-    static func remove(from disk: FileDisk) throws(DiskFailure) { try disk.removeIfPresent(fileName) }
+    static func remove(from disk: some Disk) throws(DiskFailure) { try disk.removeIfPresent(fileName) }
 
     /// Replaces the file atomically. A power failure may restore the previous version, which is a few seconds older.
-    package static func write(_ stores: [StoreID: ProcessFrame], to disk: FileDisk) throws(DiskFailure) {
+    package static func write(_ stores: [StoreID: ProcessFrame], to disk: some Disk) throws(DiskFailure) {
         let lines = stores.sorted { $0.key < $1.key }.map { store, last in
             "\(store.high) \(store.low) \(last.incarnation.rawValue) \(last.frame)\n"
         }

@@ -1,0 +1,228 @@
+package import Primitives
+
+/// Decides what the log writer does, and in which order. The server runs it on a thread, and the simulator on a virtual
+/// clock.
+///
+/// The shell works in rounds. It waits until `nextRound`, and passes its input to `begin`. It then writes and syncs
+/// each frame that `nextWrite` returns, and calls `writeFailed` or `synced`. An error ends the writer.
+package struct LogWriterCore<D: Disk> {
+    /// Why the log lacks a prepared segment. It lasts until the next one is ready.
+    private enum SegmentShortage {
+        case noSpace, lent
+    }
+
+    /// The delay before compaction, or the creation of a segment file, is retried after a failure.
+    private static var jobRetry: Interval { .seconds(1) }
+    /// The delay before a write that failed on a full disk is retried.
+    private static var spaceRetry: Interval { .milliseconds(20) }
+    /// The records of an election wait for others until they have this size.
+    private static var gatheredBytes: Int { 128 << 10 }
+
+    package private(set) var log: NodeLog<D>
+    /// When the write under way began. A retry keeps the first attempt's time, so that a full disk shows as a stall.
+    package private(set) var writeBegan: Instant?
+    package private(set) var scrubTotals = ScrubTotals()
+    private let planted: BugSwitch<LogBug>
+    private var roundBegan = Instant.zero
+    private var isLastRound = false
+    private var lastWrite = Instant.zero
+    /// A write that failed on a full disk. None of it was acknowledged, so it is retried at the same offset.
+    private var blocked: FrameWrite<D.File>?
+    /// When to retry writing; nil unless the log is waiting for disk space.
+    private var writeRetry: Instant?
+    private var nextPreparation = Instant.zero
+    private var shortage: SegmentShortage?
+    private var space = LogSpace.sufficient
+
+    /// The limit on copying by compaction, in bytes per second; nil disables compaction.
+    private let relocationRate: Int?
+    private var isReclaiming = false
+    private var nextCopy = Instant.zero
+    private var reclaimRetry: Instant?
+
+    private let scrubInterval: Interval
+    private var scrubBegan = Instant.zero
+
+    /// - Parameter scrubInterval: zero disables the scrub.
+    package init(
+        log: NodeLog<D>, relocationRate: Int?, scrubInterval: Interval, planted: BugSwitch<LogBug> = BugSwitch()
+    ) {
+        self.log = log
+        self.relocationRate = relocationRate.map { max($0, 1) }
+        self.scrubInterval = scrubInterval
+        self.planted = planted
+        self.log.reclaimer.planted = planted
+    }
+
+    /// Starts the background work. It precedes the first round.
+    package mutating func start(in shell: some LogWriterShell<D>) {
+        roundBegan = shell.now
+        prepareSegment(in: shell)
+        guard scrubInterval > .zero else { return }
+        shell.scrub(nil, notBefore: roundBegan + min(scrubInterval, ScrubConfiguration.firstDelay))
+    }
+
+    // MARK: Waiting
+
+    /// When the next round is due, unless the input changes.
+    package func nextRound(for input: LogWriterInput<D.File>) -> Instant {
+        let hasRecords = !input.submissions.isEmpty
+        let due = input.isUrgent || hasRecords && writeRetry == nil ? .zero : deadline
+        guard hasRecords, !input.isStopping, input.queuedBytes < Self.gatheredBytes, !planted(.syncsVotesAlone) else {
+            return due
+        }
+        // Only the records around a vote wait; see `ElectionPacer`.
+        let wait = log.gatheringTime(addsVote: input.hasVote)
+        return wait == .zero ? due : max(due, input.oldestQueued + wait)
+    }
+
+    /// The value of `queuedBytes` at which further submissions can bring the next round forward.
+    func bytesThatEndWait(for input: LogWriterInput<D.File>) -> Int {
+        writeRetry != nil ? .max : input.submissions.isEmpty ? 1 : Self.gatheredBytes
+    }
+
+    /// When the idle writer must wake: to retry failed work, to append a "last write synced" marker or to add a file.
+    private var deadline: Instant {
+        var deadline = min(writeRetry ?? .distantFuture, reclaimRetry ?? .distantFuture)
+        if log.needsAttestation { deadline = min(deadline, lastWrite + LogConfiguration.attestationDelay) }
+        if log.lacksReadySegment { deadline = min(deadline, nextPreparation) }
+        // Nothing tells the log when a stream lets go of a segment that compaction has skipped.
+        if log.hasDiskAlarm { deadline = min(deadline, roundBegan + .seconds(1)) }
+        return deadline
+    }
+
+    // MARK: A round
+
+    package mutating func begin(_ input: LogWriterInput<D.File>, in shell: some LogWriterShell<D>) {
+        roundBegan = shell.now
+        isLastRound = input.isStopping
+        writeRetry = nil
+        if !planted(.compactsBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
+        log.release(input.releases)
+        if let isRaised = input.hasDiskAlarm { log.hasDiskAlarm = isRaised }
+        if let outcome = input.reclaimOutcome { reclaimed(outcome, in: shell) }
+        if let step = input.scrubStep { scrubbed(step, in: shell) }
+        if let outcome = input.preparation { prepared(outcome) }
+        if input.lendsSegment, shortage != .lent, log.dropPreparedSegment() {
+            // The alarm stays, so that publishers do not take the space.
+            (shortage, nextPreparation) = (.lent, roundBegan + .seconds(8))
+        }
+        prepareSegment(in: shell)
+        // Compaction's next job runs during the sync, or each of its steps would take two. The new records must be
+        // staged by now: it has to await their sync before it deletes a segment.
+        if input.reclaimOutcome != nil { advanceCompaction(in: shell) }
+        if planted(.compactsBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
+        if isLastRound || log.needsAttestation && roundBegan >= lastWrite + LogConfiguration.attestationDelay {
+            log.stageAttestation(cleanStop: isLastRound)
+        }
+    }
+
+    /// Returns the next frame to write and sync. Nil ends the round: nothing is left, or the disk is full.
+    package mutating func nextWrite(in shell: some LogWriterShell<D>) throws(LogStoreFailure) -> FrameWrite<D.File>? {
+        if writeRetry == nil, let write = try pendingFrame(in: shell) {
+            if writeBegan == nil { writeBegan = shell.now }
+            return write
+        }
+        let found: LogSpace = writeRetry != nil ? .exhausted : shortage != nil ? .short : .sufficient
+        if found != space {
+            space = found
+            log.isShortOfSpace = found != .sufficient
+            shell.spaceChanged(found)
+        }
+        advanceCompaction(in: shell)
+        return nil
+    }
+
+    private mutating func pendingFrame(in shell: some LogWriterShell<D>) throws(LogStoreFailure) -> FrameWrite<D.File>?
+    {
+        if let write = blocked.take() { return write }
+        do throws(LogStoreFailure) {
+            return try log.prepareFrame()
+        } catch {
+            guard error.isOutOfSpace else { throw error }
+            if writeBegan == nil { writeBegan = shell.now }
+            writeRetry = shell.now + Self.spaceRetry
+            return nil
+        }
+    }
+
+    /// Handles a failed write, which a later round repeats if the disk was full. A failed sync is always fatal.
+    package mutating func writeFailed(_ write: FrameWrite<D.File>, _ failure: DiskFailure, now: Instant)
+        throws(LogStoreFailure)
+    {
+        guard failure.isOutOfSpace else { throw .disk(failure) }
+        blocked = write
+        writeRetry = now + Self.spaceRetry
+    }
+
+    package mutating func synced(_ write: FrameWrite<D.File>, in shell: some LogWriterShell<D>) {
+        lastWrite = shell.now
+        let time = lastWrite - (writeBegan.take() ?? lastWrite)
+        let completions = log.frameDurable(write, after: time)
+        shell.synced(through: log.lastFrame, completions)
+        let relocations = log.takeRelocations()
+        if !relocations.isEmpty { shell.relocated(relocations) }
+    }
+
+    // MARK: Background work
+
+    private mutating func prepareSegment(in shell: some LogWriterShell<D>) {
+        if roundBegan >= nextPreparation, let preparation = log.beginPreparation() { shell.prepare(preparation) }
+        shell.setPreparationUrgent(log.isShortOfSegments)
+    }
+
+    private mutating func prepared(_ outcome: PreparationOutcome<D.File>) {
+        switch outcome {
+        case .ready(let segment):
+            log.prepared(segment)
+            shortage = nil
+        case .failed(let failure, let spare):
+            log.preparationFailed(spare)
+            if shortage != .lent { shortage = failure.isOutOfSpace ? .noSpace : nil }
+            nextPreparation = roundBegan + Self.jobRetry
+        }
+    }
+
+    /// Starts compaction's next job, unless one is under way.
+    private mutating func advanceCompaction(in shell: some LogWriterShell<D>) {
+        guard let relocationRate, !isReclaiming, !isLastRound, reclaimRetry.map({ $0 <= shell.now }) ?? true else {
+            return
+        }
+        reclaimRetry = nil
+        guard let job = log.nextReclaimJob() else { return }
+        isReclaiming = true
+        switch job {
+        case .ask(let locations): shell.askLiveness(of: locations)
+        case .work(let work):
+            let bytes = UInt64(work.relocatedBytes)
+            guard bytes > 0, !log.isReclamationUrgent else { return shell.reclaim(work, notBefore: .zero) }
+            let begin = max(shell.now, nextCopy)
+            nextCopy = begin + Interval(nanoseconds: bytes * 1_000_000_000 / UInt64(relocationRate))
+            shell.reclaim(work, notBefore: begin)
+        }
+    }
+
+    private mutating func reclaimed(_ outcome: ReclaimOutcome, in shell: some LogWriterShell<D>) {
+        isReclaiming = false
+        if outcome.failure != nil { reclaimRetry = roundBegan + Self.jobRetry }
+        log.reclaimed(outcome)
+        let retired = log.takeRetiredSegments()
+        if !retired.isEmpty { shell.retired(retired) }
+    }
+
+    /// Handles the result of a scrub job, then schedules the next segment or the pause before the next pass.
+    private mutating func scrubbed(_ step: ScrubStep, in shell: some LogWriterShell<D>) {
+        switch step {
+        case .waited: scrubBegan = roundBegan
+        case .read(let outcome):
+            let found = log.scrubbed(outcome)
+            scrubTotals.segments += 1
+            scrubTotals.bytes += found.bytes
+            if !found.problems.isEmpty { scrubTotals.damagedSegments += 1 }
+            if !found.isClean { shell.foundDamage(found) }
+        }
+        let job = log.nextScrub()
+        if job == nil { scrubTotals.passes += 1 }
+        shell.scrub(job, notBefore: job == nil ? scrubBegan + scrubInterval : .zero)
+    }
+}

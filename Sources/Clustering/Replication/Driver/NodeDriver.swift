@@ -1,0 +1,214 @@
+package import LogStore
+import PeerLink
+package import Primitives
+
+/// Decides in which order a node's inputs reach its main shard, and its output reaches the disk, the peers and the
+/// clients. The server and the simulator both run it, in a ``NodeShell`` that does the I/O.
+///
+/// It is confined to the main event loop. All inputs of one loop iteration share a tick, at whose end the shard's
+/// output is collected and performed. ``PeerDriver`` takes the inputs from the peer links.
+package final class NodeDriver {
+    private enum NextFlush {
+        case unplanned, scheduled
+        /// The break after a very long tick, which a finished disk read must not cut short.
+        case afterBreak
+    }
+
+    /// The interval at which the shell calls `ticked`.
+    package static let tickInterval = Interval.milliseconds(100)
+    /// The maximum number of flush passes in a tick. Each pass handles the local work that the previous one caused.
+    private static let passLimit = 4
+
+    package let shard: Shard
+    /// Set once, by the initializer.
+    package private(set) var peers: PeerDriver!
+    /// The receiver of the node's output and events. It must be set before `start`.
+    package weak var delegate: (any NodeDelegate)?
+    unowned let shell: any NodeShell
+
+    private var nextFlush = NextFlush.unplanned
+    private var isFlushing = false
+    private var needsFlush = false
+    private var timerDeadline = Instant.distantFuture
+    /// The peers' log positions as last read from, or submitted to, the disk.
+    private var savedStores: [StoreID: ProcessFrame]
+    private var nextSave = Instant.zero
+
+    /// - Parameters:
+    ///   - shard: a main shard whose workers have been started.
+    ///   - mayHaveJoiners: see `NodeConfiguration`.
+    package init(_ shard: Shard, directory: DirectoryFacts, mayHaveJoiners: Bool = false, shell: any NodeShell) {
+        self.shard = shard
+        self.shell = shell
+        savedStores = directory.knownStores
+        shard.rollbacks.restore(directory.knownStores)
+        shard.copyVerifier.start(isCopy: directory.isCopy, isTrusted: directory.isTrusted)
+        peers = PeerDriver(self, mayHaveJoiners: mayHaveJoiners)
+    }
+
+    /// Runs the first tick. The shell then calls `ticked` periodically.
+    package func start(links: any PeerTransport) {
+        peers.start(links)
+        flush()
+    }
+
+    /// Runs the last tick. After a restart, the saved log positions may be the only evidence of a peer's rollback.
+    package func stop() {
+        flush()
+        saveKnownStores()
+    }
+
+    // MARK: Ticks
+
+    /// Schedules a flush, which ends the tick, after the events that are already pending on the loop.
+    package func setNeedsFlush() {
+        needsFlush = true
+        guard nextFlush == .unplanned, !isFlushing else { return }
+        nextFlush = .scheduled
+        shell.execute { [self] in
+            nextFlush = .unplanned
+            flush()
+        }
+    }
+
+    package func flush() {
+        isFlushing = true
+        if nextFlush == .afterBreak { nextFlush = .unplanned }
+        let began = shell.now
+        for _ in 0..<Self.passLimit {
+            needsFlush = false
+            delegate?.flush()
+            // Read the wall clock before the monotonic one, so a pause between them cannot push timestamps ahead.
+            let wall = shell.wall
+            let output = shard.flush(now: shell.now, wall: wall)
+            shell.perform(output)
+            peers.send(output)
+            shard.workers.post(after: output)
+            deliver(output)
+            if !needsFlush { break }
+        }
+        peers.flush()
+        delegate?.flushed()
+        peers.noteBackedUpLinks()
+        isFlushing = false
+        peers.publishDigests()
+        planNextTick(after: shell.now - began)
+    }
+
+    private func planNextTick(after length: Interval) {
+        var deadline = shard.nextDeadline
+        // The event loop reads no socket while a task is due, so a long tick is followed by a short break.
+        if length > .milliseconds(20) && nextFlush == .unplanned {
+            nextFlush = .afterBreak
+            timerDeadline = .distantFuture
+            deadline = shell.now + .milliseconds(2)
+        } else if needsFlush || shard.hasPostponedWork {
+            if length < .milliseconds(3) { setNeedsFlush() } else { deadline = shell.now + .microseconds(100) }
+        }
+        guard deadline < timerDeadline else { return }
+        timerDeadline = deadline
+        shell.setTimer(deadline)
+    }
+
+    package func timerFired() {
+        timerDeadline = .distantFuture
+        shard.tick(now: shell.now)
+        flush()
+    }
+
+    /// Does the periodic work.
+    package func ticked() {
+        delegate?.observe(.tick(shell.now))
+        if !shard.workers.isEmpty { shard.histories.noteDurable(frame: shell.lastFrame) }
+        peers.ticked()
+        if nextSave <= shell.now { saveKnownStores() }
+        setNeedsFlush()
+    }
+
+    private func saveKnownStores() {
+        nextSave = shell.now + shard.configuration.knownStoresInterval
+        peers.noteFrames()
+        guard case let known = shard.rollbacks.knownStores, known != savedStores else { return }
+        savedStores = known
+        // An older backup that is restored over the existing files then has an outdated stamp, and is detected.
+        if !shard.copyVerifier.isPending { shell.renewStamp() }
+        shell.save(known)
+    }
+
+    // MARK: Output
+
+    private func deliver(_ output: ShardOutput) {
+        for event in output.events {
+            shell.note(.event(event))
+            if event == .segmentWanted { shell.lendSegment() }
+            if event == .copyVerified { shell.renewStamp() }
+            if let action = PeerAdmission.action(for: event) { peers.perform(action) }
+        }
+        delegate?.deliver(output)
+    }
+
+    package func handle(_ report: WorkerReport) {
+        let effects = shard.workers.handle(report, frame: shell.lastFrame, now: shell.now)
+        peers.send(effects.output)
+        // Check for congested peer links now, so that the worker hears of them before it gets credit to send more.
+        if !effects.output.payloads.isEmpty { peers.noteBackedUpLinks() }
+        deliver(effects.output)
+        for peer in effects.drained { delegate?.observe(.peerLinkDrained(peer)) }
+        for (peer, reason) in effects.resets { peers.reset(peer, reason) }
+        setNeedsFlush()
+    }
+
+    // MARK: The node log
+
+    package func logCompleted(_ completions: [LogCompletion]) {
+        shard.histories.noteDurable(frame: shell.lastFrame)
+        shard.logCompleted(completions, now: shell.now)
+        if nextFlush == .unplanned { flush() }
+    }
+
+    /// Tells compaction which entries are still needed.
+    package func answerLiveness(of locations: [EntryLocation], _ answer: @escaping ([Bool]) -> Void) {
+        // Flush first: a snapshot or truncation must be in the log before compaction drops the entries it replaces.
+        flush()
+        shard.workers.isLive(locations, answer: answer)
+        if !shard.workers.isEmpty { setNeedsFlush() }
+    }
+
+    package func relocated(_ relocations: [Relocation]) {
+        shard.lifecycle.relocated(relocations, now: shell.now)
+        setNeedsFlush()
+    }
+
+    package func foundDamage(_ report: ScrubReport) {
+        shard.repair.scrubbed(report, now: shell.now)
+        setNeedsFlush()
+    }
+
+    package func logSpaceChanged(_ space: LogSpace) {
+        delegate?.observe(.logSpaceChanged(space))
+        setNeedsFlush()
+    }
+
+    /// During a disk alarm, the shards and the node log give back all the space that they can.
+    package func setDiskAlarm(_ isRaised: Bool) {
+        shard.logBudget.setDiskAlarm(isRaised, now: shell.now)
+        shell.setDiskAlarm(isRaised)
+        setNeedsFlush()
+    }
+}
+
+/// What the files beside the log tell about a data directory at a start.
+package struct DirectoryFacts: Sendable {
+    /// The log positions of the peers' data directories, as saved by an earlier process.
+    let knownStores: [StoreID: ProcessFrame]
+    /// Whether the data directory is a file-level copy; see `DirectoryStamp`.
+    let isCopy: Bool
+    /// Whether an operator has run `warren recover` since the last start.
+    let isTrusted: Bool
+
+    package init(on disk: some Disk, isCopy: Bool, isTrusted: Bool) {
+        knownStores = KnownStores.read(from: disk)
+        self.isCopy = isCopy
+        self.isTrusted = isTrusted
+    }
+}

@@ -1,0 +1,73 @@
+package import PeerLink
+package import Primitives
+
+/// The clocks, the event loop, the disk and the process, as a ``NodeDriver`` uses them. No call waits.
+package protocol NodeShell: AnyObject {
+    var now: Instant { get }
+    var wall: WallTime { get }
+    /// Runs `task` on the main event loop, after the events that are already pending.
+    func execute(_ task: @escaping () -> Void)
+    /// Calls `NodeDriver.timerFired` at this time, instead of at the time that was set before.
+    func setTimer(_ time: Instant)
+
+    /// Starts the log writes, disk reads and snapshot work of a tick of the main shard.
+    func perform(_ output: ShardOutput)
+    /// The number of the log's last synced frame.
+    var lastFrame: UInt64 { get }
+    func setDiskAlarm(_ isRaised: Bool)
+    func lendSegment()
+    /// Rewrites the file `stamp` in the background; see `DirectoryStamp`. It may fail.
+    func renewStamp()
+    /// Writes ``KnownStores`` in the background, after the stamp. It may fail.
+    func save(_ knownStores: [StoreID: ProcessFrame])
+
+    /// Adds the missing peers of the shard to the peer links, and removes all that are not `kept`.
+    func updatePeers(keeping kept: [NodeID])
+    /// Sets what handshakes tell about this node's cluster.
+    func announce(_ report: StoreReport, cluster: ClusterID?)
+    /// Sets, for each peer, the hash of the groups that this node leads, which heartbeats carry.
+    func publish(digests: [NodeID: UInt64])
+
+    func end(_ ending: NodeEnding)
+    func note(_ notice: NodeNotice)
+}
+
+/// The peer links and the failure detector, as a ``NodeDriver`` uses them. `PeerLinks` describes the methods.
+package protocol PeerTransport: AnyObject {
+    func send(_ payload: Bytes, to node: NodeID)
+    func flush()
+    func isBackedUp(_ node: NodeID) -> Bool
+    func reset(_ node: NodeID, _ reason: PeerLinkDownReason)
+    func linkedPeer(_ node: NodeID) -> PeerIdentity?
+    func features(of node: NodeID) -> UInt64?
+    func route(to node: NodeID) -> PeerRoute?
+    func address(of node: NodeID) -> PeerAddress?
+    func liveness(of node: NodeID) -> LivenessStatus
+    func silence(of node: NodeID) -> Interval
+    func lastHeartbeat(of node: NodeID) -> Heartbeat?
+    func frames(of store: StoreID) -> [ProcessFrame]
+    func isRewound(_ process: PeerIdentity) -> Bool
+    func isListening(_ node: NodeID) -> Bool
+}
+
+/// Why the process cannot go on.
+package enum NodeEnding: Sendable {
+    /// Restart on an empty data directory, and keep the old contents.
+    case setAside(reason: String)
+    /// Restart with a start number above the one that the peers have seen.
+    case outrun(by: Incarnation)
+    case refused(reason: String)
+    case newerMetadata
+}
+
+/// What the operator should learn from the log.
+package enum NodeNotice {
+    case event(ShardEvent)
+    case error(String)
+    case founding([GroupDescriptor.Member])
+    case joining([GroupDescriptor.Member])
+    case joinRequest(NodeID, PeerAddress, PeerAdmission.Join)
+    case unreadableReport(NodeID, DecodingFailure)
+    /// A peer has reported its `cluster.failure_timeout` for the first time, or a new one.
+    case failureTimeout(NodeID, Interval)
+}

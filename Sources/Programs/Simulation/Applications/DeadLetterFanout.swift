@@ -1,0 +1,51 @@
+import AMQP
+import Gateway
+import Primitives
+import QuorumQueue
+import Topology
+
+/// A queue whose messages expire at once, and go to two targets. One of those is full until the final phase, and an
+/// operator deletes some of the letters that wait for it. The other target must get no letter twice.
+final class DeadLetterFanout {
+    private static let exchange = "expired"
+    private static let backlogLimit = 40
+
+    let audit = QueueReader("audit")
+    let full = QueueReader("full")
+    private let source = QueueReader("expiring")
+    private unowned let tenant: Tenant
+    /// The last message that was published before the queues numbered their dead letters.
+    private var lastUnnumbered: UInt64 = 0
+
+    init(_ tenant: Tenant) {
+        self.tenant = tenant
+        for target in [audit, full] { target.inbox.mayGetTwice = { [unowned self] in $0 <= lastUnnumbered } }
+    }
+
+    var declarations: [Method] {
+        [
+            .exchangeDeclare(ExchangeDeclare(exchange: Self.exchange, type: "fanout", durable: true)),
+            audit.declaration(), full.declaration(["x-max-length": 2, "x-overflow": "reject-publish"]),
+            audit.binding(to: Self.exchange), full.binding(to: Self.exchange),
+            source.declaration(["x-message-ttl": 1, "x-dead-letter-exchange": .string(Self.exchange)]),
+        ]
+    }
+
+    func turn(with publisher: ApplicationPublisher, _ random: inout SeededRandom) {
+        let (process, letters) = (publisher.process, tenant.waits(in: source.inbox.name).keys.sorted())
+        if letters.count < Self.backlogLimit {
+            let message = publisher.publish(to: "", key: source.inbox.name, for: [audit.inbox, full.inbox])
+            let versions = [source, audit, full].map { tenant.machine(of: $0.inbox.name)?.version ?? 0 }
+            if versions.contains(where: { $0 < 7 }) { lastUnnumbered = message }
+        }
+        guard random.oneIn(4), letters.count > 4, let letter = random.element(of: letters),
+            let queue = tenant.queue(source.inbox.name), process.broker.oldestTopology.isEnabled(.singleMessages)
+        else { return }
+        for target in [audit, full] { target.inbox.deletions += 1 }
+        let deadline = process.now + .seconds(1)
+        MessageEditor(process.broker.loop, queue: queue.group).edit(
+            .delete, in: .parked, ids: [MessageID(rawValue: letter.rawValue)],
+            while: { [unowned process] in process.now < deadline }
+        ) { [unowned simulation = tenant.simulation] _ in simulation.coverage.add(.deletedLetter) }
+    }
+}

@@ -1,0 +1,66 @@
+import Primitives
+
+/// What the consumers of one queue have received.
+final class Inbox {
+    let name: String
+    /// Whether the queue's messages are excused, because it was lost with its node or its consumer has left.
+    var isLost: () -> Bool = { false }
+    var mayGetTwice: (_ message: UInt64) -> Bool = { _ in false }
+    /// The number of confirmed messages that an operator may have deleted on their way here.
+    var deletions = 0
+    fileprivate var owed: Set<UInt64> = []
+    fileprivate var received: Set<UInt64> = []
+    fileprivate var receivedUnmarked: Set<UInt64> = []
+
+    init(_ name: String) { self.name = name }
+}
+
+/// Checks that each confirmed message of the `Applications` reaches the queues that it should, once, and no others.
+final class DeliveryLedger {
+    static let invariant = "confirmed messages arrive"
+    /// Keeps the numbers apart from those of the `Checker`.
+    private static let firstNumber: UInt64 = 1 << 40
+
+    private unowned let simulation: Simulation
+    /// The queues that each message is for, by its number.
+    private var targets: [UInt64: [Inbox]] = [:]
+    private var debtors: [Inbox] = []
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    func newMessage(of publisher: UInt64, for inboxes: [Inbox]) -> MessageStamp {
+        let number = Self.firstNumber + UInt64(targets.count)
+        targets[number] = inboxes
+        return MessageStamp(message: number, publisher: publisher, number: number)
+    }
+
+    func confirmed(_ message: UInt64) { for inbox in targets[message] ?? [] { owe(message, to: inbox) } }
+
+    func owe(_ message: UInt64, to inbox: Inbox) {
+        guard !inbox.received.contains(message) else { return }
+        if inbox.owed.isEmpty && !debtors.contains(where: { $0 === inbox }) { debtors.append(inbox) }
+        inbox.owed.insert(message)
+    }
+
+    func isMeant(_ message: UInt64, for inbox: Inbox) -> Bool { targets[message]?.contains { $0 === inbox } ?? false }
+
+    /// Returns nil, and fails the run, if nobody has published the message.
+    func received(_ body: Bytes, in inbox: Inbox, isRedelivered: Bool) -> MessageStamp? {
+        guard let stamp = body.withUnsafeBytes({ MessageStamp($0) }), targets[stamp.message] != nil else {
+            simulation.fail("no invention", "\(inbox.name) delivered a message that was never published")
+            return nil
+        }
+        simulation.trace.log("\(inbox.name) delivered message \(stamp.message)")
+        inbox.received.insert(stamp.message)
+        inbox.owed.remove(stamp.message)
+        if !isRedelivered, !inbox.receivedUnmarked.insert(stamp.message).inserted, !inbox.mayGetTwice(stamp.message) {
+            simulation.fail("dedup", "\(inbox.name) got message \(stamp.message) twice")
+        }
+        return stamp
+    }
+
+    var missingMessage: String? {
+        debtors.first { $0.owed.count > $0.deletions && !$0.isLost() }
+            .map { "\($0.name) lacks \($0.owed.count) messages, beginning with \($0.owed.min() ?? 0)" }
+    }
+}

@@ -1,0 +1,37 @@
+import AMQP
+import Primitives
+
+/// The consumer of a durable queue of the `Tenant`. It acknowledges at once, and moves to another node when its own
+/// fails.
+final class QueueReader {
+    let inbox: Inbox
+    var onDelivery: (MessageStamp, ReceivedMethod, SimulatedChannel) -> Void = { _, _, _ in }
+    private weak var channel: SimulatedChannel?
+
+    init(_ queue: String) { inbox = Inbox(queue) }
+
+    func declaration(_ arguments: FieldTable = [:]) -> Method {
+        var arguments = arguments
+        arguments["x-delivery-limit"] = .int64(-1)
+        return .queueDeclare(QueueDeclare(queue: inbox.name, durable: true, arguments: arguments))
+    }
+
+    func binding(to exchange: String, key: String = "", arguments: FieldTable = [:]) -> Method {
+        .queueBind(QueueBind(queue: inbox.name, exchange: exchange, routingKey: key, arguments: arguments))
+    }
+
+    /// Subscribes through the process, unless the queue has its consumer.
+    func subscribe(through process: SimulatedProcess, _ tenant: Tenant, _ ledger: DeliveryLedger) {
+        guard channel?.isOpen != true, let channel = tenant.connect(to: process)?.openChannel() else { return }
+        self.channel = channel
+        channel.onMethod = { [unowned self, unowned channel] heard in
+            guard case .basicDeliver(let delivery) = heard.method,
+                let stamp = ledger.received(heard.body, in: inbox, isRedelivered: delivery.redelivered)
+            else { return }
+            onDelivery(stamp, heard, channel)
+            channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag)))
+        }
+        channel.ask(.basicQos(BasicQos(prefetchCount: 16))) { _ in }
+        channel.ask(.basicConsume(BasicConsume(queue: inbox.name, consumerTag: inbox.name))) { _ in }
+    }
+}

@@ -1,0 +1,106 @@
+import AMQP
+import Primitives
+import Topology
+
+/// A client with an exclusive or auto-delete queue on a fanout exchange. When its node dies, it declares the same queue
+/// through another one, and has to find it free.
+final class Subscriber {
+    static let exchange = "amq.fanout"
+
+    private struct Subscription {
+        let inbox: Inbox
+        let queue: GroupID
+        /// The entry of the metadata from which on the queue is bound.
+        let boundAt: LogIndex
+    }
+
+    private unowned let tenant: Tenant
+    private unowned let ledger: DeliveryLedger
+    private let number: Int
+    /// Part of the queue's name. It changes when the client leaves, because that frees the name only a moment later.
+    private var generation = 0
+    private var connection: SimulatedConnection?
+    /// Retained, because its connection refers to it.
+    private(set) var process: SimulatedProcess?
+    private var subscription: Subscription?
+    private var simulation: Simulation { tenant.simulation }
+
+    init(_ number: Int, _ tenant: Tenant, _ ledger: DeliveryLedger) {
+        self.number = number
+        self.tenant = tenant
+        self.ledger = ledger
+    }
+
+    var name: String { "subscriber-\(number)-\(generation)" }
+    var isSubscribed: Bool { subscription.map { !$0.inbox.isLost() } ?? false }
+
+    /// The subscriber's inbox, if the publisher's node knows its binding.
+    func inbox(seenFrom publisher: SimulatedProcess) -> Inbox? {
+        subscription.flatMap { publisher.broker.oldestApplied >= $0.boundAt ? $0.inbox : nil }
+    }
+
+    func leave() {
+        guard let process, process.isAlive, let connection = connection.take() else { return }
+        (subscription, self.process) = (nil, nil)
+        generation += 1
+        process.loop(after: .zero) { connection.leave() }
+    }
+
+    /// Subscribes through the process, unless the client has a connection.
+    func subscribe(through process: SimulatedProcess) {
+        // The cluster deletes the queue of a node that was silent for too long.
+        if let subscription, tenant.topology.queue(group: subscription.queue) == nil { leave() }
+        guard self.process?.isAlive != true, let connection = tenant.connect(to: process) else { return }
+        let (name, isRetaken) = (name, self.process != nil)
+        (self.connection, self.process, subscription) = (connection, process, nil)
+        simulation.trace.log("\(name) is declared through \(process.node)")
+        // The first release does not wait for the other nodes, and so answers before it notices a dead one.
+        let isPromised = process.broker.oldestTopology.isEnabled(.returningStores)
+        let channel = connection.openChannel()
+        let inbox = Inbox(name)
+        var newest: [UInt64: UInt64] = [:]
+        channel.onMethod = { [unowned self, weak connection] heard in
+            guard connection != nil, connection === self.connection else { return }
+            if case .channelClose(let close) = heard.method, close.replyCode == ReplyCode.resourceLocked.rawValue,
+                isPromised
+            {
+                let placement = tenant.queue(name).map { "\($0.placement)" } ?? "gone"
+                simulation.fail(
+                    "exclusive queues are freed", "\(process.node) says that \(name) is locked; it is \(placement)")
+            }
+            guard case .basicDeliver(let delivery) = heard.method else { return leave() }
+            guard let stamp = ledger.received(heard.body, in: inbox, isRedelivered: delivery.redelivered),
+                delivery.exchange == Self.exchange
+            else { return }
+            simulation.coverage.add(.broadcastMessage)
+            let previous = newest.updateValue(stamp.number, forKey: stamp.publisher) ?? 0
+            if previous > stamp.number && !inbox.mayGetTwice(stamp.message) {
+                simulation.fail("FIFO", "\(name) got message \(stamp.number) after \(previous)")
+            }
+        }
+        let isExclusive = number.isMultiple(of: 2)
+        channel.ask(.queueDeclare(QueueDeclare(queue: name, exclusive: isExclusive, autoDelete: !isExclusive))) { _ in }
+        channel.ask(.queueBind(QueueBind(queue: name, exchange: Self.exchange))) { _ in }
+        // A temporary queue makes the delayed exchange keep a copy of each message.
+        if number.isMultiple(of: 3) {
+            channel.ask(
+                .queueBind(QueueBind(queue: name, exchange: DelayedMessages.exchange, routingKey: DelayedMessages.key))
+            ) { _ in }
+        }
+        channel.ask(.basicConsume(BasicConsume(queue: name, consumerTag: name, noAck: true))) {
+            [unowned self, weak connection] _ in
+            guard connection != nil, connection === self.connection else { return }
+            if isRetaken { simulation.coverage.add(.retakenQueue) }
+            begin(inbox)
+        }
+    }
+
+    private func begin(_ inbox: Inbox) {
+        guard let queue = tenant.queue(name)?.group else { return leave() }
+        subscription = Subscription(inbox: inbox, queue: queue, boundAt: tenant.topology.lastApplied)
+        inbox.isLost = { [unowned self, unowned inbox] in
+            subscription?.inbox !== inbox || process?.isAlive != true || tenant.topology.queue(group: queue) == nil
+        }
+        inbox.mayGetTwice = { [unowned tenant] _ in tenant.replayedQueues.contains(queue) }
+    }
+}

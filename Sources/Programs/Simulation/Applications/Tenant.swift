@@ -1,0 +1,104 @@
+import AMQP
+import Messages
+import Primitives
+import QuorumQueue
+import Topology
+
+/// The virtual host of the `Applications`. Its queues have no `QueueModel`, because the broker decides which of them
+/// get a message, and when. A `DeliveryLedger` checks them from the outside instead.
+final class Tenant {
+    static let vhost = "applications"
+
+    unowned let simulation: Simulation
+    /// The state of each queue after the entries that any replica has applied.
+    private(set) var machines: [GroupID: QueueMachine] = [:]
+    /// Where each message is in the delay queue.
+    private var delayedCopies: [UInt64: Position] = [:]
+    /// The queues that have had a spool without a writer. They may get messages twice, and out of order.
+    private(set) var replayedQueues: Set<GroupID> = []
+    /// The entry of the metadata from which on all declarations exist.
+    private var declaredAt: LogIndex?
+    private var declaringChannel: SimulatedChannel?
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    /// The newest committed metadata.
+    var topology: Topology { simulation.checker.topology }
+    var isDeclared: Bool { declaredAt != nil }
+
+    func queue(_ name: String) -> QueueRecord? { topology.queue(name, vhost: Self.vhost) }
+    func machine(of name: String) -> QueueMachine? { queue(name).flatMap { machines[$0.group] } }
+
+    // MARK: Clients
+
+    /// Nil until the node knows all declarations.
+    func connect(to process: SimulatedProcess) -> SimulatedConnection? {
+        guard let declaredAt, process.broker.oldestApplied >= declaredAt else { return nil }
+        return process.clients.openConnection(vhost: Self.vhost)
+    }
+
+    /// Takes the next step towards a virtual host that has these declarations.
+    func declare(_ declarations: [Method], through process: SimulatedProcess) {
+        guard process.isAnnounced, declaringChannel?.isOpen != true else { return }
+        guard process.broker.oldestTopology.permissions(user: "guest", vhost: Self.vhost) != nil else {
+            let grant = TopologyCommand.setPermissions(
+                user: "guest", vhost: Self.vhost, configure: ".*", write: ".*", read: ".*")
+            let exists = topology.virtualHost(Self.vhost) != nil
+            _ = process.propose(exists ? grant : .putVirtualHost(VirtualHostRecord(name: Self.vhost)))
+            return
+        }
+        guard let connection = process.clients.openConnection(vhost: Self.vhost) else { return }
+        let channel = connection.openChannel()
+        declaringChannel = channel
+        for method in declarations { channel.ask(method) { _ in } }
+        channel.ask(.basicQos(BasicQos(prefetchCount: 1))) { [unowned self, unowned connection] _ in
+            declaredAt = topology.lastApplied
+            connection.leave()
+        }
+    }
+
+    // MARK: Committed entries
+
+    func observe(_ changes: [TopologyChange], in topology: Topology) {
+        for case .queueCreated(let queue) in changes where queue.vhost == Self.vhost {
+            machines[queue.group] = QueueMachine()
+        }
+        for group in topology.spools.queues where !topology.spools.orphans(of: group).isEmpty {
+            if replayedQueues.insert(group).inserted { simulation.coverage.add(.orphanedSpool) }
+        }
+    }
+
+    /// Returns false if the entry belongs to another virtual host.
+    func apply(_ entry: Entry) -> Bool {
+        var effects: [QueueEffect] = []
+        guard machines[entry.group]?.apply(entry, into: &effects) != nil else { return false }
+        simulation.trace.log(
+            "\(entry.group), \(topology.queue(group: entry.group)?.name ?? "deleted"), \(entry.index): \(entry.commands)"
+        )
+        guard entry.header.kind == .commands, entry.group == queue(QueueRecord.delayQueueName)?.group else {
+            return true
+        }
+        let table = MessageTable(entry)
+        for ordinal in 0..<table.count {
+            let stamp = table[ordinal].flatMap { location in
+                entry.bodies[location.range].withUnsafeBytes {
+                    (try? MessageView($0))?.withAMQP091 { MessageStamp($0.body) }
+                }
+            }
+            if let stamp { delayedCopies[stamp.message] = Position(index: entry.index, ordinal: ordinal) }
+        }
+        return true
+    }
+
+    /// The states of a queue's messages.
+    func waits(in name: String) -> [Position: MessageWait] {
+        var found: [Position: MessageWait] = [:]
+        machine(of: name)?.forEachWait { found[$0] = $1 }
+        return found
+    }
+
+    /// Whether the delay queue has a copy of the message, which is not due yet.
+    func isDelayed(_ message: UInt64) -> Bool {
+        delayedCopies[message].map { waits(in: QueueRecord.delayQueueName)[$0] == .delayed } ?? false
+    }
+}

@@ -1,0 +1,114 @@
+import Gateway
+import Primitives
+import Topology
+
+/// Checks that every refused publish and every failed commit has a cause that the manual names.
+final class RefusalCheck {
+    static let invariant = "refusals have a cause"
+
+    /// A publish, and what its node knew at that time.
+    private struct Attempt {
+        let vhost: String
+        let exchange: String
+        let routingKey: String
+        let publisher: UInt64
+        let time: Instant
+        /// The last entry of the metadata that all loops of the node had applied.
+        let known: LogIndex
+        let skippedThrough: LogIndex
+    }
+
+    private unowned let simulation: Simulation
+    private var attempts: [UInt64: Attempt] = [:]
+    private var publishersOfExchanges: Set<UInt64> = []
+    /// The committed changes that give a message a new way, or take one away.
+    private var changes: [(index: LogIndex, change: TopologyChange)] = []
+    private var checker: Checker { simulation.checker }
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    func observe(_ applied: [TopologyChange], at index: LogIndex) {
+        for change in applied {
+            switch change {
+            case .queueCreated, .queueDeleted, .bindingCreated: changes.append((index, change))
+            default: break
+            }
+        }
+    }
+
+    func sent(_ message: OutgoingMessage, in vhost: String = "/", through process: SimulatedProcess) {
+        if !message.exchange.isEmpty { publishersOfExchanges.insert(message.stamp.publisher) }
+        guard attempts[message.stamp.message] == nil else { return }
+        attempts[message.stamp.message] = Attempt(
+            vhost: vhost, exchange: message.exchange, routingKey: message.routingKey,
+            publisher: message.stamp.publisher, time: simulation.now, known: process.broker.oldestApplied,
+            skippedThrough: process.broker.loops.map(\.lease.status.skippedThrough).min() ?? .zero)
+    }
+
+    /// Checks one answer that refuses these messages, of which at least one must have a cause.
+    ///
+    /// - Parameter isLeaving: whether the client has begun to close its channel.
+    func refused(_ messages: [UInt64], by process: SimulatedProcess, isLeaving: Bool, isCommit: Bool = false) {
+        // What the queues have answered may be lost with most of the disks.
+        guard !simulation.plan.disks.losesEntries else { return }
+        simulation.coverage.add(.refusedPublish)
+        let attempts = messages.compactMap { self.attempts[$0] }
+        // A node in a minority holds the messages back, and refuses them if their client leaves.
+        if isLeaving && attempts.contains(where: wasDisturbed) || messages.contains(where: isRefusedByTarget) { return }
+        if attempts.contains(where: { hasChangedRoute($0) || missesSubscriber($0, process) }) { return }
+        guard attempts.contains(where: { passesForStale($0, process, isCommit: isCommit) }) else {
+            return simulation.fail(Self.invariant, "\(process.node) refused \(messages)")
+        }
+        simulation.coverage.add(.exemptUnrelatedRoute)
+    }
+
+    /// Whether a queue that the message was published to has refused it, or is gone.
+    func isRefusedByTarget(_ message: UInt64) -> Bool {
+        checker.copies(of: message).contains { number, group in
+            checker.topology.queue(group: group) == nil
+                || checker.models[group].map { $0.isSealed || $0.records.refused.contains(number) } ?? false
+        }
+    }
+
+    /// Whether there was a fault during the attempt, or so shortly before that a node may not have recovered.
+    private func wasDisturbed(_ attempt: Attempt) -> Bool {
+        let lead = min(attempt.time.nanoseconds, Interval.seconds(3).nanoseconds)
+        return !simulation.isUndisturbed
+            || !simulation.areLiveNodesCalm(since: Instant(nanoseconds: attempt.time.nanoseconds - lead))
+    }
+
+    private func changes(after attempt: Attempt) -> [TopologyChange] {
+        changes.reversed().prefix { $0.index > attempt.known }.map(\.change)
+    }
+
+    /// Whether the node did not know of a queue or a binding for the message, or of the deletion of its queue.
+    private func hasChangedRoute(_ attempt: Attempt) -> Bool {
+        changes(after: attempt).contains { change in
+            switch change {
+            case .queueCreated(let queue), .queueDeleted(let queue):
+                queue.vhost == attempt.vhost && queue.name == attempt.routingKey
+            case .bindingCreated(let binding):
+                binding.vhost == attempt.vhost && binding.source == attempt.exchange
+                    && binding.routingKey == Bytes(attempt.routingKey)
+            default: false
+            }
+        }
+    }
+
+    /// Whether the message was for a temporary queue that is gone or silent, or for no queue on a node that cannot
+    /// check its metadata. Only the `Applications` publish such messages.
+    private func missesSubscriber(_ attempt: Attempt, _ process: SimulatedProcess) -> Bool {
+        guard attempt.vhost == Tenant.vhost, !attempt.exchange.isEmpty else { return false }
+        let hasLostQueue = changes(after: attempt).contains { if case .queueDeleted = $0 { true } else { false } }
+        return hasLostQueue && [Subscriber.exchange, DelayedMessages.exchange].contains(attempt.exchange)
+            || wasDisturbed(attempt)
+    }
+
+    /// A node without a lease refuses all messages of a channel when any route is added to an exchange that the
+    /// channel uses. For a commit it does so even if no other node has gone on without it.
+    private func passesForStale(_ attempt: Attempt, _ process: SimulatedProcess, isCommit: Bool) -> Bool {
+        guard publishersOfExchanges.contains(attempt.publisher) else { return false }
+        return process.broker.loops.contains { $0.lease.status.skippedThrough > attempt.skippedThrough }
+            || isCommit && wasDisturbed(attempt)
+    }
+}

@@ -1,0 +1,45 @@
+import GatewayHost
+import Primitives
+import Replication
+import Topology
+
+/// Checks that a queue which a node reports as running has a leader that serves.
+struct StatusCheck {
+    /// A status may lag behind a fault, and an election takes time.
+    private static let grace = Interval.seconds(5)
+
+    /// Since when some node has reported each queue as running although it has no leader.
+    private var wrongSince: [GroupID: Instant] = [:]
+
+    mutating func check(_ simulation: Simulation) {
+        let now = simulation.now
+        var wrong: [GroupID: Instant] = [:]
+        defer { wrongSince = wrong }
+        for queue in simulation.checker.topology.groups
+        where !queue.isTransient && simulation.leader(of: queue.group) == nil {
+            let reporter = simulation.processes.first { process in
+                process.isAnnounced
+                    && process.shard.topology.queue(group: queue.group).map(process.broker.state) == .running
+            }
+            guard let reporter else { continue }
+            // The time counts only while the nodes that are up have no fault.
+            let since = wrongSince[queue.group].flatMap { simulation.areLiveNodesCalm(since: $0) ? $0 : nil } ?? now
+            wrong[queue.group] = since
+            guard now - since > Self.grace + simulation.idlePassTime else { continue }
+            guard hasVotelessMember(queue, simulation) else {
+                return simulation.fail(
+                    "running queues serve",
+                    "\(reporter.node) reports \(queue.name) as running; " + simulation.states(of: queue.group))
+            }
+            simulation.coverage.add(.exemptVotelessMember)
+        }
+    }
+
+    /// The status takes a node's heartbeats for the ability to vote.
+    private func hasVotelessMember(_ queue: QueueRecord, _ simulation: Simulation) -> Bool {
+        queue.members.compactMap(simulation.process).contains { process in
+            let state = process.shard(of: queue.group).replicaState(of: queue.group)
+            return process.shard.copyVerifier.isIsolating || state.map { !$0.mayVote || !$0.isVoter } ?? true
+        }
+    }
+}

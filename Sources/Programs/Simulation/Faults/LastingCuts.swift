@@ -1,0 +1,90 @@
+import Primitives
+import Replication
+import Topology
+
+/// Keeps one peer link cut, or two, or all but a ring. Every node that reports itself ready has to confirm a message,
+/// or tell its client why not.
+struct LastingCuts {
+    private static let probeTime = Interval.seconds(5)
+
+    let script: Script
+    private var simulation: Simulation { script.simulation }
+
+    func endureAny() throws {
+        guard simulation.failure == nil, simulation.options.leaderKills == 0, simulation.options.scenario == nil,
+            simulation.random.oneIn(simulation.size == 5 ? 1 : 3), simulation.lostNode == nil, simulation.canSpare([])
+        else { return }
+        let members = Array(shuffledNodes().prefix(3))
+        let queue = try ScriptedQueue(script, members: members, name: FreshQueues.prefix + "probed")
+        try queue.publish(through: members[0])
+        let links = chooseLinks()
+        for (a, b) in links {
+            simulation.trace.note(a, "stays cut", UInt64(b.rawValue), 0)
+            script.cut(a, b)
+        }
+        simulation.coverage.add(links.count == 1 ? .lastingCut : .severalLastingCuts)
+        try script.sleep(.seconds(2))
+        if links.count == 1 {
+            let limit = .seconds(5) + simulation.idlePassTime
+            simulation.reach("all nodes serve while a link stays cut", within: limit) { unreachableLeader }
+        }
+        try probe(queue, excusesUnreachableLeader: links.count > 1)
+        for (a, b) in links {
+            simulation.network.heal(a, b)
+            simulation.network.heal(b, a)
+        }
+    }
+
+    private func shuffledNodes() -> [NodeID] {
+        simulation.nodes.map { (simulation.random.next(), $0) }.sorted(by: <).map(\.1)
+    }
+
+    /// Every node keeps its links to a majority.
+    private func chooseLinks() -> [(NodeID, NodeID)] {
+        let nodes = shuffledNodes()
+        switch simulation.random.next(below: 3) {
+        case 0 where nodes.count >= 5: return [(nodes[0], nodes[1]), (nodes[2], nodes[3])]
+        case 1 where nodes.count == 5: return (0..<5).map { (nodes[$0], nodes[($0 + 2) % 5]) }
+        default: return [(nodes[0], nodes[1])]
+        }
+    }
+
+    private var unreachableLeader: String? {
+        for group in simulation.expectedGroups where simulation.members(of: group).count >= 3 {
+            for process in simulation.processes {
+                guard let leader = process.shard.leader(of: group).node,
+                    leader == process.node || process.shard.isUp(leader) && process.shard.isLinked(leader),
+                    simulation.process(leader)?.shard(of: group).replicaState(of: group)?.isServing == true
+                else { return "\(process.node) reaches no leader of \(group); " + simulation.states(of: group) }
+            }
+        }
+        return nil
+    }
+
+    /// Publishes one message through each node.
+    private func probe(_ queue: ScriptedQueue, excusesUnreachableLeader: Bool) throws {
+        var waiting = Set(simulation.processes.map(\.node))
+        var connections: [NodeID: SimulatedConnection] = [:]
+        for process in simulation.processes {
+            process.loop(after: .zero) { [node = process.node] in
+                connections[node] = process.clients.openConnection()
+                guard let channel = connections[node]?.openChannel() else { return }
+                queue.publisher(on: channel) { _ in waiting.remove(node) }(MessageStamp.size)
+            }
+        }
+        let deadline = simulation.now + Self.probeTime + simulation.idlePassTime
+        while !waiting.isEmpty && simulation.now < deadline {
+            try script.sleep(.milliseconds(50))
+            let blocked = waiting.filter { connections[$0]?.isBlocked == true }
+            simulation.coverage.add(.blockedProbe, UInt64(blocked.count))
+            waiting.subtract(blocked)
+        }
+        for node in waiting.sorted() where try script.process(node).isReady {
+            let isLeaderCut = simulation.leader(of: queue.group).map { simulation.network.isCut(node, $0) } ?? false
+            try script.require(
+                excusesUnreachableLeader && isLeaderCut, invariant: "ready nodes answer",
+                "\(node) is ready, but neither confirms nor blocks; " + simulation.states(of: queue.group))
+            simulation.coverage.add(.exemptSilentWait)
+        }
+    }
+}

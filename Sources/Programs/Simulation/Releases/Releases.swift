@@ -1,0 +1,99 @@
+import LogStore
+import Primitives
+import Replication
+import Topology
+
+/// The release that each node has installed, by its highest feature level. It upgrades the nodes one by one, and checks
+/// that none writes or sends what another cannot read.
+///
+/// An earlier release is today's code with a lower level, so this tests the feature gates and not the old code.
+final class Releases {
+    static let invariant = "older nodes can read it"
+
+    private unowned let simulation: Simulation
+    /// The nodes that still have the earlier release installed.
+    private var outdated: [NodeID]
+
+    init(_ simulation: Simulation) {
+        self.simulation = simulation
+        // A node that joins later would be refused with an earlier release, so only founders have one.
+        let founders = simulation.plan.nodes - simulation.plan.layout.joiners >= 5 ? 5 : 3
+        outdated = simulation.plan.featureLevel < .newest ? (1...UInt16(founders)).map { NodeID($0) } : []
+    }
+
+    func installed(on node: NodeID) -> FeatureLevel { outdated.contains(node) ? simulation.plan.featureLevel : .newest }
+
+    /// The level that all nodes can read.
+    private var commonLevel: FeatureLevel {
+        guard simulation.plan.featureLevel < .newest else { return .newest }
+        return simulation.nodes.map { simulation.process($0)?.level ?? installed(on: $0) }.min() ?? .newest
+    }
+
+    // MARK: Upgrading
+
+    /// With this bug, the cluster must stay at a level at which requests may be repeated.
+    private var upgrades: Bool { simulation.plant != .requestRepeated }
+
+    /// About half of the upgrades are complete before the faults end.
+    func beginUpgrade() {
+        guard upgrades, !outdated.isEmpty else { return }
+        simulation.chain(simulation.options.duration / UInt64(outdated.count + 1)) { [unowned self] in
+            guard let node = simulation.pick(outdated) else { return }
+            outdated.removeAll { $0 == node }
+            simulation.trace.note(node, "upgraded", 0, 0)
+            simulation.coverage.add(.upgradedNode)
+            if let process = simulation.process(node) { simulation.stop(process) }
+        }
+    }
+
+    /// Installs the newest release everywhere, and ends the older processes.
+    func finishUpgrade() {
+        guard upgrades else { return }
+        outdated = []
+        for process in simulation.processes where process.level < .newest {
+            simulation.crash(process.node, isMachine: false)
+        }
+    }
+
+    var unfinishedUpgrade: String? {
+        guard upgrades else { return nil }
+        return simulation.processes.first { $0.shard.topology.featureLevel < .newest }
+            .map { "\($0.node) is at level \($0.shard.topology.featureLevel.rawValue)" }
+    }
+
+    // MARK: Checks
+
+    /// A record may reach any member in an append or a snapshot, and its own node may return to the earlier release.
+    func check(_ output: ShardOutput, of process: SimulatedProcess, _ shard: Shard) {
+        guard !output.records.isEmpty, case let common = commonLevel, common < .newest else { return }
+        for record in output.records {
+            guard let format = Format(record, in: shard.topology), format.level > common.rawValue else { continue }
+            simulation.fail(
+                Self.invariant,
+                "\(process.node) writes \(format) for \(record.group), but a node has \(common.rawValue)")
+        }
+    }
+
+    func check(_ payload: Bytes, from sender: SimulatedProcess, to receiver: SimulatedProcess) {
+        guard receiver.level < .newest else { return }
+        for item in PeerPayloadItem.items(of: payload) {
+            guard let format = Format(item, from: sender.node), format.level > receiver.level.rawValue else { continue }
+            simulation.fail(
+                Self.invariant,
+                "\(sender.node) sends \(format) to \(receiver.node), which has \(receiver.level.rawValue)")
+        }
+    }
+}
+
+extension FaultPlan {
+    /// The highest feature levels of 0.1.0 in its two builds, 0.2.0 and 0.3.0.
+    private static let earlierReleases = [ClusterFeature.messageTracing, .conditionalChanges, .streams, .zones]
+
+    mutating func drawRelease(_ options: SimulationOptions) {
+        var random = SeededRandom(seed: options.seed ^ 0x4E1_EA5E)
+        guard options.hasMixedReleases || options.isPlain && random.oneIn(6) else { return }
+        // Only 0.3.0 has zones and large clusters.
+        let releases = layout.isChosen ? [.zones] : Self.earlierReleases
+        featureLevel = random.element(of: releases)?.level ?? .newest
+    }
+}
