@@ -47,9 +47,28 @@ extension WiredNode {
     package func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
-        wiring.requests.propose(command) { [lease = wiring.brokers.main.lease] result in
-            guard case .success(.queue(let record, _)) = result else { return completion(result) }
-            lease.whenFenced(record) { completion($0 ? result : .failure(.unavailable)) }
+        wiring.requests.propose(command) { [weak self, lease = wiring.brokers.main.lease] result in
+            switch result {
+            case .success(.queue(let record, _)):
+                lease.whenFenced(record) { completion($0 ? result : .failure(.unavailable)) }
+            case .success(.locked(.queue(let name, let vhost))):
+                guard let self else { return }
+                whenOwnerIsKnown(of: name, in: vhost, until: instant + Takeover.delay) { completion(result) }
+            default: completion(result)
+            }
+        }
+    }
+
+    /// A node can count as up although its clients are gone: it has restarted and its start is not committed yet, or
+    /// its last heartbeats outlive its connections. Such a client must not be told that its own queue is locked.
+    private func whenOwnerIsKnown(
+        of queue: String, in vhost: String, until deadline: Instant, _ answer: @escaping () -> Void
+    ) {
+        guard case .transient(let owner, _, _)? = topology.queue(queue, vhost: vhost)?.placement, owner != nodeID,
+            isUp(owner), !shard.metadataQueries.mayServeClients(owner), instant < deadline
+        else { return answer() }
+        schedule(after: .milliseconds(20)) { [weak self] in
+            self?.whenOwnerIsKnown(of: queue, in: vhost, until: deadline, answer)
         }
     }
 
