@@ -137,11 +137,9 @@ final class ClientLoop {
 extension ClientLoop: BrokerNode {
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
         let members = topology.queue(group: group)?.members ?? []
-        if members.contains(nodeID) {
-            ask(.findLeader(group))
-            return (nil, .zero)
-        }
-        return (members.first { isUp($0) }, .zero)
+        // The first member may be cut off from the leader. The main loop's answer then corrects the guess.
+        ask(.findLeader(group))
+        return (members.contains(nodeID) ? nil : members.first { isUp($0) }, .zero)
     }
 
     func expediteElection(of group: GroupID) { ask(.expediteElection(group)) }
