@@ -11,7 +11,7 @@ from checkout import Checkout
 from Lanes import jobs, lanes, process_tests, selection, skips
 from Lanes.__main__ import LEAST_SECONDS_AFTER_GATE
 from Lanes.options import parse
-from Lanes.simulation import Simulation, divide
+from Lanes.simulation import WORKLOADS, Simulation, divide
 from local_cluster import OFFSET
 from single import BINARY, ROOT
 
@@ -42,6 +42,16 @@ def test_an_empty_value_means_the_default():
 def test_seeds_are_divided_without_a_gap():
     assert divide("3..9", 3) == ["3..5", "6..8", "9..9"]
     assert [divide(text, 2) for text in ["4..4", "9..3", "7"]] == [["4..4"], ["9..3"], ["7"]]
+
+
+def test_each_commit_has_seeds_of_its_own():
+    def commands(commit):
+        return [" ".join(job.command) for job in Simulation(parse([])).new_seeds(commit)]
+
+    assert commands("ab33c553") == commands("ab33c553")
+    assert not set(commands("ab33c553")) & set(commands("97cb697b"))
+    names = {job.name for number in range(4) for job in Simulation(parse([])).new_seeds(f"{number:08x}")}
+    assert len(names) == 1 + len(WORKLOADS)
 
 
 @pytest.fixture
@@ -80,6 +90,12 @@ def test_a_job_that_hangs_is_interrupted_and_fails(job):
     (jobs.Seeds, "echo seed 1 ok; exit 1"), (jobs.Seeds, "echo seed 1 FAILED")])
 def test_a_job_that_crashes_or_runs_nothing_fails(job, kind, script):
     assert len(kind("job", ["sh", "-c", script]).run().failures) == 1
+
+
+def test_a_failed_seed_names_the_command_that_replays_it(job):
+    replay = "replay: warren simulate --replay --seed 7"
+    outcome = jobs.Seeds("job", ["sh", "-c", f"echo seed 7 FAILED; echo {replay}; exit 1"]).run()
+    assert replay in outcome.failures[0].details
 
 
 @pytest.fixture

@@ -87,3 +87,8 @@ def stop_all() -> None:
     if processes:
         print("stopping the running jobs", file=sys.stderr)
     interrupt(processes)
+
+
+def git(*arguments: str) -> str:
+    """Empty if Git cannot tell, as for sources from an archive."""
+    return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True, text=True).stdout.strip()

@@ -114,7 +114,7 @@ class UnitTests(Job):
 
 @dataclass
 class Seeds(Job):
-    """A run of the simulator. It is deterministic, so its command repeats a failure."""
+    """A run of the simulator. It is deterministic, so the command that it prints replays a failure."""
 
     def run(self) -> Outcome:
         status = self.execute(self.command)
@@ -122,6 +122,7 @@ class Seeds(Job):
         if status == 0 and not failed:
             return Outcome(len(passed))
         failures = [self.failure(f"{self.name}: {seed}") for seed in failed] or [self.failure(self.name)]
+        failures[0].details += re.findall(r"(?m)^replay: .*", self.text())
         return Outcome(len(passed), failures, shown=self.text().splitlines()[-30:])
 
     def seeds(self, verdict: str) -> list[str]:

@@ -3,11 +3,11 @@ import functools
 import hashlib
 import os
 import re
-import subprocess
 import uuid
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+from .commands import git
 from .jobs import Job
 from .options import ROOT
 from .process_tests import ProcessTests
@@ -68,11 +68,6 @@ class Change:
     commit: str
     base: str
     files: list[str]
-
-
-def git(*arguments: str) -> str:
-    """Empty if Git cannot tell, as for sources from an archive."""
-    return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True, text=True).stdout.strip()
 
 
 def current_change() -> Change:

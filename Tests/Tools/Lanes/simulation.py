@@ -1,11 +1,12 @@
 """The jobs of the part `simulation`: seeds, scenarios, planted bugs and models."""
 import os
 import re
+import uuid
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 from . import core
-from .commands import output_of
+from .commands import git, output_of
 from .jobs import Job, Outcome, Script, Seeds
 from .options import ROOT, Options, die
 
@@ -15,7 +16,8 @@ PLANTED_LATE = ROOT / "Tests/Tools/planted-late.txt"
 WORKLOADS = [
     ("operator", 10, 300, "20s"), ("streams", 4, 12, "20s"), ("shovels", 5, 10, "15s"), ("mqtt", 4, 16, "15s"),
     ("amqp10", 4, 12, "20s"), ("transactions", 4, 12, "15s"), ("work-queues", 4, 16, "15s"),
-    ("single-messages", 4, 16, "10s"), ("shards=4", 4, 16, "20s")]
+    ("single-messages", 4, 16, "10s"), ("shards=4", 4, 16, "20s"), ("applications", 4, 16, "15s"),
+    ("mixed-releases", 5, 100, "15s")]
 # Clusters with zones, growth and self-healing: their sizes, the last seed by default and with --long, and options.
 CLUSTERS = [("5..9", 2, 300, ""), ("9", 1, 12, "--shards 3"), ("31", 1, 100, "")]
 
@@ -68,6 +70,7 @@ class Simulation:
         if not options.seeds:
             # The models take minutes on one processor, so they go first.
             jobs = [Script("check-models", ["Tests/check-models"]), *jobs, *self.workloads(),
+                    *self.new_seeds(git("rev-parse", "HEAD") or uuid.uuid4().hex),
                     *self.scenarios(shards=1), *self.scenarios(shards=3)]
         bugs = output_of([*self.simulator, "--list-bugs"]).split() or die("the simulator lists no planted bugs")
         late = {} if options.long or options.record else read_table(PLANTED_LATE.read_text())
@@ -99,6 +102,14 @@ class Simulation:
             last = last_if_long if long else last
             yield self.seeds(f"nodes-{nodes}", f"--nodes {nodes} --seeds 1..{last} --for 8s {more}")
         yield self.seeds("amqp10-kills", f"--amqp10 --kill-leader 20 --seeds {'1..4' if long else '2..2'} --for 5s")
+
+    def new_seeds(self, commit: str) -> Iterator[Job]:
+        """Seeds that the commit's hash selects, so that each commit tries situations that no other has tried."""
+        first, count = 1000 + int(commit[:8], 16), 20 if self.options.long else 1
+        yield self.seeds("new", f"--seeds {first}..{first + 3 * count - 1} --for 20s")
+        for number, (name, _, _, time) in enumerate(WORKLOADS):
+            if self.options.long or (first + number) % 4 == 0:
+                yield self.seeds(f"new-{name}", f"--{name} --for {time} --seeds {first}..{first + count - 1}")
 
     def scenarios(self, shards: int) -> Iterator[Job]:
         """A scenario fails unless it reaches its coverage point. By default, every second one has several shards."""
