@@ -3,6 +3,7 @@ import MQTT
 import MQTTStore
 import NodeTypes
 import Primitives
+import Topology
 
 /// Connects this gateway to all others of the cluster, for everything about MQTT clients that needs no disk: their
 /// filters, their client identifiers, and the messages for them.
@@ -351,8 +352,10 @@ final class Mesh {
     private func followMembers() {
         let members = broker.node.members
         for node in members where node != broker.gateway.node { addPeers(of: node, loops: 1) }
+        // `members` is incomplete while a restarted node replays its metadata. A stream that only one end has dropped
+        // would never begin again.
         for node in Set(peers.map(\.gateway.node)).sorted()
-        where node != broker.gateway.node && !members.contains(node) && !broker.node.isUp(node) {
+        where node != broker.gateway.node && broker.node.topology.isForgotten(node) && !broker.node.isUp(node) {
             processes.remove(node)
             removePeers(of: node)
         }
