@@ -301,6 +301,21 @@ private struct Model {
         #expect(try store.offset(in: group, atOrAfter: WallTime(milliseconds: 60)) == 24)
     }
 
+    /// The scan that replaces the index ends at the damaged header, so the blocks after it have to be fetched.
+    @Test func theScrubFindsWhatALostIndexWouldCostAtTheNextStart() throws {
+        let store = StreamStore(disk: disk)
+        for first in stride(from: 0 as UInt64, to: 80, by: 8) {
+            try store.append(
+                makeChunks(first..<first + 8, size: 20_000), to: group, limits: SegmentLimits(bytes: 500_000))
+        }
+        try store.sync(group)
+        let name = try #require(disk.segmentNames.first)
+        disk.flipByte(of: name, at: 20)
+        try disk.remove(name.dropLast("seg".count) + "idx")
+        #expect(try store.scrub(byteLimit: .max) == [group])
+        #expect(try store.inventory(of: group).ranges == StreamStore(disk: disk).inventory(of: group).ranges)
+    }
+
     @Test func scrubbingInSmallStepsFindsDamage() throws {
         let store = StreamStore(disk: disk)
         try store.append(makeChunks(0..<40, size: 100), to: group, limits: SegmentLimits(bytes: 500))

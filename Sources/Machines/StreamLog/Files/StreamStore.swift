@@ -268,6 +268,8 @@ package final class StreamStore<D: Disk>: StreamStorage {
             }
             guard budget > 0 else { return false }
             try reader.checkPresence(of: segment)
+            // The index in memory would hide a damaged index file until the next start.
+            if progress.position == 0 && segment.isIndexed && !stream.isOpen(segment) { segment.spans = nil }
             for whole in try reader.spans(of: segment) where whole.position >= progress.position {
                 guard let span = segment.readablePart(of: whole), span.endOffset > stream.trimOffset else { continue }
                 guard budget > 0 else { return false }
