@@ -48,27 +48,24 @@ extension WiredNode {
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
         wiring.requests.propose(command) { [weak self, lease = wiring.brokers.main.lease] result in
-            switch result {
-            case .success(.queue(let record, _)):
+            guard let self, case .success(let outcome) = result else { return completion(result) }
+            whenOwnerIsKnown(ofQueueFoundBy: outcome, until: instant + Takeover.delay) {
+                guard case .queue(let record, _) = outcome else { return completion(result) }
                 lease.whenFenced(record) { completion($0 ? result : .failure(.unavailable)) }
-            case .success(.locked(.queue(let name, let vhost))):
-                guard let self else { return }
-                whenOwnerIsKnown(of: name, in: vhost, until: instant + Takeover.delay) { completion(result) }
-            default: completion(result)
             }
         }
     }
 
-    /// A node can count as up although its clients are gone: it has restarted and its start is not committed yet, or
-    /// its last heartbeats outlive its connections. Such a client must not be told that its own queue is locked.
+    /// A node can count as up although its queues are gone: it has restarted and its start is not committed yet, or
+    /// its last heartbeats outlive its connections. A client that declares such a queue again must get a new one.
     private func whenOwnerIsKnown(
-        of queue: String, in vhost: String, until deadline: Instant, _ answer: @escaping () -> Void
+        ofQueueFoundBy outcome: TopologyOutcome, until deadline: Instant, _ answer: @escaping () -> Void
     ) {
-        guard case .transient(let owner, _, _)? = topology.queue(queue, vhost: vhost)?.placement, owner != nodeID,
+        guard case .transient(let owner, _, _)? = topology.existingQueue(foundBy: outcome)?.placement, owner != nodeID,
             isUp(owner), !shard.metadataQueries.mayServeClients(owner), instant < deadline
         else { return answer() }
         schedule(after: .milliseconds(20)) { [weak self] in
-            self?.whenOwnerIsKnown(of: queue, in: vhost, until: deadline, answer)
+            self?.whenOwnerIsKnown(ofQueueFoundBy: outcome, until: deadline, answer)
         }
     }
 

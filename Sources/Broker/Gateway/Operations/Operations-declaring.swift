@@ -1,4 +1,5 @@
 package import AMQP
+import Primitives
 package import Topology
 
 package struct QueueRequest: Sendable {
@@ -79,17 +80,27 @@ extension Operations {
                 difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments),
                 !isOnUnreachableNode(existing)
             else { return make(request, arguments, answer) }
-            describe(existing, answer) { make(request, arguments, answer) }
+            describe(existing, request, arguments, retry: TakeoverRetry(), answer)
         }
+    }
+
+    /// A node-local queue that does not respond may have died with its node. Declaring it to the cluster tells.
+    private func describe(
+        _ record: QueueRecord, _ request: QueueRequest, _ arguments: QueueArguments, retry: TakeoverRetry,
+        _ answer: @escaping Answer<DeclaredQueue>
+    ) {
+        let takeOver = { make(request, arguments, retry: retry, silent: record.group, answer) }
+        describe(record, answer, ifSilent: record.isTransient ? takeOver : nil) { make(request, arguments, answer) }
     }
 
     private func isOnUnreachableNode(_ queue: QueueRecord) -> Bool {
         if case .transient(let owner, _, _) = queue.placement { !broker.node.isUp(owner) } else { false }
     }
 
+    /// - Parameter silent: a queue that has just failed to report its counts, and is not asked again.
     private func make(
         _ request: QueueRequest, _ arguments: QueueArguments, retry: TakeoverRetry = TakeoverRetry(),
-        _ answer: @escaping Answer<DeclaredQueue>
+        silent: GroupID? = nil, _ answer: @escaping Answer<DeclaredQueue>
     ) {
         let owner = request.exclusive ? access.connection : nil
         owner?.ownsExclusiveQueues = true
@@ -99,7 +110,7 @@ extension Operations {
         broker.node.propose(command) { result in
             guard isAwaited() else { return }
             if case .success(let outcome) = result, !retry.isExhausted, isHeldByLostClient(outcome) {
-                return retry.schedule(for: self) { make(request, arguments, retry: $0, answer) }
+                return retry.schedule(for: self) { make(request, arguments, retry: $0, silent: silent, answer) }
             }
             switch result {
             case .success(.inequivalent(let difference))
@@ -116,8 +127,12 @@ extension Operations {
                 {
                     return answer(.failure(.conflict(difference.description)))
                 }
-                describe(record, answer) { make(request, arguments, answer) }
+                guard record.group == silent else { return describe(record, request, arguments, retry: retry, answer) }
+                describeSilent(record, answer) { make(request, arguments, answer) }
             case .success(let outcome): answer(.failure(Refusal(outcome) ?? .unavailable("unexpected outcome")))
+            // The queue exists, so the client waits for the metadata as it does for any unresponsive queue.
+            case .failure where silent != nil:
+                retry.schedule(for: self) { make(request, arguments, retry: $0, silent: silent, answer) }
             case .failure: answer(.failure(.noMetadata))
             }
         }
@@ -157,13 +172,14 @@ extension Operations {
 
     /// - Parameter ifGone: called if the queue is deleted meanwhile, for example by auto-delete.
     private func describe(
-        _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
+        _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifSilent: (() -> Void)? = nil,
+        ifGone: @escaping () -> Void
     ) {
         broker.counts(of: record) { counted in
             guard isAwaited() else { return }
             switch counted {
             case .queueGone: ifGone()
-            case .timeout: describeSilent(record, answer, ifGone: ifGone)
+            case .timeout: if let ifSilent { ifSilent() } else { describeSilent(record, answer, ifGone: ifGone) }
             case .counts(let counts): reply(record, counts, isNew: false, answer)
             }
         }
