@@ -135,11 +135,10 @@ final class ClientLoop {
 }
 
 extension ClientLoop: BrokerNode {
+    /// Only the main loop knows, and answers with an event. A member that is merely up may be cut off from the leader.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
-        let members = topology.queue(group: group)?.members ?? []
-        // The first member may be cut off from the leader. The main loop's answer then corrects the guess.
         ask(.findLeader(group))
-        return (members.contains(nodeID) ? nil : members.first { isUp($0) }, .zero)
+        return (nil, .zero)
     }
 
     func expediteElection(of group: GroupID) { ask(.expediteElection(group)) }
