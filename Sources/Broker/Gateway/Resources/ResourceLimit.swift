@@ -64,8 +64,9 @@ package struct ResourceLimits: Hashable, Sendable {
     }
 
     /// The smallest share for clients. A tiny memory limit is a way to block publishers, and should not refuse them.
-    /// Only the simulator lowers it.
-    package var minShare = 16 << 20
+    /// Only the simulator lowers it, and not for transactions.
+    package var minShare = usualMinShare
+    private static let usualMinShare = 16 << 20
     /// Room for one transaction of the largest size, with its bookkeeping.
     private static let largestTransaction: UInt64 = 320 << 20
 
@@ -73,7 +74,7 @@ package struct ResourceLimits: Hashable, Sendable {
     /// where half is too little for one transaction of the largest size.
     package var transactions: Int {
         let share = min(memory / 4 * 3, max(memory / 2, ResourceLimits.largestTransaction))
-        return max(minShare, Int(clamping: share))
+        return max(ResourceLimits.usualMinShare, Int(clamping: share))
     }
 
     /// The bytes of answers that the node's clients may leave unread: an eighth of the memory limit.

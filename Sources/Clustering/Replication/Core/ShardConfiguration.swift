@@ -61,7 +61,7 @@ package struct ShardConfiguration: Sendable {
     /// counts as gone after this time, if there is no third node to confirm that its process has ended.
     package var lossDelay = Interval.seconds(3)
     /// The timeout of a leadership transfer, after which the old leader continues.
-    package var transferLimit = Interval.milliseconds(500)
+    package static let transferLimit = Interval.milliseconds(500)
     /// The delay before leaderships return, in batches, to a preferred leader that is back. The preferred leader is set
     /// by `x-queue-leader-locator` or by an operator.
     package var leaderReturnDelay = Interval.seconds(10)
@@ -80,8 +80,6 @@ package struct ShardConfiguration: Sendable {
     package var readAhead = 1 << 20
     /// A metadata command from this node fails if it is not applied within this time.
     package var topologyTimeout = Interval.seconds(10)
-    /// The interval at which the peers' log positions are saved; see `KnownStores`.
-    package var knownStoresInterval = Interval.seconds(5)
     /// The highest feature level that this node supports. Only the simulator lowers it, to act as an earlier release.
     package var featureLevel = FeatureLevel.newest
 

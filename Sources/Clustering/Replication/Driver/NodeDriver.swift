@@ -24,6 +24,8 @@ package final class NodeDriver {
     package private(set) var peers: PeerDriver!
     /// The receiver of the node's output and events. It must be set before `start`.
     package weak var delegate: (any NodeDelegate)?
+    /// The interval at which the peers' log positions are saved; see `KnownStores`.
+    package var knownStoresInterval = Interval.seconds(5)
     unowned let shell: any NodeShell
 
     private var nextFlush = NextFlush.unplanned
@@ -126,7 +128,7 @@ package final class NodeDriver {
     }
 
     private func saveKnownStores() {
-        nextSave = shell.now + shard.configuration.knownStoresInterval
+        nextSave = shell.now + knownStoresInterval
         peers.noteFrames()
         guard case let known = shard.rollbacks.knownStores, known != savedStores else { return }
         savedStores = known

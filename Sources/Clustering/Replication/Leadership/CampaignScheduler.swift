@@ -259,7 +259,7 @@ package final class CampaignScheduler {
             var delay = shard.configuration.rankStep * 4 + loadDelay + shard.barriers.writeTime * 2 + jitter()
             // In a leadership transfer the candidate may be taking over many groups. Give it more time for idle ones.
             if request.isTransfer, replica.group != .topology, !isUrgent(replica) {
-                delay = delay + shard.configuration.transferLimit
+                delay = delay + ShardConfiguration.transferLimit
             }
             if replica.election.campaignAt ?? .zero < shard.now + delay { schedule(replica, campaignAfter: delay) }
         case .preVoteReply, .voteReply:

@@ -111,7 +111,7 @@ package final class LeadershipBalancer {
     /// Starts to transfer a leadership. The replica keeps leading if the transfer times out.
     func transfer(_ replica: Replica, to successor: NodeID) {
         guard replica.leadership?.transferEndsAt == nil else { return }
-        replica.leadership?.transferEndsAt = shard.now + shard.configuration.transferLimit
+        replica.leadership?.transferEndsAt = shard.now + ShardConfiguration.transferLimit
         shard.step(replica) { _ = $0.transfer(to: successor, into: &$1) }
         shard.activate(replica)
     }
@@ -245,7 +245,7 @@ package final class LeadershipBalancer {
             return true
         }
         // Do not ask for leaderships while the disk lags, because this node would hand them over again.
-        guard !claims.isSuspended, shard.barriers.oldestAge(at: shard.now) < shard.configuration.transferLimit else {
+        guard !claims.isSuspended, shard.barriers.oldestAge(at: shard.now) < ShardConfiguration.transferLimit else {
             return
         }
         requestLeaderships(from: hasCheckedAll ? leaders.sorted() : shard.peerNodes)

@@ -36,6 +36,7 @@ final class ApplicationPublisher {
     ) -> UInt64 {
         let stamp = ledger.newMessage(of: number, for: inboxes)
         var message = OutgoingMessage(stamp, exchange: exchange, routingKey: key)
+        message.mayBeUnroutable = inboxes.isEmpty
         adapt(&message)
         if let onConfirm { confirmHandlers[stamp.message] = { onConfirm(stamp.message) } }
         process.simulation.trace.log("\(process.node) gets message \(stamp.message) for '\(exchange)' with '\(key)'")

@@ -32,7 +32,7 @@ final class DeadLetterFanout {
     }
 
     func turn(with publisher: ApplicationPublisher, _ random: inout SeededRandom) {
-        let (process, letters) = (publisher.process, tenant.waits(in: source.inbox.name).keys.sorted())
+        let (process, letters) = (publisher.process, tenant.contents(of: source.inbox.name))
         if letters.count < Self.backlogLimit {
             let message = publisher.publish(to: "", key: source.inbox.name, for: [audit.inbox, full.inbox])
             let versions = [source, audit, full].map { tenant.machine(of: $0.inbox.name)?.version ?? 0 }
@@ -41,10 +41,10 @@ final class DeadLetterFanout {
         guard random.oneIn(4), letters.count > 4, let letter = random.element(of: letters),
             let queue = tenant.queue(source.inbox.name), process.broker.oldestTopology.isEnabled(.singleMessages)
         else { return }
-        for target in [audit, full] { target.inbox.deletions += 1 }
+        for target in [audit, full] { target.inbox.deleted.insert(letter.message) }
         let deadline = process.now + .seconds(1)
         MessageEditor(process.broker.loop, queue: queue.group).edit(
-            .delete, in: .parked, ids: [MessageID(rawValue: letter.rawValue)],
+            .delete, in: .parked, ids: [MessageID(rawValue: letter.position.rawValue)],
             while: { [unowned process] in process.now < deadline }
         ) { [unowned simulation = tenant.simulation] _ in simulation.coverage.add(.deletedLetter) }
     }

@@ -6,8 +6,8 @@ final class Inbox {
     /// Whether the queue's messages are excused, because it was lost with its node or its consumer has left.
     var isLost: () -> Bool = { false }
     var mayGetTwice: (_ message: UInt64) -> Bool = { _ in false }
-    /// The number of confirmed messages that an operator may have deleted on their way here.
-    var deletions = 0
+    /// The messages that an operator may have deleted on their way here.
+    var deleted: Set<UInt64> = []
     fileprivate var owed: Set<UInt64> = []
     fileprivate var received: Set<UInt64> = []
     fileprivate var receivedUnmarked: Set<UInt64> = []
@@ -60,7 +60,11 @@ final class DeliveryLedger {
     }
 
     var missingMessage: String? {
-        debtors.first { $0.owed.count > $0.deletions && !$0.isLost() }
-            .map { "\($0.name) lacks \($0.owed.count) messages, beginning with \($0.owed.min() ?? 0)" }
+        for inbox in debtors where !inbox.isLost() {
+            if let oldest = inbox.owed.subtracting(inbox.deleted).min() {
+                return "\(inbox.name) lacks message \(oldest)"
+            }
+        }
+        return nil
     }
 }

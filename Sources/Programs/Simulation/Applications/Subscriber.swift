@@ -1,5 +1,6 @@
 import AMQP
 import Primitives
+import Replication
 import Topology
 
 /// A client with an exclusive or auto-delete queue on a fanout exchange. When its node dies, it declares the same queue
@@ -79,7 +80,10 @@ final class Subscriber {
             }
         }
         let isExclusive = number.isMultiple(of: 2)
-        channel.ask(.queueDeclare(QueueDeclare(queue: name, exclusive: isExclusive, autoDelete: !isExclusive))) { _ in }
+        channel.ask(.queueDeclare(QueueDeclare(queue: name, exclusive: isExclusive, autoDelete: !isExclusive))) {
+            [unowned self, unowned process] _ in
+            if isPromised { checkOwner(of: name, process) }
+        }
         channel.ask(.queueBind(QueueBind(queue: name, exchange: Self.exchange))) { _ in }
         // A temporary queue makes the delayed exchange keep a copy of each message.
         if number.isMultiple(of: 3) {
@@ -93,6 +97,14 @@ final class Subscriber {
             if isRetaken { simulation.coverage.add(.retakenQueue) }
             begin(inbox)
         }
+    }
+
+    /// An auto-delete queue is not locked, but the one that has died with its node is of no use.
+    private func checkOwner(of name: String, _ process: SimulatedProcess) {
+        guard case .transient(let owner, let incarnation, _)? = tenant.queue(name)?.placement,
+            owner != process.node || incarnation != process.shard.incarnation
+        else { return }
+        simulation.fail("exclusive queues are freed", "\(process.node) has declared \(name), which died with \(owner)")
     }
 
     private func begin(_ inbox: Inbox) {

@@ -12,8 +12,8 @@ final class Tenant {
     unowned let simulation: Simulation
     /// The state of each queue after the entries that any replica has applied.
     private(set) var machines: [GroupID: QueueMachine] = [:]
-    /// Where each message is in the delay queue.
-    private var delayedCopies: [UInt64: Position] = [:]
+    /// The number of the message at each position of each queue.
+    private var messages: [GroupID: [Position: UInt64]] = [:]
     /// The queues that have had a spool without a writer. They may get messages twice, and out of order.
     private(set) var replayedQueues: Set<GroupID> = []
     /// The entry of the metadata from which on all declarations exist.
@@ -72,10 +72,8 @@ final class Tenant {
     func apply(_ entry: Entry) -> Bool {
         var effects: [QueueEffect] = []
         guard machines[entry.group]?.apply(entry, into: &effects) != nil else { return false }
-        simulation.trace.log(
-            "\(entry.group), \(topology.queue(group: entry.group)?.name ?? "deleted"), \(entry.index): \(entry.commands)"
-        )
-        guard entry.header.kind == .commands, entry.group == queue(QueueRecord.delayQueueName)?.group else {
+        simulation.trace.log("\(entry.group) of the applications, \(entry.index): \(entry.commands)")
+        guard entry.header.kind == .commands else {
             return true
         }
         let table = MessageTable(entry)
@@ -85,20 +83,21 @@ final class Tenant {
                     (try? MessageView($0))?.withAMQP091 { MessageStamp($0.body) }
                 }
             }
-            if let stamp { delayedCopies[stamp.message] = Position(index: entry.index, ordinal: ordinal) }
+            messages[entry.group, default: [:]][Position(index: entry.index, ordinal: ordinal)] = stamp?.message
         }
         return true
     }
 
-    /// The states of a queue's messages.
-    func waits(in name: String) -> [Position: MessageWait] {
-        var found: [Position: MessageWait] = [:]
-        machine(of: name)?.forEachWait { found[$0] = $1 }
-        return found
+    /// The messages that a queue holds, oldest first.
+    func contents(of name: String) -> [(position: Position, message: UInt64, wait: MessageWait)] {
+        guard let group = queue(name)?.group else { return [] }
+        var found: [(position: Position, message: UInt64, wait: MessageWait)] = []
+        machines[group]?.forEachWait { found.append(($0, messages[group]?[$0] ?? 0, $1)) }
+        return found.sorted { $0.position < $1.position }
     }
 
     /// Whether the delay queue has a copy of the message, which is not due yet.
     func isDelayed(_ message: UInt64) -> Bool {
-        delayedCopies[message].map { waits(in: QueueRecord.delayQueueName)[$0] == .delayed } ?? false
+        contents(of: QueueRecord.delayQueueName).contains { $0.message == message && $0.wait == .delayed }
     }
 }

@@ -1,5 +1,6 @@
 import Gateway
 import Primitives
+import Replication
 import Topology
 
 /// Checks that every refused publish and every failed commit has a cause that the manual names.
@@ -8,14 +9,14 @@ final class RefusalCheck {
 
     /// A publish, and what its node knew at that time.
     private struct Attempt {
+        let message: OutgoingMessage
         let vhost: String
-        let exchange: String
-        let routingKey: String
-        let publisher: UInt64
         let time: Instant
         /// The last entry of the metadata that all loops of the node had applied.
         let known: LogIndex
         let skippedThrough: LogIndex
+        let hadLease: Bool
+        let snapshotsInstalled: UInt64
     }
 
     private unowned let simulation: Simulation
@@ -40,9 +41,9 @@ final class RefusalCheck {
         if !message.exchange.isEmpty { publishersOfExchanges.insert(message.stamp.publisher) }
         guard attempts[message.stamp.message] == nil else { return }
         attempts[message.stamp.message] = Attempt(
-            vhost: vhost, exchange: message.exchange, routingKey: message.routingKey,
-            publisher: message.stamp.publisher, time: simulation.now, known: process.broker.oldestApplied,
-            skippedThrough: process.broker.loops.map(\.lease.status.skippedThrough).min() ?? .zero)
+            message: message, vhost: vhost, time: simulation.now, known: process.broker.oldestApplied,
+            skippedThrough: process.broker.loops.map(\.lease.status.skippedThrough).min() ?? .zero,
+            hadLease: hasLease(process), snapshotsInstalled: simulation.totals.snapshotsInstalled)
     }
 
     /// Checks one answer that refuses these messages, of which at least one must have a cause.
@@ -54,8 +55,11 @@ final class RefusalCheck {
         simulation.coverage.add(.refusedPublish)
         let attempts = messages.compactMap { self.attempts[$0] }
         // A node in a minority holds the messages back, and refuses them if their client leaves.
-        if isLeaving && attempts.contains(where: wasDisturbed) || messages.contains(where: isRefusedByTarget) { return }
-        if attempts.contains(where: { hasChangedRoute($0) || missesSubscriber($0, process) }) { return }
+        if isLeaving && (!hasLease(process) || attempts.contains { !$0.hadLease }) { return }
+        if messages.contains(where: isRefusedByTarget) || attempts.contains(where: hasChangedRoute) { return }
+        if attempts.contains(where: { missesSubscriber($0, process) }) { return }
+        // A node checks its metadata before it calls a message unroutable.
+        if attempts.contains(where: { $0.message.mayBeUnroutable && wasDisturbed($0) }) { return }
         guard attempts.contains(where: { passesForStale($0, process, isCommit: isCommit) }) else {
             return simulation.fail(Self.invariant, "\(process.node) refused \(messages)")
         }
@@ -63,7 +67,7 @@ final class RefusalCheck {
     }
 
     /// Whether a queue that the message was published to has refused it, or is gone.
-    func isRefusedByTarget(_ message: UInt64) -> Bool {
+    private func isRefusedByTarget(_ message: UInt64) -> Bool {
         checker.copies(of: message).contains { number, group in
             checker.topology.queue(group: group) == nil
                 || checker.models[group].map { $0.isSealed || $0.records.refused.contains(number) } ?? false
@@ -77,6 +81,8 @@ final class RefusalCheck {
             || !simulation.areLiveNodesCalm(since: Instant(nanoseconds: attempt.time.nanoseconds - lead))
     }
 
+    private func hasLease(_ process: SimulatedProcess) -> Bool { process.broker.loops.allSatisfy(\.lease.isHeld) }
+
     private func changes(after attempt: Attempt) -> [TopologyChange] {
         changes.reversed().prefix { $0.index > attempt.known }.map(\.change)
     }
@@ -86,29 +92,39 @@ final class RefusalCheck {
         changes(after: attempt).contains { change in
             switch change {
             case .queueCreated(let queue), .queueDeleted(let queue):
-                queue.vhost == attempt.vhost && queue.name == attempt.routingKey
+                queue.vhost == attempt.vhost && queue.name == attempt.message.routingKey
             case .bindingCreated(let binding):
-                binding.vhost == attempt.vhost && binding.source == attempt.exchange
-                    && binding.routingKey == Bytes(attempt.routingKey)
+                binding.vhost == attempt.vhost && binding.source == attempt.message.exchange
+                    && binding.routingKey == Bytes(attempt.message.routingKey)
             default: false
             }
         }
     }
 
-    /// Whether the message was for a temporary queue that is gone or silent, or for no queue on a node that cannot
-    /// check its metadata. Only the `Applications` publish such messages.
+    /// Whether the message was for the subscribers of the `Applications`, and one of their queues is gone or silent.
     private func missesSubscriber(_ attempt: Attempt, _ process: SimulatedProcess) -> Bool {
-        guard attempt.vhost == Tenant.vhost, !attempt.exchange.isEmpty else { return false }
-        let hasLostQueue = changes(after: attempt).contains { if case .queueDeleted = $0 { true } else { false } }
-        return hasLostQueue && [Subscriber.exchange, DelayedMessages.exchange].contains(attempt.exchange)
-            || wasDisturbed(attempt)
+        guard attempt.vhost == Tenant.vhost,
+            [Subscriber.exchange, DelayedMessages.exchange].contains(attempt.message.exchange)
+        else { return false }
+        for case .queueDeleted(let queue) in changes(after: attempt) where queue.vhost == Tenant.vhost { return true }
+        return checker.topology.queues(vhost: Tenant.vhost).contains { queue in
+            guard case .transient(let node, let incarnation, _) = queue.placement else { return false }
+            guard let owner = simulation.process(node), owner.shard.incarnation == incarnation else { return true }
+            return !simulation.isCalm(owner, since: attempt.time)
+                || owner !== process && !simulation.network.isCalm(node, process.node, since: attempt.time)
+        }
     }
 
-    /// A node without a lease refuses all messages of a channel when any route is added to an exchange that the
-    /// channel uses. For a commit it does so even if no other node has gone on without it.
+    /// A node without a lease refuses all messages of a channel when it learns of any route from an exchange that the
+    /// channel uses, or installs a snapshot. For a commit it does so even if no other node has gone on without it.
     private func passesForStale(_ attempt: Attempt, _ process: SimulatedProcess, isCommit: Bool) -> Bool {
-        guard publishersOfExchanges.contains(attempt.publisher) else { return false }
-        return process.broker.loops.contains { $0.lease.status.skippedThrough > attempt.skippedThrough }
+        var mayHaveNewRoute = !attempt.hadLease || simulation.totals.snapshotsInstalled > attempt.snapshotsInstalled
+        for case .bindingCreated(let binding) in changes(after: attempt) where binding.vhost == attempt.vhost {
+            mayHaveNewRoute = true
+        }
+        guard mayHaveNewRoute, publishersOfExchanges.contains(attempt.message.stamp.publisher) else { return false }
+        let skippedBefore = attempt.hadLease ? attempt.skippedThrough : .zero
+        return process.broker.loops.contains { $0.lease.status.skippedThrough > skippedBefore }
             || isCommit && wasDisturbed(attempt)
     }
 }

@@ -26,7 +26,7 @@ struct StatusCheck {
             let since = wrongSince[queue.group].flatMap { simulation.areLiveNodesCalm(since: $0) ? $0 : nil } ?? now
             wrong[queue.group] = since
             guard now - since > Self.grace + simulation.idlePassTime else { continue }
-            guard hasVotelessMember(queue, simulation) else {
+            guard lacksVotes(queue.group, simulation) else {
                 return simulation.fail(
                     "running queues serve",
                     "\(reporter.node) reports \(queue.name) as running; " + simulation.states(of: queue.group))
@@ -35,11 +35,13 @@ struct StatusCheck {
         }
     }
 
-    /// The status takes a node's heartbeats for the ability to vote.
-    private func hasVotelessMember(_ queue: QueueRecord, _ simulation: Simulation) -> Bool {
-        queue.members.compactMap(simulation.process).contains { process in
-            let state = process.shard(of: queue.group).replicaState(of: queue.group)
-            return process.shard.copyVerifier.isIsolating || state.map { !$0.mayVote || !$0.isVoter } ?? true
+    /// Whether the members that can vote are no majority. The status takes a node's heartbeats for that ability.
+    private func lacksVotes(_ group: GroupID, _ simulation: Simulation) -> Bool {
+        let voters = simulation.cluster.voters(of: group)
+        let able = voters.compactMap(simulation.process).count { process in
+            let state = process.shard(of: group).replicaState(of: group)
+            return !process.shard.copyVerifier.isIsolating && state?.mayVote == true
         }
+        return able <= voters.count / 2 && voters.count { simulation.process($0) != nil } > voters.count / 2
     }
 }

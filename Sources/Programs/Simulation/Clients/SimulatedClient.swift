@@ -46,6 +46,8 @@ struct OutgoingMessage {
     var isNumbered = false
     /// Whether the broker should return the message if it is unroutable, where the protocol can do that.
     var isMandatory = false
+    /// Whether the workload knows of no queue for the message.
+    var mayBeUnroutable = false
     /// Only AMQP 0-9-1 clients set it.
     var replyTo: String?
 

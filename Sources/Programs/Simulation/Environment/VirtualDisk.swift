@@ -287,6 +287,10 @@ final class VirtualDisk: Disk, @unchecked Sendable {
     /// Makes reads of these sectors fail until they are written again.
     func makeUnreadable(_ file: File, _ range: Range<Int>) { files[file.number].makeUnreadable(range) }
 
+    func hasUnreadableSector(_ name: String) -> Bool {
+        names[name].map { files[$0].isUnreadable(0..<files[$0].bytes.count) } ?? false
+    }
+
     /// Deletes a file durably, without a directory sync.
     func lose(_ name: String) {
         names[name] = nil

@@ -14,6 +14,7 @@ struct LoadPlan {
     /// Whether the random clients rest from the first confirm until the final phase, which leaves the disks idle.
     var clientsRest = false
     var limits = LimitPlan()
+    var knownStoresInterval = Interval.zero
 }
 
 extension FaultPlan {
@@ -54,7 +55,7 @@ extension FaultPlan {
         var random = SeededRandom(seed: options.seed ^ 0x11_A175_5EED)
         // A disk is put back only when the others have saved their evidence of its later writes.
         let intervals: [UInt64] = disks.copies == nil ? [500, 5_000] : [100, 100, 1_000]
-        shard.knownStoresInterval = .milliseconds(random.element(of: intervals) ?? 0)
+        load.knownStoresInterval = .milliseconds(random.element(of: intervals) ?? 0)
         if options.isRandom { load.limits = LimitPlan(nodes: nodes, &random) }
     }
 

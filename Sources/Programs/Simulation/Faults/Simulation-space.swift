@@ -31,6 +31,10 @@ extension Simulation {
     /// Streams may keep the log's retired files only for data that they still need.
     private func linkedExcess(of process: SimulatedProcess) -> String? {
         let names = (try? process.disk.list()) ?? []
+        // A segment that cannot be read to its end stays, because it may hold the last copy of any later record.
+        guard !names.contains(where: { StreamFileName($0) != nil && process.disk.hasUnreadableSector($0) }) else {
+            return nil
+        }
         let files = { (names: [String]) in Set(names.compactMap(process.disk.find)) }
         let isLink = { (name: String) in name.hasSuffix(".shared") }
         let retired = files(names.filter(isLink)).subtracting(files(names.filter { !isLink($0) }))

@@ -105,6 +105,7 @@ final class SimulatedProcess {
         let volume = simulation.volume(of: node)
         let directory = DirectoryFacts(on: disk, isCopy: volume.isCopy, isTrusted: volume.isTrusted)
         driver = NodeDriver(shard, directory: directory, shell: self)
+        driver.knownStoresInterval = simulation.plan.load.knownStoresInterval
         broker = SimulatedBroker(self, seed: self.random.next())
         driver.delegate = broker
         clients = ClientPool(self, random: SeededRandom(seed: self.random.next()))

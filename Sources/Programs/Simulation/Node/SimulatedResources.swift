@@ -1,8 +1,8 @@
 import Gateway
 import Primitives
 import QueueHost
+import QuorumQueue
 import Replication
-import Topology
 
 /// What a process measures of its memory and its disk. Of the memory, only the remembered job keys are modelled.
 struct SimulatedResources {
@@ -31,7 +31,7 @@ struct SimulatedResources {
         } else if limit < .max && countsKeys {
             used = Self.keySize * UInt64(process.shards.reduce(0) { $0 + $1.queues.rememberedKeyCount })
             keysSince = used >= limit ? keysSince ?? process.now : nil
-            exemptFollowedKeys(of: process)
+            exemptFollowedKeys(of: process, limit: limit)
         }
         if used >= limit && !loop.isShortOfMemory { simulation.coverage.add(.memoryAlarm) }
         let isLow = isDiskLow || simulation.cluster.alarmed == process.node
@@ -39,12 +39,11 @@ struct SimulatedResources {
     }
 
     /// Only a leader forgets keys, and by its own limit.
-    private mutating func exemptFollowedKeys(of process: SimulatedProcess) {
+    private mutating func exemptFollowedKeys(of process: SimulatedProcess, limit: UInt64) {
         guard let keysSince, process.now - keysSince > Self.reliefTime else { return }
-        countsKeys = !process.shard.topology.queues(vhost: "/").contains { queue in
-            process.shard.topology.deduplication(of: queue).isActive
-                && process.shard(of: queue.group).replicaState(of: queue.group)?.isServing == false
-        }
+        let followed = process.replicaGroups.filter { process.shard(of: $0).replicaState(of: $0)?.isServing == false }
+        let keys = followed.compactMap { process.shard(of: $0).queues.machine(of: $0)?.rememberedKeyCount }
+        countsKeys = Self.keySize * UInt64(keys.reduce(0, +)) < limit
         if !countsKeys { process.simulation.coverage.add(.exemptFollowerAlarm) }
     }
 
@@ -65,11 +64,15 @@ struct SimulatedResources {
 }
 
 extension Simulation {
+    var knownAlarm: String? {
+        processes.first { !$0.broker.loop.alarms.alarmedNodes.isEmpty }
+            .map { "\($0.node) knows of alarms on \($0.broker.loop.alarms.alarmedNodes)" }
+    }
+
     /// Describes an alarm, or memory that a gateway holds although its clients are idle.
     var heldResource: String? {
+        if let knownAlarm { return knownAlarm }
         for process in processes {
-            let alarmed = process.broker.loop.alarms.alarmedNodes
-            guard alarmed.isEmpty else { return "\(process.node) knows of alarms on \(alarmed)" }
             let held = process.broker.loops.reduce(process.broker.loop.clientBudget.heldBytes) {
                 $0 + $1.publishedBytes
             }

@@ -26,9 +26,10 @@ struct Format: CustomStringConvertible {
         self = newest
     }
 
+    /// - Parameter levels: of the versions after the first release's. No release can read one that is missing.
     private init?(_ name: String, versionOf bytes: Bytes, levels: [UInt8: UInt8]) {
-        guard let version = bytes.withUnsafeBytes({ $0.first }), let level = levels[version] else { return nil }
-        self.init(level, "\(name) \(version)")
+        guard let version = bytes.withUnsafeBytes({ $0.first }), version >= levels.keys.min() ?? 0 else { return nil }
+        self.init(levels[version] ?? .max, "\(name) \(version)")
     }
 
     // MARK: Records
@@ -57,11 +58,29 @@ struct Format: CustomStringConvertible {
         headers.withUnsafeBytes { headers in
             var reader = ByteReader(headers)
             while let command = try? TopologyRequest(decoding: &reader).command {
-                if case .raiseFeatureLevel(let level) = command { formats.append(Format(level.rawValue, command)) }
-                if let feature = command.feature { formats.append(Format(feature.level.rawValue, command)) }
+                formats.append(Format(Self.level(of: command), command))
             }
         }
         self.init(newestOf: formats)
+    }
+
+    private static func level(of command: TopologyCommand) -> UInt8 {
+        switch command {
+        case .raiseFeatureLevel(let level): level.rawValue
+        case .appendToSpool, .endSpool, .releaseLeavingMembers: 13
+        case .setZone: 12
+        case .declareQueue(let queue): [QueueRecord.delayQueueName: 13, QueueRecord.mqttStoreName: 11][queue.name] ?? 1
+        case .declareExchange(let exchange):
+            [.federationUpstream: 11, .localRandom: 8, .recentHistory: 8][exchange.routingType] ?? 1
+        case .ifUnchanged(_, let inner): max(10, level(of: inner))
+        case .storeLeft, .storesReached: 5
+        case .admitNode, .forgetNode, .setQueueMembers, .queueMembersSettled: 2
+        case .bootstrap, .putVirtualHost, .deleteVirtualHost, .putUser, .deleteUser, .setPermissions, .clearPermissions,
+            .setTopicPermissions, .clearTopicPermissions, .setLimit, .setParameter, .putPolicy, .deletePolicy,
+            .deleteExchange, .deleteQueue, .bind, .unbind, .connectionClosed, .registerNode, .replaceStore,
+            .nodeIncarnation, .nodeLost:
+            1
+        }
     }
 
     private init?(queueCommands headers: Bytes) {

@@ -88,7 +88,7 @@ final class TransactionalMover {
         guard !move.hasFlaw, let oldest = jobs.first?.receivedAt else { return }
         // The consumer timeout begins when the broker sends a job, and a slow client reads it much later.
         let mayHaveTimedOut = simulation.now - oldest > .milliseconds(TransactionWorkload.consumerTimeout / 2)
-        guard !mayHaveTimedOut, simulation.isCalm(process, since: oldest) else { return }
+        guard !mayHaveTimedOut else { return }
         simulation.refusals.refused(move.results, by: process, isLeaving: false, isCommit: true)
     }
 

@@ -147,7 +147,8 @@ struct LastingOutages {
 
     private func awaitWholeCluster() throws {
         try reach("the cluster is complete", invariant: "liveness", within: .seconds(40)) {
-            cluster.isConnected ? simulation.leaderlessGroup ?? simulation.voteless : "some nodes are not in contact"
+            guard cluster.isConnected else { return "some nodes are not in contact" }
+            return simulation.leaderlessGroup ?? simulation.voteless ?? simulation.knownAlarm
         }
     }
 
