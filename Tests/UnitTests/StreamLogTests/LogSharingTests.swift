@@ -130,6 +130,17 @@ private final class Node {
         #expect(try node.holdsAll() && node.links.isEmpty)
     }
 
+    @Test func anAlarmFreesAFileThatHasGrownSinceItWasLinked() throws {
+        let node = Node()
+        try node.publish(9)
+        let link = try node.disk.open(try #require(node.links.first))
+        try node.disk.write(link, at: 40_000, [Bytes([UInt8](repeating: 0, count: 40_000))])
+        node.disk.close(link)
+        try node.log.retireAll()
+        #expect(node.store.freeSpace() == .unfinished)
+        #expect(try node.holdsAll() && node.links.isEmpty)
+    }
+
     @Test func streamsThatShareTheLogKeepNoneOfIt() throws {
         let node = Node { ($0.bytesPerLink, $0.percentToShare) = (8_000, SharingPolicy().percentToShare) }
         for turn in 0..<40 { try node.publish(1, to: turn % 2 == 0 ? first : second) }

@@ -55,6 +55,7 @@ final class SharedLogCompactor<D: Disk> {
     func run(
         _ streams: [GroupID: StoredStream], unopened: [GroupID: [StreamFileName]], isStep: Bool, isUrgent: Bool = false
     ) -> SpaceRecovery {
+        if isUrgent { measureLogFiles(of: streams) }
         let sparse = sparseFiles(
             of: streams, except: Set(unopened.values.joined().compactMap(\.logSegment)),
             percent: isUrgent ? policy.percentToKeepInAlarm : policy.percentToKeep)
@@ -79,6 +80,14 @@ final class SharedLogCompactor<D: Disk> {
             }
         }
         return lacksRoom ? .lacksRoom : copiedSegments > copied ? .unfinished : .finished
+    }
+
+    /// A log segment grows beyond its size at the time of the link if the log lacks a prepared successor.
+    private func measureLogFiles(of streams: [GroupID: StoredStream]) {
+        for segment in streams.sorted(by: { $0.key < $1.key }).flatMap(\.value.segments) {
+            guard let log = try? reader.files.logFile(of: segment.name) else { continue }
+            segment.logFileSize = (try? disk.length(of: log)) ?? segment.logFileSize
+        }
     }
 
     /// Returns the files that are worth freeing, the cheapest first.
