@@ -37,7 +37,7 @@ final class Subscriber {
 
     /// The subscriber's inbox, if the publisher's node knows its binding.
     func inbox(seenFrom publisher: SimulatedProcess) -> Inbox? {
-        subscription.flatMap { publisher.broker.oldestApplied >= $0.boundAt ? $0.inbox : nil }
+        subscription.flatMap { isSubscribed && publisher.broker.oldestApplied >= $0.boundAt ? $0.inbox : nil }
     }
 
     func leave() {

@@ -55,13 +55,14 @@ final class RefusalCheck {
         simulation.coverage.add(.refusedPublish)
         let attempts = messages.compactMap { self.attempts[$0] }
         // A node in a minority holds the messages back, and refuses them if their client leaves.
-        if isLeaving && (!hasLease(process) || attempts.contains { !$0.hadLease }) { return }
+        if isLeaving && attempts.contains(where: { mayHaveMetMinority($0, process) }) { return }
         if messages.contains(where: isRefusedByTarget) || attempts.contains(where: hasChangedRoute) { return }
         if attempts.contains(where: { missesSubscriber($0, process) }) { return }
         // A node checks its metadata before it calls a message unroutable.
         if attempts.contains(where: { $0.message.mayBeUnroutable && wasDisturbed($0) }) { return }
         guard attempts.contains(where: { passesForStale($0, process, isCommit: isCommit) }) else {
-            return simulation.fail(Self.invariant, "\(process.node) refused \(messages)")
+            let routes = attempts.map { "'\($0.message.exchange)' with '\($0.message.routingKey)' at \($0.known)" }
+            return simulation.fail(Self.invariant, "\(process.node) refused \(messages), published to \(routes)")
         }
         simulation.coverage.add(.exemptUnrelatedRoute)
     }
@@ -82,6 +83,16 @@ final class RefusalCheck {
     }
 
     private func hasLease(_ process: SimulatedProcess) -> Bool { process.broker.loops.allSatisfy(\.lease.isHeld) }
+
+    private func mayHaveMetMinority(_ attempt: Attempt, _ process: SimulatedProcess) -> Bool {
+        guard attempt.hadLease, hasLease(process), simulation.isCalm(process, since: attempt.time) else { return true }
+        // Earlier releases have no leases, and the message may also have waited behind others.
+        let voters = simulation.cluster.metadataVoters
+        let reached = voters.count {
+            $0 == process.node || simulation.network.isCalm($0, process.node, since: attempt.time)
+        }
+        return reached <= voters.count / 2
+    }
 
     private func changes(after attempt: Attempt) -> [TopologyChange] {
         changes.reversed().prefix { $0.index > attempt.known }.map(\.change)

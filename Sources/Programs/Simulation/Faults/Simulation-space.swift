@@ -15,16 +15,15 @@ extension Simulation {
 
     /// Raises the disk alarm on all nodes, which must then release nearly all obsolete entries.
     func checkDiskAlarm() {
-        let sound = processes.filter { !isSuspect($0.node) }
+        var waiting = processes.filter { !isSuspect($0.node) }
         let limit = plan.shard.obsoleteLogLimit / 64
         reach("a disk alarm frees what can be freed", within: .seconds(10)) {
             // The end of an earlier fault may clear the alarm.
-            for process in sound { process.broker.resources.isDiskLow = true }
-            return sound.compactMap { process in
-                (obsoleteExcess(of: process, limit: limit) ?? linkedExcess(of: process)).map {
-                    "\(process.node): \($0)"
-                }
-            }.first
+            for process in waiting { process.broker.resources.isDiskLow = true }
+            // Consumers that keep changing their credit add entries, so the nodes need not get there at the same time.
+            let excess = { [self] in obsoleteExcess(of: $0, limit: limit) ?? linkedExcess(of: $0) }
+            waiting.removeAll { excess($0) == nil }
+            return waiting.first.map { "\($0.node): \(excess($0) ?? "")" }
         }
     }
 

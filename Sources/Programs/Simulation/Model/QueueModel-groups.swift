@@ -49,9 +49,12 @@ extension QueueModel {
     }
 
     /// Whether a group may be full. Within an entry, the model may deliver a message earlier than the queue did.
-    func mayRefuse(_ group: UInt32) -> Bool {
-        rules.limits.grouping != 0 && group != 0 && rules.limits.groupMaxLength != 0
-            && live.values.count { $0.group == group && !$0.hasEnded } >= rules.limits.groupMaxLength
+    func mayRefuse(_ options: PublishOptions) -> Bool {
+        guard rules.limits.grouping != 0, rules.limits.groupMaxLength != 0 else { return false }
+        // Any group of a transaction may lack the room for all of its messages.
+        return options.isInShare
+            || options.group != 0
+                && live.values.count { $0.group == options.group && !$0.hasEnded } >= rules.limits.groupMaxLength
     }
 
     func isReady(_ message: Message) -> Bool { message.reservation == nil && status(of: message) == .ready }

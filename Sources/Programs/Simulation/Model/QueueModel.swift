@@ -213,7 +213,7 @@ struct QueueModel {
                         guard let location = table[ordinal + index], let session = turn.session else { continue }
                         let sequence = turn.sequence - UInt64(run.count - index)
                         let name = CommandName(session: session, sequence: sequence)
-                        let job = run.job(in: headers).map { step($0, endingAt: reader.offset, replay) }
+                        let job = run.job(in: headers).map { step($0, of: run, endingAt: reader.offset, replay) }
                         // The queue makes room before a replacement takes its place ahead of other messages.
                         if job?.header.action == .replace { deliverEarly(&reported) }
                         enqueue(
@@ -231,6 +231,7 @@ struct QueueModel {
                         deliverEarly(&reported)
                         isStepwise = true
                     }
+                    if case .share = command { deliverEarly(&reported) }
                     if command.isLeaderOnly { perform(leaders: command, &reported.closed) }
                     guard isNew, let session = turn.session else { continue }
                     let name = CommandName(session: session, sequence: turn.sequence - 1)
@@ -389,13 +390,14 @@ struct QueueModel {
         if let lifetime = [rules.messageTTL, options.expiration].compactMap(\.self).min() {
             message.expiry = time + (options.delay ?? 0) + lifetime
         }
-        if let job, !admit(&message, at: position, job, isRefused: isRefused) {
+        // The messages of a transaction are refused as a whole, before their keys count.
+        if let job, !(isRefused && options.isInShare), !admit(&message, at: position, job, isRefused: isRefused) {
             fates[stamp.message] = .some(.removed)
             return
         }
         if isRefused {
             let acceptsAll = rules.overflow == .dropHead || rules.maxLength == nil && rules.maxLengthBytes == nil
-            if acceptsAll && !mayRefuse(options.group) {
+            if acceptsAll && !mayRefuse(options) {
                 fail("length limits", "message \(stamp.message) was refused by a queue that should accept it")
             }
             if options.isDeadLetter && !isBehindRefusal { checkRefusal(ofLetter: stamp) }

@@ -10,7 +10,17 @@ struct EntryReplay {
 
     /// The number of messages that the commands up to this offset deliver to consumers.
     func deliveries(through offset: Int) -> Int {
-        EntryEffects(apply(through: offset).effects, applied: [:]).early.reduce(0) { $0 + Int($1.delivery.count) }
+        // A queue decides about a transaction, and makes room for it, by all of its messages.
+        var end = offset
+        entry.headers.withUnsafeBytes { headers in
+            var reader = CommandReader(headers)
+            while let command = try? reader.next() {
+                guard reader.offset > offset else { continue }
+                guard case .enqueue(let run) = command, run.options.isInShare else { return }
+                end = reader.offset
+            }
+        }
+        return EntryEffects(apply(through: end).effects, applied: [:]).early.reduce(0) { $0 + Int($1.delivery.count) }
     }
 
     func removals(through offset: Int) -> RemovalCounts { apply(through: offset).removals }

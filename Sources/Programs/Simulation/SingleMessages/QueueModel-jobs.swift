@@ -10,12 +10,20 @@ extension QueueModel {
         let hasMatched: Bool
     }
 
-    func step(_ header: JobHeader, endingAt offset: Int, _ replay: EntryReplay?) -> JobStep {
+    func step(_ header: JobHeader, of run: EnqueueRun, endingAt offset: Int, _ replay: EntryReplay?) -> JobStep {
         let known = work.jobs.removals.keyMatches
         guard machine.traffic.removals.keyMatches > known, let replay else {
             return JobStep(header: header, hasMatched: false)
         }
+        // A part of a transaction cannot be replayed. `checkJobs` compares the outcome of the model's own choice.
+        guard !run.options.isInShare else { return JobStep(header: header, hasMatched: findsKey(of: header)) }
         return JobStep(header: header, hasMatched: replay.removals(through: offset).keyMatches > known)
+    }
+
+    private func findsKey(of header: JobHeader) -> Bool {
+        let waiting = waitingJob(header.key)?.message
+        guard header.action != .replace && header.action != .cancel else { return waiting != nil }
+        return isRemembered(header.key) || waiting.map { $0.expiry > time && $0.reservation == nil } ?? false
     }
 
     /// The message that has the key and waits for its first delivery.

@@ -86,9 +86,10 @@ final class TransactionalMover {
 
     private func checkCause(ofFailed move: MoveChecker.Move) {
         guard !move.hasFlaw, let oldest = jobs.first?.receivedAt else { return }
-        // The consumer timeout begins when the broker sends a job, and a slow client reads it much later.
+        // The consumer timeout begins when the broker sends a job, and a slow client reads it much later. The broker
+        // then detaches the link.
         let mayHaveTimedOut = simulation.now - oldest > .milliseconds(TransactionWorkload.consumerTimeout / 2)
-        guard !mayHaveTimedOut else { return }
+        guard !mayHaveTimedOut, !connection.isImpaired else { return }
         simulation.refusals.refused(move.results, by: process, isLeaving: false, isCommit: true)
     }
 
