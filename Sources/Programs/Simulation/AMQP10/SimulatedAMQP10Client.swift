@@ -164,6 +164,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         for receiver in receivers { receiver.changeCredit() }
         if simulation.isDraining {
             setWindow(largestWindow)
+            scheduleHeartbeat()
         } else {
             if random.oneIn(8) { window = 0 } else if window == 0 || random.oneIn(4) { window = anyWindow() }
             if window == 0 { simulation.coverage.add(.amqp10ClosedWindow) }
@@ -171,6 +172,16 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
             scheduleFlowChange()
         }
         flush()
+    }
+
+    /// The final phase may outlast the broker's idle timeout.
+    private func scheduleHeartbeat() {
+        socket.process.loop(after: .seconds(20)) { [weak self] in
+            guard let self, isOpen else { return }
+            client.sendHeartbeat()
+            flush()
+            scheduleHeartbeat()
+        }
     }
 
     private func anyWindow() -> UInt32 { 1 + UInt32(random.next(below: UInt64(largestWindow))) }

@@ -15,15 +15,18 @@ extension QueueModel {
         guard machine.traffic.removals.keyMatches > known, let replay else {
             return JobStep(header: header, hasMatched: false)
         }
-        // A part of a transaction cannot be replayed. `checkJobs` compares the outcome of the model's own choice.
-        guard !run.options.isInShare else { return JobStep(header: header, hasMatched: findsKey(of: header)) }
+        // The replay of a part of a transaction may make less room than the whole, so the model decides where it can.
+        if run.options.isInShare, let isFound = findsKey(of: header) {
+            return JobStep(header: header, hasMatched: isFound)
+        }
         return JobStep(header: header, hasMatched: replay.removals(through: offset).keyMatches > known)
     }
 
-    private func findsKey(of header: JobHeader) -> Bool {
-        let waiting = waitingJob(header.key)?.message
-        guard header.action != .replace && header.action != .cancel else { return waiting != nil }
-        return isRemembered(header.key) || waiting.map { $0.expiry > time && $0.reservation == nil } ?? false
+    /// Nil if the key's message has expired, because it stays only until it reaches the head.
+    private func findsKey(of header: JobHeader) -> Bool? {
+        let isChange = header.action == .replace || header.action == .cancel
+        guard let waiting = waitingJob(header.key)?.message else { return !isChange && isRemembered(header.key) }
+        return waiting.expiry > time ? isChange || waiting.reservation == nil : nil
     }
 
     /// The message that has the key and waits for its first delivery.
