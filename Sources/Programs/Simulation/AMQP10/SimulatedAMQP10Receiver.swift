@@ -42,7 +42,10 @@ final class SimulatedAMQP10Receiver {
         guard let link, link.state != .attaching else { return "attach" }
         if link.state == .detaching { return "detach" }
         if isDraining { return "a drain" }
-        let isKnown = model?.hasCredit(consumerNamed: name) ?? true
+        // A link attaches by name, so its queue may be the successor of the one that its node knew before.
+        let checker: Checker = simulation.checker
+        let attached = checker.topology.queue(queue.name, vhost: queue.vhost).flatMap { checker.models[$0.group] }
+        let isKnown = (attached ?? model)?.hasCredit(consumerNamed: name) ?? true
         return link.credit == 0 || isKnown ? nil : "a flow, whose credit the queue does not have"
     }
 
