@@ -43,6 +43,10 @@ extension Checker {
         let leaderTerm = leaderTerms[group]
         if leaderTerm.map({ $0.term > term }) ?? false { return }
         leaderTerms[group] = LeaderTerm(process: process, term: term, began: simulation.now)
+        // A node that is away now may have reached a later term already.
+        leaderTerms[group]?.hasRival = simulation.nodes.contains {
+            seen[Replica(node: $0, group: group)]?.term ?? .zero > term
+        }
         let plan = simulation.plan
         let now = max(simulation.now.nanoseconds, Checker.calm.nanoseconds)
         let start = Instant(nanoseconds: now - Checker.calm.nanoseconds)
