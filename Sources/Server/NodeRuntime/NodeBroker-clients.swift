@@ -70,7 +70,7 @@ extension NodeBroker {
         let loopHandles = self.loopHandles.map { handle in
             (handle: handle, outgoing: NIOLoopBoundBox.makeBoxSendingValue(WriteBuffer(), eventLoop: handle.eventLoop))
         }
-        let balancer = ConnectionBalancer(loops)
+        let balancer = balancer
         let logger = brokers.main.logger
         let count = brokers.connectionCount
         let limit = brokers.main.configuration.connectionLimit

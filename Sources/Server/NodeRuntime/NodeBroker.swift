@@ -24,6 +24,7 @@ package final class NodeBroker {
     package private(set) var wiring: NodeWiring!
     var brokers: GatewayLoops? { wiring?.brokers }
     let loops: any EventLoopGroup
+    let balancer: ConnectionBalancer
     /// All event loops with their gateways, the main one first.
     private(set) var loopHandles: [LoopHandle] = []
     /// The node is out of service: see `drain`.
@@ -66,6 +67,7 @@ package final class NodeBroker {
         replication.onFailure = onFailure
         replication.onRestart = onRestart
         self.loops = loops
+        balancer = ConnectionBalancer(loops)
         replication.driver.delegate = self
         let main = replication.eventLoop
         var configuration = configuration

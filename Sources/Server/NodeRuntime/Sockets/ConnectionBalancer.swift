@@ -6,7 +6,7 @@ import Synchronization
 ///
 /// A listening channel calls the group's round-robin `next()` for each accepted connection. Whenever a connection opens
 /// or closes, this class advances the group so that it returns the chosen loop next. Connections that arrive in a burst
-/// are assigned round-robin.
+/// are assigned round-robin. A group must therefore have only one balancer, and no other caller of `next()`.
 package final class ConnectionBalancer: Sendable {
     private let group: any EventLoopGroup
     private let loops: [any EventLoop]
