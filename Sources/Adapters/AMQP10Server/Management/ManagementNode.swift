@@ -109,7 +109,7 @@ struct ManagementNode {
             "name": .string(record.name), "vhost": .string(record.vhost), "durable": .boolean(record.durable),
             "auto_delete": .boolean(record.autoDelete), "exclusive": .boolean(record.isExclusive),
             "type": .string(record.effectiveType.rawValue), "arguments": AMQP10Value(FieldTable(record.arguments)),
-            "leader": name(node.leader(of: record.group).node ?? expected),
+            "leader": name(queue.leader ?? expected),
             "replicas": .array(replicas.compactMap(name)),
             "message_count": .ulong(queue.counts.ready),
             "consumer_count": .uint(UInt32(clamping: queue.counts.consumers)),

@@ -1,5 +1,6 @@
 package import AMQP
-import Primitives
+package import Primitives
+import QueueClient
 package import Topology
 
 package struct QueueRequest: Sendable {
@@ -33,6 +34,8 @@ package struct DeclaredQueue: Sendable {
     package let record: QueueRecord
     /// All zero if the queue did not respond in time.
     package let counts: QueueCounts
+    /// The node that was asked for the counts, if any.
+    package let leader: NodeID?
     package let isNew: Bool
 }
 
@@ -202,12 +205,13 @@ extension Operations {
     private func reply(
         _ record: QueueRecord, _ counts: QueueCounts, isNew: Bool, _ answer: @escaping Answer<DeclaredQueue>
     ) {
+        let leader = broker.queues[record.group]?.client.leader
         broker.lease.whenFenced(record) { isFenced in
             guard isAwaited() else { return }
             guard isFenced else { return answer(.failure(.noMetadata)) }
             broker.statistics.churn.queuesDeclared += 1
             if isNew { broker.reportIgnoredSettings(of: record) }
-            answer(.success(DeclaredQueue(record: record, counts: counts, isNew: isNew)))
+            answer(.success(DeclaredQueue(record: record, counts: counts, leader: leader, isNew: isNew)))
         }
     }
 }
