@@ -55,7 +55,6 @@ package final class LoopLease {
     private var declarations: [Declaration] = []
     private var missedRoutes = MissedRoutes()
     private var heldConfirms = HeldConfirms()
-    let silentQueues = SilentQueues()
 
     init(_ broker: GatewayLoop) {
         self.broker = broker

@@ -28,9 +28,11 @@ struct LargeBodies {
     private var favoured: Publisher?
 
     /// - Parameter loops: event loops of the node, each with a limit of its own.
-    init(_ limits: ResourceLimits, loops: Int) {
-        limit =
-            max(Int(min(limits.memory / LargeBodies.share, LargeBodies.largestLimit)), limits.minShare) / max(1, loops)
+    init(_ limits: ResourceLimits, loops: Int) { limit = LargeBodies.limit(of: limits) / max(1, loops) }
+
+    /// The budget of all event loops together.
+    static func limit(of limits: ResourceLimits) -> Int {
+        max(Int(min(limits.memory / share, largestLimit)), limits.minShare)
     }
 
     var hasWaiters: Bool { !waiters.isEmpty }

@@ -17,17 +17,17 @@ final class OwnerWatch {
     private var missedCount: UInt64 = 0
     /// Set from the first confirm that was needed during a silence until the queue has answered.
     private(set) var spool: SpoolWriter?
-    private let all: SilentQueues
-    /// This queue's part of `SilentQueues.keptBytes`.
-    private var keptBytes = 0 { didSet { all.keptBytes += keptBytes - oldValue } }
+    private let memory: ClientMemory
+    /// The unanswered bytes that count as the node's `ClientMemory.keptBytes`, instead of against the loop's budget.
+    private(set) var keptBytes = 0 { didSet { memory.addKeptBytes(keptBytes - oldValue) } }
 
     init(_ handle: QueueHandle, owner: NodeID) {
         self.handle = handle
         self.owner = owner
-        all = handle.broker.lease.silentQueues
+        memory = handle.broker.clientMemory
     }
 
-    deinit { all.keptBytes -= keptBytes }
+    deinit { memory.addKeptBytes(-keptBytes) }
 
     private var broker: GatewayLoop { handle.broker }
 
@@ -36,6 +36,7 @@ final class OwnerWatch {
         if spool?.finish() == true { spool = nil }
         guard let since = broker.messaging.silentSince[owner] else {
             (isSilent, keptBytes) = (false, 0)
+            handle.noteUnanswered()
             if missedCount > 0 { log("a node-local queue has missed messages while its node was silent") }
             missedCount = 0
             return false
@@ -58,10 +59,17 @@ final class OwnerWatch {
             || topology.effectiveArguments(of: record)["consumer-disconnected-timeout"] != nil
     }
 
-    /// Whether another message can be kept. Half of the loop's budget stays free for the publishers of other queues.
-    var hasRoom: Bool { !handle.client.isBlocked && all.keptBytes <= broker.largeBodies.limit / 2 }
+    /// The bytes that this node can still keep for all queues on silent nodes.
+    private var room: Int { LargeBodies.limit(of: broker.configuration.resourceLimits) / 2 - memory.keptBytes }
 
-    func countKeptBytes() { keptBytes = handle.client.unansweredBytes }
+    /// Whether another message can be kept.
+    var hasRoom: Bool { !handle.client.isBlocked && room > 0 }
+
+    /// What exceeds the room stays in the loop's budget, which stops the publishers that cannot miss messages.
+    func countKeptBytes() {
+        keptBytes = min(handle.client.unansweredBytes, keptBytes + max(0, room))
+        handle.noteUnanswered()
+    }
 
     /// Calls `confirm` with the number of a session's last command that is safe without the queue's node.
     func whenSpooled(_ session: SessionID, _ confirm: @escaping (_ through: UInt64) -> Void) {
@@ -82,9 +90,4 @@ final class OwnerWatch {
                 "queue": "\(record.name)", "vhost": "\(record.vhost)", "node": "\(owner)", "missed": "\(missedCount)",
             ])
     }
-}
-
-/// The memory that an event loop uses for all node-local queues on silent nodes.
-final class SilentQueues {
-    fileprivate var keptBytes = 0
 }

@@ -108,7 +108,7 @@ final class QueueHandle {
 
     /// Brings the gateway's sum of unanswered bytes up to date.
     func noteUnanswered() {
-        let bytes = client.unansweredBytes
+        let bytes = max(0, client.unansweredBytes - (ownerWatch?.keptBytes ?? 0))
         guard bytes != countedBytes else { return }
         broker.largeBodies.unanswered += bytes - countedBytes
         countedBytes = bytes

@@ -1,10 +1,11 @@
 import Synchronization
 
-/// Counts the memory that only clients can release, across all event loops of a node.
+/// Counts the memory that only clients or silent nodes can release, across all event loops of a node.
 final class ClientMemory: Sendable {
     private let transactions = Atomic<Int>(0)
     private let answers = Atomic<Int>(0)
     private let held = Atomic<Int>(0)
+    private let kept = Atomic<Int>(0)
     private let alarm = Atomic<Bool>(false)
 
     var transactionBytes: Int { transactions.load(ordering: .relaxed) }
@@ -14,6 +15,9 @@ final class ClientMemory: Sendable {
 
     /// The bytes that are charged to the `ClientBudget` of any event loop.
     var heldBytes: Int { held.load(ordering: .relaxed) }
+
+    /// The bytes of messages that wait for node-local queues on silent nodes; see `OwnerWatch`.
+    var keptBytes: Int { kept.load(ordering: .relaxed) }
 
     /// Whether this node's own memory alarm is raised.
     var isShort: Bool {
@@ -27,6 +31,8 @@ final class ClientMemory: Sendable {
     }
 
     func addHeldBytes(_ change: Int) { held.add(change, ordering: .relaxed) }
+
+    func addKeptBytes(_ change: Int) { if change != 0 { kept.add(change, ordering: .relaxed) } }
 
     func addReplyBytes(_ change: Int) {
         let total = answers.add(change, ordering: .relaxed).newValue
