@@ -4,6 +4,10 @@ package enum BrokerBug: Sendable {
     case trustsOwnMetadata
     /// New replicas are placed without regard to the nodes' alarms.
     case placesOnAlarmedNodes
+    /// Only the main event loop places replicas with regard to the nodes' alarms.
+    case keepsAlarmsOnMainLoop
+    /// The other event loops take a queue's first live member for its leader, and never ask another.
+    case guessesLeader
     /// A queue's refusal of a message is not passed on to the publisher.
     case forgetsRefusals
     /// A transaction settles its deliveries before its publishes are stored.

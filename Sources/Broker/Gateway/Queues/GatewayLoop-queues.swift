@@ -93,9 +93,9 @@ extension GatewayLoop {
     }
 
     package func eligibleNodes(among members: [NodeID]) -> EligibleNodes {
-        // In a small cluster, an alarm blocks all publishers wherever their queues are.
-        let isScoped = node.members.count > ClusterAlarms.smallCluster && !planted(.placesOnAlarmedNodes)
-        let alarmed = isScoped ? alarms.alarmedNodes : []
+        // A small cluster has no scoped alarms, because an alarm blocks all publishers wherever their queues are.
+        let isBlind = planted(.placesOnAlarmedNodes) || !isMainLoop && planted(.keepsAlarmsOnMainLoop)
+        let alarmed = isBlind ? [] : alarms.active.scoped.keys.sorted()
         return EligibleNodes(
             members, isUp: { $0 == node.nodeID || node.isUp($0) }, alarmed: alarmed, in: node.topology,
             at: node.wallTime)

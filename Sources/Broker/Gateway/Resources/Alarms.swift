@@ -74,7 +74,8 @@ package final class Alarms {
         combineAlarms()
     }
 
-    /// A node's last measurement and its alarms; nil if it has not reported since it became reachable.
+    /// A node's last measurement and its alarms; nil if it has not reported since it became reachable. Only the main
+    /// loop knows this and `alarmedNodes`.
     package func resources(of node: NodeID) -> NodeResources? {
         node == self.node.nodeID ? monitor.state : peerResources[node]
     }
