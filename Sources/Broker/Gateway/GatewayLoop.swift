@@ -196,7 +196,7 @@ package final class GatewayLoop {
             handle.checkWaiters(now: now)
             handle.reviewOwner()
             if handle.client.needsTick {
-                handle.client.tick(now: now)
+                handle.client.tick(now: now) { [group = handle.group] in nextMember(of: group, after: $0) }
                 if handle.client.leader == nil { node.expediteElection(of: handle.group) }
                 redirectIfLeaderIsDown(handle)
                 handle.markDirty()

@@ -75,7 +75,9 @@ extension QueueClient {
 
     /// Checks for a stall. After `answerTimeout` without progress on unanswered requests, the next flush reattaches to
     /// the leader and retransmits. Call it every 100 ms or so while `needsTick`, and `flush` afterwards.
-    public mutating func tick(now: Instant) {
+    /// - Parameter nextMember: chooses the node to ask after one that has answered `notLeader` without a usable hint.
+    ///   That node may be cut off from the leader for good.
+    public mutating func tick(now: Instant, nextMember: (_ after: NodeID) -> NodeID = { $0 }) {
         guard needsTick else {
             watch = nil
             return
@@ -91,7 +93,7 @@ extension QueueClient {
             startNewEpoch()
         } else if let refusingNode {
             hintFollowed = false
-            follow(refusingNode)
+            follow(nextMember(refusingNode))
         }
     }
 

@@ -20,7 +20,7 @@ public struct QueueClient: ~Copyable, Sendable {
     public static let eagerLimit = 256 << 10
     /// How long unanswered requests may make no progress before the client reattaches and retransmits.
     public static let answerTimeout = Interval.seconds(1)
-    /// How long the client waits before it retries a node that answered `notLeader` without a usable hint.
+    /// How long the client waits before it asks again, after a `notLeader` without a usable hint.
     public static let leaderRetry = Interval.milliseconds(100)
 
     /// The number of buffered acknowledgement ranges at which a session encodes them without waiting for a flush.
@@ -76,7 +76,7 @@ public struct QueueClient: ~Copyable, Sendable {
     var notices = EpochNotices()
 
     var statuses: [PendingStatus] = []
-    /// The node that answered `notLeader` without a usable hint. It is retried after `leaderRetry`.
+    /// The node that answered `notLeader` without a usable hint. The next is asked after `leaderRetry`.
     var refusingNode: NodeID?
     /// Whether a leader hint was followed in this term. Prevents a redirect loop between two nodes.
     var hintFollowed = false

@@ -26,6 +26,14 @@ extension GatewayLoop {
         }
     }
 
+    /// Returns the reachable member of a queue that follows `last` in a cycle, or `last` if there is no other.
+    func nextMember(of group: GroupID, after last: NodeID) -> NodeID {
+        guard !planted(.guessesLeader) else { return last }
+        let members = node.topology.queue(group: group)?.members.sorted() ?? []
+        let reachable = members.filter { $0 == node.nodeID || node.isUp($0) && node.isLinked($0) }
+        return reachable.first { $0 > last } ?? reachable.first ?? last
+    }
+
     /// True on one event loop in the cluster: the main loop of the queue's preferred leader or owner.
     func isPreferredGateway(of queue: QueueRecord) -> Bool {
         guard isMainLoop else { return false }
