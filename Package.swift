@@ -312,8 +312,8 @@ package.targets += [
         name: "cost",
         dependencies: [
             "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "CHeap", "Gateway", "GatewayHost", "LogStore",
-            "NodeRuntime", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Replication",
-            "Topology", logging, nioCore, nioEmbedded,
+            "NodeRuntime", "NodeTypes", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue",
+            "Replication", "Topology", logging, nioCore, nioEmbedded,
         ], path: "Tests/Tools/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
     // It sees what another package would.
     .executableTarget(

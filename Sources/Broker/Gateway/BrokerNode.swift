@@ -69,15 +69,3 @@ package protocol BrokerNode: AnyObject {
     /// Runs `action` on the gateway's event loop after `delay`.
     func schedule(after delay: Interval, _ action: @escaping () -> Void)
 }
-
-// Defaults for implementations without peer links or journals of their own.
-extension BrokerNode {
-    package func hasEnded(_ node: NodeID) -> Bool { false }
-    package func isLinked(_ node: NodeID) -> Bool { isUp(node) }
-    package func expediteElection(of group: GroupID) {}
-    package func wakeQueue(_ group: GroupID) {}
-    package func trace(_ trace: String, in group: GroupID) {}
-    package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
-    package func setAlarmedNodes(_ nodes: [NodeID]) {}
-    package func relieveMemory(limit: UInt64, logger: Logger) {}
-}

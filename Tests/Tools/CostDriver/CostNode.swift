@@ -4,6 +4,7 @@ import LogStore
 import Logging
 import NIOEmbedded
 import NodeRuntime
+import NodeTypes
 import PeerLink
 import Primitives
 import QueueClient
@@ -222,7 +223,17 @@ extension CostNode: BrokerNode {
         preconditionFailure("a measured cluster has no MQTT stores")
     }
 
+    // Nor has it idle queues, traces or alarms.
+    func expediteElection(of group: GroupID) {}
+    func wakeQueue(_ group: GroupID) {}
+    func trace(_ trace: String, in group: GroupID) {}
+    func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
+    func setAlarmedNodes(_ nodes: [NodeID]) {}
+    func relieveMemory(limit: UInt64, logger: Logger) {}
+
     func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
+    func isLinked(_ node: NodeID) -> Bool { shard.isUp(node) }
+    func hasEnded(_ node: NodeID) -> Bool { false }
     func setNeedsFlush() { needsFlush = true }
     /// The clock runs during a measured turn, so that the broker can limit the length of its turns.
     var instant: Instant { cluster.now + (cluster.meter?.elapsed ?? .zero) }

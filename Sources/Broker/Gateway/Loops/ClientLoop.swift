@@ -1,4 +1,5 @@
 import Logging
+import NodeTypes
 import Primitives
 import QueueClient
 import Topology
@@ -15,7 +16,7 @@ final class ClientLoop {
     let nodeID: NodeID
     let incarnation: Incarnation
     private(set) var topology: Topology
-    private(set) var members: [NodeID]
+    private var peers: PeerStates
     /// Nil only during initialization.
     private(set) var broker: GatewayLoop?
     private let executor: any LoopExecutor
@@ -31,8 +32,6 @@ final class ClientLoop {
     private var lastCheckID: UInt64 = 0
     /// The completions of pending metadata checks, by request number.
     private var pendingChecks: [UInt64: (Bool) -> Void] = [:]
-    private var nodesUp: Set<NodeID> = []
-    private var endedNodes: Set<NodeID> = []
     private var peerLinkEpochs: [NodeID: PeerLinkEpoch] = [:]
     /// The bytes for each destination node that the main loop has not yet reported as sent or dropped.
     private var waiting: [NodeID: Int] = [:]
@@ -42,14 +41,14 @@ final class ClientLoop {
     ///   - topology: the current state; the main loop sends all later changes.
     ///   - main: handles this loop's requests on the main loop.
     init(
-        gateway: GatewayID, incarnation: Incarnation, topology: Topology, configuration: BrokerConfiguration,
-        connectionCount: ConnectionCount, executor: any LoopExecutor, main: LoopConfined<([LoopRequest]) -> Void>,
-        logger: Logger, now: Instant
+        gateway: GatewayID, incarnation: Incarnation, topology: Topology, members: [NodeID],
+        configuration: BrokerConfiguration, connectionCount: ConnectionCount, executor: any LoopExecutor,
+        main: LoopConfined<([LoopRequest]) -> Void>, logger: Logger, now: Instant
     ) {
         nodeID = gateway.node
         self.incarnation = incarnation
         self.topology = topology
-        members = topology.nodes.map(\.id)
+        peers = PeerStates(members: members, up: [gateway.node])
         self.executor = executor
         self.main = main
         broker = GatewayLoop(
@@ -91,11 +90,12 @@ final class ClientLoop {
     private func receive(_ event: LoopEvent) {
         guard let broker else { return }
         switch event {
+        // The tick may have waited here. Only this loop's own clock shows that it was stalled.
+        case .node(.tick): broker.receive(.tick(executor.instant))
         case .node(let event):
-            trackPeerLinks(event)
+            if let node = event.lostPeerLink { peerLinkEpochs[node, default: 0] += 1 }
             broker.receive(event)
-        case .topology(let steps, let members):
-            self.members = members
+        case .topology(let steps):
             for step in steps { follow(step, broker) }
             ask(.topologyApplied)
         case .proposed(let proposal, let result): completions.removeValue(forKey: proposal)?(result)
@@ -106,20 +106,7 @@ final class ClientLoop {
             if before >= ClientLoop.window { broker.receive(.peerLinkDrained(node)) }
         case .alarms(let active): broker.alarms.setActive(active)
         case .lease(let status): broker.lease.update(status)
-        case .nodeEnded(let node): endedNodes.insert(node)
-        }
-    }
-
-    private func trackPeerLinks(_ event: GatewayEvent) {
-        switch event {
-        case .nodeUp(let node):
-            nodesUp.insert(node)
-            endedNodes.remove(node)
-        case .nodeDown(let node):
-            nodesUp.remove(node)
-            peerLinkEpochs[node, default: 0] += 1
-        case .peerLinkReset(let node): peerLinkEpochs[node, default: 0] += 1
-        default: break
+        case .peers(let states): peers = states
         }
     }
 
@@ -137,11 +124,18 @@ final class ClientLoop {
 extension ClientLoop: BrokerNode {
     /// Only the main loop knows, and answers with an event. A member that is merely up may be cut off from the leader.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
+        if broker?.planted(.guessesLeader) == true, let members = topology.queue(group: group)?.members,
+            !members.contains(nodeID)
+        {
+            return (members.first(where: isUp), .zero)
+        }
         ask(.findLeader(group))
         return (nil, .zero)
     }
 
     func expediteElection(of group: GroupID) { ask(.expediteElection(group)) }
+    func wakeQueue(_ group: GroupID) { ask(.wakeQueue(group)) }
+    func trace(_ trace: String, in group: GroupID) { ask(.trace(trace, in: group)) }
 
     func commandBudget(to node: NodeID) -> Int? {
         let budget = ClientLoop.window - waiting[node, default: 0]
@@ -179,9 +173,15 @@ extension ClientLoop: BrokerNode {
         throw .invalid("event loop of a frame for an MQTT store")
     }
 
-    func isUp(_ node: NodeID) -> Bool { node == nodeID || nodesUp.contains(node) }
+    var members: [NodeID] { peers.members }
+    func isUp(_ node: NodeID) -> Bool { peers.up.contains(node) }
+    func isLinked(_ node: NodeID) -> Bool { peers.linked.contains(node) }
+    func hasEnded(_ node: NodeID) -> Bool { peers.ended.contains(node) }
 
-    func hasEnded(_ node: NodeID) -> Bool { endedNodes.contains(node) }
+    // Only the main loop measures resources and gets the peers' reports. This loop is told the resulting alarms.
+    func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
+    func setAlarmedNodes(_ nodes: [NodeID]) {}
+    func relieveMemory(limit: UInt64, logger: Logger) {}
 
     func setNeedsFlush() {
         guard !isFlushScheduled else { return }

@@ -10,7 +10,7 @@ package final class GatewayLoops {
     /// The channels to the other loops. Loop N is at index N - 1.
     let channels: [LoopChannel]
     package let connectionCount = ConnectionCount()
-    /// The alarm reason that was last sent to the other loops.
+    /// The alarms that were last sent to the other loops.
     private var sentAlarms = ClusterAlarms()
     /// The number of `LoopEvent.topology` events that were sent to the other loops.
     private var sentSteps: UInt64 = 0
@@ -18,8 +18,7 @@ package final class GatewayLoops {
     private var answers = Ring<(after: UInt64, answer: () -> Void)>()
     /// Whether the other loops send before the main loop. It alternates so that neither monopolizes the peer links.
     private var areOthersFirst = false
-    /// The nodes that are down, and whose processes are not known to have ended.
-    private var suspects: [NodeID] = []
+    private var sentPeers = PeerStates()
 
     /// Must be called on the main loop, before the node produces any event.
     ///
@@ -32,6 +31,8 @@ package final class GatewayLoops {
         logger: Logger, seed: UInt64, now: Instant
     ) {
         mainLoop = main
+        var configuration = configuration
+        configuration.eventLoops = 1 + others.count
         self.main = GatewayLoop(
             node: node, configuration: configuration, logger: logger,
             connectionCount: connectionCount, seed: seed, now: now)
@@ -92,14 +93,17 @@ package final class GatewayLoops {
             // A reply address can name a loop that this node had before a restart. The main loop answers for it that
             // there is no such channel.
             if let channel = channel(to: loop) { channel.post(.node(event)) } else { main.receive(event) }
-        case .tick, .leaderChanged, .leaderMessage, .nodeUp, .nodeDown, .peerLinkReset:
+        case .tick, .nodeUp, .nodeDown, .peerLinkReset:
+            sharePeers(with: event)
+            fallthrough
+        case .leaderChanged, .leaderMessage:
             main.receive(event)
             broadcast(.node(event))
-            followSuspects(event)
         case .topologyStepped(let steps):
             guard !channels.isEmpty else { return }
             sentSteps += 1
-            broadcast(.topology(steps, members: main.node.members))
+            sharePeers(with: event)
+            broadcast(.topology(steps))
         // Only the main loop needs these. The others have their own topology copies and flow control windows.
         case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataSyncRequest, .deadLettersWait, .moveOverdue,
             .peerLinkDrained,
@@ -108,15 +112,21 @@ package final class GatewayLoops {
         }
     }
 
-    private func followSuspects(_ event: GatewayEvent) {
-        switch event {
-        case .nodeDown(let node): if !suspects.contains(node) { suspects.append(node) }
-        case .nodeUp(let node): suspects.removeAll { $0 == node }
-        case .tick where !suspects.isEmpty:
-            for node in suspects where main.node.hasEnded(node) { broadcast(.nodeEnded(node)) }
-            suspects.removeAll(where: main.node.hasEnded)
-        default: break
-        }
+    /// Sends the other loops what has changed about the nodes, ahead of `event`.
+    private func sharePeers(with event: GatewayEvent) {
+        guard !channels.isEmpty else { return }
+        let node = main.node
+        let members = node.members
+        // A peer can be up before it is a member.
+        var known = Set(members + sentPeers.up + sentPeers.ended + [node.nodeID])
+        if case .nodeUp(let peer) = event { known.insert(peer) }
+        let all = known.sorted()
+        let peers = PeerStates(
+            members: members, up: all.filter(node.isUp), linked: all.filter(node.isLinked),
+            ended: all.filter(node.hasEnded))
+        guard peers != sentPeers else { return }
+        sentPeers = peers
+        broadcast(.peers(peers))
     }
 
     /// Tells all loops the state of the node's lease.

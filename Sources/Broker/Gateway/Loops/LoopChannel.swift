@@ -31,12 +31,13 @@ final class LoopChannel {
         client = LoopConfined(nil, to: executor)
         let gateway = GatewayID(node: node.nodeID, loop: loop)
         let incarnation = node.incarnation
-        let topology = node.topology
+        let (topology, members) = (node.topology, node.members)
         let main = LoopConfined<([LoopRequest]) -> Void>({ [weak self] in self?.receive($0) }, to: mainLoop)
         executor.execute { [client] in
             client.value = ClientLoop(
-                gateway: gateway, incarnation: incarnation, topology: topology, configuration: configuration,
-                connectionCount: connectionCount, executor: executor, main: main, logger: logger, now: now)
+                gateway: gateway, incarnation: incarnation, topology: topology, members: members,
+                configuration: configuration, connectionCount: connectionCount, executor: executor, main: main,
+                logger: logger, now: now)
         }
     }
 
@@ -47,12 +48,10 @@ final class LoopChannel {
 
     /// Buffers an event for the client loop until the end of the tick.
     func post(_ event: LoopEvent) {
-        switch event {
-        case .node(.nodeDown(let node)), .node(.peerLinkReset(let node)):
+        if case .node(let event) = event, let node = event.lostPeerLink {
             // Messages that the client loop sends to that node before it receives this event are dropped too.
             peerLinkEpochs[node, default: 0] += 1
             for outbound in held.removeValue(forKey: node) ?? Ring() { count(outbound, for: node) }
-        default: break
         }
         events.append(event)
     }
@@ -99,8 +98,9 @@ final class LoopChannel {
         case .confirmMetadata(let checkID):
             node.confirmMetadata { [weak self] in self?.post(.metadataConfirmed(checkID, $0)) }
         case .expediteElection(let group): node.expediteElection(of: group)
+        case .wakeQueue(let group): node.wakeQueue(group)
+        case .trace(let trace, let group): node.trace(trace, in: group)
         case .findLeader(let group):
-            node.wakeQueue(group)
             let (leader, term) = node.leader(of: group)
             post(.node(.leaderChanged(group, leader, term)))
         }

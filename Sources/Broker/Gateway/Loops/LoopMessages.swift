@@ -6,19 +6,26 @@ import Topology
 /// An event from the main loop to a client loop. Events arrive in the order in which the node saw them.
 enum LoopEvent: Sendable {
     case node(GatewayEvent)
-    case topology([TopologyStep], members: [NodeID])
+    case topology([TopologyStep])
     /// The result of a client loop's proposal. It follows the topology event that contains the change.
     case proposed(UInt64, Result<TopologyOutcome, ProposeFailure>)
     /// The response to a `LoopRequest.confirmMetadata`. It follows the topology events that it confirms.
     case metadataConfirmed(UInt64, Bool)
     /// The main loop has sent or dropped this many bytes for a node, which frees them in the client loop's window.
     case taken(Int, for: NodeID)
-    /// The reason why publishers are blocked; nil if the alarm has cleared.
     case alarms(ClusterAlarms)
     /// The node's lease. It follows the topology that its grants require.
     case lease(LeaseStatus)
-    /// The process of a node that is down is known to have ended.
-    case nodeEnded(NodeID)
+    /// What the main loop knew of the other nodes when it handled the events that follow.
+    case peers(PeerStates)
+}
+
+/// The main loop's answers to the questions of `BrokerNode` about other nodes.
+struct PeerStates: Equatable, Sendable {
+    var members: [NodeID] = []
+    var up: [NodeID] = []
+    var linked: [NodeID] = []
+    var ended: [NodeID] = []
 }
 
 /// A request from a client loop to the node's main loop.
@@ -31,12 +38,24 @@ enum LoopRequest: Sendable {
     case confirmMetadata(UInt64)
     /// The answer is a `leaderChanged`.
     case findLeader(GroupID)
+    case wakeQueue(GroupID)
     case expediteElection(GroupID)
+    case trace(String, in: GroupID)
 }
 
 /// The epoch of a peer link: the number of times that it was lost. A client loop tags each message with the epoch that
 /// it knows, and the main loop drops messages from an earlier epoch.
 typealias PeerLinkEpoch = UInt32
+
+extension GatewayEvent {
+    /// The node whose peer link begins a new epoch with this event.
+    var lostPeerLink: NodeID? {
+        switch self {
+        case .nodeDown(let node), .peerLinkReset(let node): node
+        default: nil
+        }
+    }
+}
 
 /// A message from a client loop to this node or another one.
 enum OutboundMessage: Sendable {
