@@ -11,7 +11,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         case open
         /// The client has closed the connection or its socket, and sessions are finishing what it sent before.
         case leaving(since: Instant)
-        /// The sessions have ended, and the answer to the client's `close` waits for its exclusive queues.
+        /// The sessions have ended, and the answer to the client's `close` waits until that has taken effect.
         case closing(since: Instant)
         case closed
     }
@@ -33,6 +33,8 @@ package final class AMQP10Connection: ProtocolAdapter {
     private var recent: Session?
     /// The channels on which the server has sent `end`, and discards frames until the client's `end`.
     private var endingChannels: Set<UInt16> = []
+    /// The sessions that the client has ended, and whose answer waits for their queues.
+    private var unansweredEnds: [UInt16: Session] = [:]
     /// The sessions that have confirms to write.
     var confirming: [Session] = []
 
@@ -172,6 +174,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         guard begin.remoteChannel == nil, sessions[channel] == nil, !endingChannels.contains(channel) else {
             throw AMQP10Error(.illegalState, "channel \(channel) already has a session")
         }
+        if let ended = unansweredEnds[channel] { answerEnd(of: ended) }
         let answer = Session.answer(begin, on: channel, gateway.broker.configuration.amqp10)
         writer.send(.begin(answer), on: channel)
         do throws(Refusal) {
@@ -190,12 +193,24 @@ package final class AMQP10Connection: ProtocolAdapter {
         if error != nil && session?.hasDeferredEnd != true { endingChannels.insert(channel) }
         session?.end(isOrderly: error == nil, keepsConnection: true)
         if let error { gateway.log("session \(channel) ended: \(error.text)", level: .warning) }
-        writer.send(.end(error), on: channel)
+        if let session, error == nil {
+            unansweredEnds[channel] = session
+            session.channel.closing.whenDone { [self] in answerEnd(of: session) }
+        } else {
+            writer.send(.end(error), on: channel)
+        }
         if let session { transactions.sessionEnded(session) }
         sessionBecameIdle()
         guard input.isPaused else { return }
         input.unpause()
         resume()
+    }
+
+    private func answerEnd(of session: Session) {
+        guard unansweredEnds[session.number] === session else { return }
+        unansweredEnds[session.number] = nil
+        if case .closed = state { return }
+        writer.send(.end(nil), on: session.number)
     }
 
     /// Stops or resumes the sending of all sessions; see `TransferOutbox`.
@@ -283,7 +298,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         if sessions.values.contains(where: \.isBusy) { gateway.markDirty() } else { confirmClose() }
     }
 
-    /// Once the client has the answer, it may declare its exclusive queues again.
+    /// Once the client has the answer, its deliveries are requeued and it may declare its exclusive queues again.
     private func confirmClose() {
         state = .closing(since: gateway.broker.now)
         endSessions(isOrderly: hasClosedInOrder)

@@ -97,9 +97,7 @@ final class ClientChannel {
         guard type == .method else { return }
         switch MethodID.peek(payload) {
         case ChannelCloseOk.id: connection.forget(self)
-        case ChannelClose.id:
-            send(.channelCloseOk(ChannelCloseOk()))
-            connection.forget(self)
+        case ChannelClose.id: connection.confirmClose(of: self)
         default: break
         }
     }
@@ -136,8 +134,7 @@ final class ClientChannel {
         case .channelClose:
             writeConfirms()
             end(isOrderly: true)
-            connection.forget(self)
-            send(.channelCloseOk(ChannelCloseOk()))
+            connection.confirmClose(of: self)
         case .channelCloseOk: break
         case .channelFlow(let flow):
             guard flow.active else { throw AMQPError(.notImplemented, "active=false", method: method.id) }
@@ -270,9 +267,7 @@ final class ClientChannel {
         isClosing = true
         send(.channelClose(error.channelClose))
         // A client that has already sent its own `channel.close` waits for the reply.
-        guard isLeaving else { return }
-        send(.channelCloseOk(ChannelCloseOk()))
-        connection.forget(self)
+        if isLeaving { connection.confirmClose(of: self) }
     }
 
     /// Whether the client's `channel.close` is among the deferred frames.

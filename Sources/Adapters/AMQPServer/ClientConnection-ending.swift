@@ -16,7 +16,7 @@ extension ClientConnection {
     }
 
     /// Handles the client's close of the connection or its socket. Its earlier frames are executed first. Once it gets
-    /// `connection.close-ok`, it may declare its exclusive queues again.
+    /// `connection.close-ok`, its deliveries are requeued and it may declare its exclusive queues again.
     func leave() {
         if openChannels.contains(where: \.isBusy) {
             for channel in openChannels { channel.publisher.noteLeaving() }
@@ -30,7 +30,6 @@ extension ClientConnection {
         }
         guard !output.hasLostSocket else { return release() }
         gateway.log("connection closed by its client")
-        guard gateway.ownsExclusiveQueues else { return confirmClose() }
         closingSince = broker.now
         tearDown(to: .leaving, isOrderly: true) { [self] in if stage == .leaving { confirmClose() } }
     }

@@ -12,7 +12,7 @@ package final class ClientConnection: ProtocolAdapter {
         /// From `connection.start` to `connection.open`.
         case handshake
         case open
-        /// The client's `connection.close` is answered once its exclusive queues are gone.
+        /// The client's `connection.close` is answered once it has taken effect.
         case leaving
         /// The broker has sent `connection.close` or `connection.close-ok`, and awaits the reply or a disconnect.
         case closing
@@ -40,6 +40,8 @@ package final class ClientConnection: ProtocolAdapter {
     var capabilities: ClientCapabilities { handshake.capabilities }
 
     private var channels = ChannelTable()
+    /// The channels whose `channel.close-ok` waits for their queues, by number.
+    private var closingChannels: [UInt16: ClientChannel] = [:]
 
     /// Channels with confirms to write.
     var confirming: [ClientChannel] = []
@@ -147,6 +149,8 @@ package final class ClientConnection: ProtocolAdapter {
             throw .channel("expected 'channel.open' on channel \(frame.channel)")
         }
         _ = try ChannelOpen(payload: payload)
+        // A client that does not wait for `close-ok` still expects it before `open-ok`.
+        if let closing = closingChannels[frame.channel] { sendCloseOk(of: closing) }
         try openChannel(frame.channel)
     }
 
@@ -186,6 +190,19 @@ package final class ClientConnection: ProtocolAdapter {
     func forget(_ channel: ClientChannel) {
         guard channels[channel.number] === channel else { return }
         channels[channel.number] = nil
+    }
+
+    /// Answers the client's close of a channel that has ended, once the end has taken effect in the queues.
+    func confirmClose(of channel: ClientChannel) {
+        forget(channel)
+        closingChannels[channel.number] = channel
+        channel.gateway.closing.whenDone { [self] in sendCloseOk(of: channel) }
+    }
+
+    private func sendCloseOk(of channel: ClientChannel) {
+        guard closingChannels[channel.number] === channel else { return }
+        closingChannels[channel.number] = nil
+        if stage == .open || stage == .leaving { send(.channelCloseOk(ChannelCloseOk()), channel: channel.number) }
     }
 
     /// The channels in order of their numbers.

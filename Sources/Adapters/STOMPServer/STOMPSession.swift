@@ -217,20 +217,27 @@ final class STOMPSession: AdapterChannel {
 
     // MARK: Ending
 
-    /// The receipt of a DISCONNECT means that all earlier messages and acknowledgements are stored.
+    /// The receipt of a DISCONNECT means that all earlier messages and acknowledgements are stored, and that the other
+    /// deliveries are requeued.
     private func disconnect(_ frame: STOMPFrame) {
         connection.begin(frame)
         let close = { [connection] in
             connection.gateway.log("connection closed by its client")
             connection.finish { connection.close(isOrderly: true) }
         }
-        let hasReceipt = frame["receipt"] != nil
-        whenConfirmed { [channel] in if hasReceipt { channel.whenCommitted(close) } else { close() } }
+        guard frame["receipt"] != nil else { return whenConfirmed(close) }
+        whenConfirmed { [self] in
+            channel.whenCommitted { [self] in
+                end(isOrderly: true)
+                channel.closing.whenDone(close)
+            }
+        }
     }
 
     func fail(_ refusal: Refusal) { connection.fail(STOMPFailure(refusal)) }
 
     func end(isOrderly: Bool) {
+        guard !hasEnded else { return }
         if channel.transaction == nil { _ = writeReceipts() }
         hasEnded = true
         afterConfirms = nil

@@ -35,6 +35,8 @@ package protocol BrokerNode: AnyObject {
     func commandBudget(to node: NodeID) -> Int?
     /// Sends a message to a queue's local or remote leader. If it is lost, the queue client resends it.
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID)
+    /// Calls `done` when no other event loop can overtake the messages that this one has sent to a node.
+    func whenSent(to node: NodeID, _ done: @escaping () -> Void)
     /// Proposes a metadata change. `completion` runs once the local replica has applied it, or on failure.
     func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void)

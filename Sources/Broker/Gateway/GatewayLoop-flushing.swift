@@ -79,6 +79,7 @@ extension GatewayLoop {
             handle.noteUnanswered()
             // The queue client has dropped the commands that a new leader reports as applied, so publishers may resume.
             handle.unblockPublishers()
+            handle.closes?.review()
         }
         endTurn()
         admitBodies()

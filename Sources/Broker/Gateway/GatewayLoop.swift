@@ -189,9 +189,10 @@ package final class GatewayLoop {
         var idle: [QueueHandle] = []
         let due = queues.values.filter {
             $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle || !$0.waiters.isEmpty
-                || $0.ownerWatch?.spool != nil
+                || $0.ownerWatch?.spool != nil || $0.client.awaitsLeader != ($0.leaderlessSince != nil)
         }
         for handle in due.sorted(by: { $0.group < $1.group }) {
+            handle.leaderlessSince = handle.client.awaitsLeader ? handle.leaderlessSince ?? now : nil
             if handle.hasCountRequests { handle.expireCounts(now: now) }
             handle.checkWaiters(now: now)
             handle.reviewOwner()

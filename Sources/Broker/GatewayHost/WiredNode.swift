@@ -74,6 +74,8 @@ extension WiredNode {
         setNeedsFlush()
     }
 
+    package func whenSent(to node: NodeID, _ done: @escaping () -> Void) { done() }
+
     package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         if gateway.node == nodeID {
             wiring.brokers.receive(.gatewayMessage(payload, from: nodeID, loop: gateway.loop))

@@ -185,6 +185,15 @@ extension QueueClient {
     /// The id of the batch under construction. It increases whenever a batch is closed.
     public var openBatch: UInt64 { nextBatchID }
 
+    /// The id of the batch with the newest command.
+    public var lastBatch: UInt64 { encoder.isEmpty ? nextBatchID - 1 : nextBatchID }
+
+    /// Whether the leader has answered the latest handshake.
+    public var isAttached: Bool { phase == .attached }
+
+    /// Whether the client has sessions or commands, and no leader has accepted them.
+    public var awaitsLeader: Bool { !isAttached && hasReasonToResume }
+
     /// Whether the batch was sent since the last handshake with a leader, or did not need retransmission.
     public func isSent(batch: UInt64) -> Bool { phase != .detached && batch < nextToSend }
 

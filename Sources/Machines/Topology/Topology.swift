@@ -211,6 +211,14 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.bindings(destination: destination) ?? []
     }
 
+    /// Whether a queue is an auto-delete queue that may take an auto-delete exchange with it.
+    package func autoDeletesExchange(withQueue group: GroupID) -> Bool {
+        guard let queue = queue(group: group), queue.autoDelete else { return false }
+        return bindings(destination: .queue(queue.name), vhost: queue.vhost).contains {
+            exchange($0.source, vhost: queue.vhost)?.autoDelete == true
+        }
+    }
+
     package func hasTransientState(of node: NodeID) -> Bool {
         box.state.transients[node] != nil || !box.state.spools.pending(of: node).isEmpty
     }

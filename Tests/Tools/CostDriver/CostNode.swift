@@ -204,6 +204,8 @@ extension CostNode: BrokerNode {
         needsFlush = true
     }
 
+    func whenSent(to node: NodeID, _ done: @escaping () -> Void) { done() }
+
     func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {

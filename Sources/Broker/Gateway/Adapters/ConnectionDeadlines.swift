@@ -11,13 +11,15 @@ package struct ConnectionDeadlines: Sendable {
     package var silenceLimit: Interval?
     /// When input last arrived. It is also advanced while silence is not the client's fault, as when reading is paused.
     var lastReceived: Instant
+    /// When the limits are next checked; see `ConnectionSchedule`.
+    var tickSlot = ConnectionSchedule.never
 }
 
 extension GatewayConnection {
     /// Makes sure that the connection gets the next tick.
     @inline(__always)
     func wake() {
-        if tickSlot > broker.schedule.nextSlot { broker.reschedule(self, at: .zero) }
+        if deadlines.tickSlot > broker.schedule.nextSlot { broker.reschedule(self, at: .zero) }
     }
 
     /// Enforces the time limits of the connection, its channels and its adapter.

@@ -4,7 +4,7 @@ import Primitives
 ///
 /// An idle connection without heartbeats is not in the schedule, so a tick's work does not grow with their number.
 struct ConnectionSchedule {
-    /// The value of `GatewayConnection.tickSlot` for a connection that is not scheduled.
+    /// The value of `ConnectionDeadlines.tickSlot` for a connection that is not scheduled.
     static let never = UInt64.max
     private static let slotLength: UInt64 = 500_000_000
 
@@ -17,10 +17,11 @@ struct ConnectionSchedule {
     /// Schedules a tick in the slot that contains `deadline`, or in the next slot if that one has been taken.
     mutating func schedule(_ connection: GatewayConnection, at deadline: Instant?) {
         let slot = deadline.map { max(nextSlot, $0.nanoseconds / ConnectionSchedule.slotLength) }
-        guard slot ?? ConnectionSchedule.never != connection.tickSlot else { return }
-        connections[connection.tickSlot]?.remove(connection.id)
-        if connections[connection.tickSlot]?.isEmpty == true { connections[connection.tickSlot] = nil }
-        connection.tickSlot = slot ?? ConnectionSchedule.never
+        let former = connection.deadlines.tickSlot
+        guard slot ?? ConnectionSchedule.never != former else { return }
+        connections[former]?.remove(connection.id)
+        if connections[former]?.isEmpty == true { connections[former] = nil }
+        connection.deadlines.tickSlot = slot ?? ConnectionSchedule.never
         if let slot { connections[slot, default: []].insert(connection.id) }
     }
 

@@ -53,6 +53,8 @@ package final class GatewayChannel {
     /// The traffic that neither the publisher nor a subscription counts any more.
     package var earlierTraffic = MessageTraffic()
     private(set) var hasEnded = false
+    /// After `end`, the queues in which it has yet to take effect. The reply to a client's close waits for them.
+    package let closing = Countdown()
 
     init(_ connection: GatewayConnection, number: UInt16) {
         self.number = number
@@ -142,10 +144,19 @@ package final class GatewayChannel {
         publisher.end()
         let open = sessions.values.sorted { $0.id < $1.id }
         sessions.removeAll()
-        for session in open { session.close() }
+        for session in open { close(session) }
         for session in streamSessions.values.sorted(by: { $0.id < $1.id }) { session.close() }
         broker.usage.leave(Usage(.channels, of: .user(access.user)))
         broker.unregister(self)
+    }
+
+    private func close(_ session: QueueSession) {
+        let goal = connection.output.hasLostSocket ? nil : session.closeGoal
+        session.close()
+        guard let goal else { return }
+        let countdowns = [closing, connection.closing]
+        for countdown in countdowns { countdown.beginStep() }
+        session.handle.whenClosed(goal) { for countdown in countdowns { countdown.endStep() } }
     }
 
     /// The message counts since the channel was opened.

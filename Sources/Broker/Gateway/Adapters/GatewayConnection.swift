@@ -54,14 +54,14 @@ package final class GatewayConnection {
     package var deadlines: ConnectionDeadlines
     /// Whether the connection's end must be recorded in the metadata, to delete its exclusive queues.
     package internal(set) var ownsExclusiveQueues = false
+    /// The ends of channels and the deletions of exclusive queues that have yet to take effect.
+    let closing = Countdown()
     /// The open channels, by serial number.
     var channels: [UInt64: GatewayChannel] = [:]
     private(set) var receivedBytes: UInt64 = 0
 
     /// Whether the next flush includes this connection.
     package internal(set) var isDirty = false
-    /// See `ConnectionSchedule`.
-    var tickSlot = ConnectionSchedule.never
     /// The number of reasons not to read from the socket.
     private(set) var readingHolds = 0
     private var alarmState = AlarmState.none
@@ -296,7 +296,8 @@ package final class GatewayConnection {
 
     /// Leaves the virtual host, after the adapter has ended its channels. It may be called more than once.
     ///
-    /// - Parameter done: called when the connection's exclusive queues are deleted, or will be deleted later.
+    /// - Parameter done: called when the ends of the channels have taken effect, and the connection's exclusive queues
+    ///   are deleted or will be deleted later.
     package func close(done: @escaping () -> Void = {}) {
         output.close()
         heldInput.close()
@@ -306,9 +307,12 @@ package final class GatewayConnection {
         broker.usage.leave(Usage(.connections, of: .virtualHost(vhost)))
         broker.usage.leave(Usage(.connections, of: .user(user)))
         announce("connection.closed")
-        guard ownsExclusiveQueues else { return done() }
-        ownsExclusiveQueues = false
-        broker.connectionGone(owner, completion: done)
+        if ownsExclusiveQueues {
+            ownsExclusiveQueues = false
+            closing.beginStep()
+            broker.connectionGone(owner, completion: closing.endStep)
+        }
+        closing.whenDone(done)
     }
 
     /// Closes the connection of a client that is gone, and releases the adapter. It may be called more than once.

@@ -32,6 +32,8 @@ final class ClientLoop {
     private var lastCheckID: UInt64 = 0
     /// The completions of pending metadata checks, by request number.
     private var pendingChecks: [UInt64: (Bool) -> Void] = [:]
+    /// The callbacks of `whenSent` for each node, oldest first.
+    private var markers: [NodeID: Ring<() -> Void>] = [:]
     private var peerLinkEpochs: [NodeID: PeerLinkEpoch] = [:]
     /// The bytes for each destination node that the main loop has not yet reported as sent or dropped.
     private var waiting: [NodeID: Int] = [:]
@@ -104,6 +106,7 @@ final class ClientLoop {
             let before = waiting[node, default: 0]
             waiting[node] = before - bytes
             if before >= ClientLoop.window { broker.receive(.peerLinkDrained(node)) }
+        case .markerPassed(let node): if let done = markers[node]?.popFirst() { done() }
         case .alarms(let active): broker.alarms.setActive(active)
         case .lease(let status): broker.lease.update(status)
         case .peers(let states): peers = states
@@ -144,6 +147,11 @@ extension ClientLoop: BrokerNode {
 
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
         send(.client(message, group: group), to: node)
+    }
+
+    func whenSent(to node: NodeID, _ done: @escaping () -> Void) {
+        markers[node, default: Ring()].append(done)
+        send(.marker, to: node)
     }
 
     private func send(_ outbound: OutboundMessage, to node: NodeID) {

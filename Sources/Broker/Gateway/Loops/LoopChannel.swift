@@ -127,11 +127,13 @@ final class LoopChannel {
         case .client(let message, let group): node.send(message, group: group, to: receiver)
         case .gateway(let payload, let loop):
             node.sendToGateway(GatewayID(node: receiver, loop: loop), payload)
+        case .marker: break
         }
         count(outbound, for: receiver)
     }
 
     private func count(_ outbound: OutboundMessage, for node: NodeID) {
+        if case .marker = outbound { events.append(.markerPassed(node)) }
         let bytes = outbound.byteCount
         if bytes > 0 { taken[node, default: 0] += bytes }
     }

@@ -13,6 +13,8 @@ enum LoopEvent: Sendable {
     case metadataConfirmed(UInt64, Bool)
     /// The main loop has sent or dropped this many bytes for a node, which frees them in the client loop's window.
     case taken(Int, for: NodeID)
+    /// The main loop has reached the oldest `OutboundMessage.marker` for a node.
+    case markerPassed(NodeID)
     case alarms(ClusterAlarms)
     /// The node's lease. It follows the topology that its grants require.
     case lease(LeaseStatus)
@@ -63,12 +65,14 @@ enum OutboundMessage: Sendable {
     case client(ClientMessage, group: GroupID)
     /// For the gateway of the node's event loop with this number.
     case gateway(Bytes, loop: UInt16)
+    /// Is not sent. The main loop reports when it has sent or dropped the messages before it.
+    case marker
 
     /// Bytes of commands and bodies.
     var byteCount: Int {
         switch self {
         case .client(.commands(let commands), _): commands.batch.byteCount
-        case .client: 0
+        case .client, .marker: 0
         case .gateway(let payload, _): payload.count
         }
     }

@@ -32,6 +32,10 @@ final class QueueHandle {
     /// When a sweep first saw publishers waiting for this queue.
     private var congestedSince: Instant?
     private(set) var isStalled = false
+    /// When a sweep first saw sessions without a leader.
+    var leaderlessSince: Instant?
+    /// Nil until a close has to wait.
+    private(set) var closes: PendingCloses?
     /// Pending count requests, by request ID.
     private var countRequests: [UInt64: CountRequest] = [:]
 
@@ -64,7 +68,6 @@ final class QueueHandle {
         client = QueueClient(
             group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
         if case .transient(let node, _, _)? = record?.placement { ownerWatch = OwnerWatch(self, owner: node) }
-
     }
 
     // MARK: Sessions
@@ -92,6 +95,12 @@ final class QueueHandle {
         guard removeDelegate(of: session) else { return }
         client.leaveSession(session)
         markDirty()
+    }
+
+    /// Calls `done` when the closes so far have reached the goal, or the queue has been given enough time.
+    func whenClosed(_ goal: PendingCloses.Goal, _ done: @escaping () -> Void) {
+        if closes == nil { closes = PendingCloses(self) }
+        closes?.wait(until: goal, done)
     }
 
     /// Returns whether the session is to be closed now.

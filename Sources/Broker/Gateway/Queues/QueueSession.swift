@@ -56,6 +56,8 @@ final class QueueSession: QueueSessionDelegate {
     private var waiting = Ring<Waiting>()
     /// The round of the channel's link that the queue was last told of.
     private var round: LinkRound?
+    /// The sequence number of the last command that has requeued messages.
+    private var lastRequeue: UInt64 = 0
     /// Whether the queue has refused a part of the current transaction's share.
     private var hasRefusedShare = false
 
@@ -63,6 +65,16 @@ final class QueueSession: QueueSessionDelegate {
         self.handle = handle
         self.channel = channel
         self.id = id
+    }
+
+    /// What another connection could still miss if the session were closed now; nil if nothing.
+    var closeGoal: PendingCloses.Goal? {
+        if nextConsumer > 1 && channel.access.topology.autoDeletesExchange(withQueue: handle.group) {
+            return .deletedIfUnused
+        }
+        if !consumers.isEmpty || !handle.client.isAnswered(lastRequeue, of: id) { return .committed }
+        // The connections of one loop share the queue client, which keeps their commands in order.
+        return channel.broker.configuration.eventLoops > 1 && handle.client.lastUnanswered(id) != nil ? .sent : nil
     }
 
     func close() {
@@ -272,7 +284,7 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     func requeue(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
-        handle.client.return(id, consumer: consumer, numbers, reason)
+        lastRequeue = handle.client.return(id, consumer: consumer, numbers, reason)
         handle.markDirty()
     }
 

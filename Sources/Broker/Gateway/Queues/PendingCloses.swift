@@ -1,0 +1,84 @@
+import Primitives
+import QueueClient
+import Topology
+
+/// The closed sessions of one queue whose clients have not been told yet. A client that is told may use the queue
+/// through another connection at once, and must not overtake its own commands.
+final class PendingCloses {
+    /// How long a close waits. It does not wait for a queue that has been without a leader for this long.
+    static let timeout = Interval.seconds(1)
+
+    enum Goal {
+        /// The commands are ahead of all that this node's other event loops send later. That needs no sync.
+        case sent
+        /// The commands are committed, so clients of all nodes see their effect.
+        case committed
+        /// As `committed`, and the queue is deleted if it has lost its last consumer.
+        case deletedIfUnused
+    }
+
+    private struct Close {
+        let goal: Goal
+        /// The batch with the session's last command.
+        let batch: UInt64
+        let deadline: Instant
+        let done: () -> Void
+    }
+
+    private unowned let handle: QueueHandle
+    /// Each is in the order of the batches.
+    private var sending = Ring<Close>()
+    private var committing = Ring<Close>()
+    /// The last batch that the node was asked about, and the last that it has sent.
+    private var askedThrough: UInt64 = 0
+    private var sentThrough: UInt64 = 0
+
+    init(_ handle: QueueHandle) { self.handle = handle }
+
+    private var broker: GatewayLoop { handle.broker }
+
+    /// Calls `done` when the queue client's commands so far have reached the goal, or after the timeout.
+    func wait(until goal: Goal, _ done: @escaping () -> Void) {
+        let since = handle.leaderlessSince ?? broker.now
+        guard broker.now - since < PendingCloses.timeout else { return done() }
+        let close = Close(
+            goal: goal, batch: handle.client.lastBatch, deadline: broker.now + PendingCloses.timeout, done: done)
+        if goal == .sent { sending.append(close) } else { committing.append(close) }
+        handle.markDirty()
+    }
+
+    /// Call it after each flush of the queue client.
+    func review() {
+        if let last = sending.last, last.batch > askedThrough, handle.client.isAttached,
+            let leader = handle.client.leader, handle.client.isSent(batch: last.batch)
+        {
+            askedThrough = last.batch
+            broker.node.whenSent(to: leader) { [self, handle, batch = last.batch] in
+                sentThrough = max(sentThrough, batch)
+                withExtendedLifetime(handle) { finishSent() }
+            }
+        }
+        finishSent()
+        while let first = committing.first, isOver(first) {
+            committing.popFirst()
+            guard first.goal == .deletedIfUnused, broker.now < first.deadline, let queue = broker.existing(handle.group)
+            else {
+                first.done()
+                continue
+            }
+            // A queue that is about to be deleted answers only with its deletion.
+            queue.requestCounts(deadline: first.deadline) { _ in first.done() }
+        }
+    }
+
+    private func finishSent() {
+        while let first = sending.first, first.batch <= sentThrough || isOver(first) {
+            sending.popFirst()
+            first.done()
+        }
+    }
+
+    private func isOver(_ close: Close) -> Bool {
+        handle.client.isGone || handle.client.isAnswered(batch: close.batch) || broker.now >= close.deadline
+    }
+}
