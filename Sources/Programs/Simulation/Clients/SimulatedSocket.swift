@@ -75,7 +75,9 @@ final class SimulatedSocket: ConnectionTransport {
     /// Passes `output` to the broker, if it is reading.
     func flush() {
         guard isBrokerReading, let adapter, !output.isEmpty else { return }
+        guard executor.isRunning else { return executor.run { [weak self] in self?.flush() } }
         let bytes = output.take()
+        process.broker.resources.noteRead(of: bytes.count)
         let taken = bytes.withUnsafeBytes { adapter.receive($0) }
         if taken != bytes.count {
             process.simulation.fail("frames", "\(process.node) did not consume a complete frame")

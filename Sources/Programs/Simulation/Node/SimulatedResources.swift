@@ -16,6 +16,10 @@ struct SimulatedResources {
     /// Since when the keys alone have kept the alarm on.
     private var keysSince: Instant?
     private var countsKeys = true
+    private var largestRead = 0
+
+    /// A server reads at most 256 KiB at once.
+    mutating func noteRead(of size: Int) { largestRead = max(largestRead, min(size, 256 << 10)) }
 
     mutating func measure(_ process: SimulatedProcess) -> ResourceReading {
         let simulation = process.simulation
@@ -47,7 +51,8 @@ struct SimulatedResources {
         if !countsKeys { process.simulation.coverage.add(.exemptFollowerAlarm) }
     }
 
-    /// Beyond the budget, each connection may hold one message, a socket's buffer and its deferred input.
+    /// Beyond the budget, each connection may hold one message, a socket's buffer, and its deferred input including the
+    /// read that filled it.
     private func checkBudget(of process: SimulatedProcess) {
         let loop = process.broker.loop
         let (held, budget) = (loop.clientBudget.heldBytes, loop.configuration.resourceLimits.clients)
@@ -56,7 +61,8 @@ struct SimulatedResources {
         let connections = process.broker.loops.map(\.statistics.churn).reduce(0) {
             $0 + Int($1.connectionsOpened - $1.connectionsClosed)
         }
-        let each = 2 * Int(process.simulation.plan.largestPadding) + 4_096 + loop.configuration.deferredLimit
+        let deferred = loop.configuration.deferredLimit + largestRead
+        let each = 2 * Int(process.simulation.plan.largestPadding) + 4_096 + deferred
         guard held > budget + connections * each else { return }
         process.simulation.fail(
             "memory", "\(process.node) holds \(held) bytes for \(connections) connections; its budget is \(budget)")
