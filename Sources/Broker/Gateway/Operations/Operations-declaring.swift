@@ -128,16 +128,32 @@ extension Operations {
                 if topology.isEnabled(.workQueues),
                     let difference = record.workQueueDifference(from: arguments.arguments)
                 {
-                    return answer(.failure(.conflict(difference.description)))
+                    return refuse(.conflict(difference.description), request, arguments, answer)
                 }
                 guard record.group == silent else { return describe(record, request, arguments, retry: retry, answer) }
                 describeSilent(record, answer) { make(request, arguments, answer) }
+            case .success(.inequivalent(let difference)):
+                refuse(.conflict(difference.description), request, arguments, answer)
             case .success(let outcome): answer(.failure(Refusal(outcome) ?? .unavailable("unexpected outcome")))
             // The queue exists, so the client waits for the metadata as it does for any unresponsive queue.
             case .failure where silent != nil:
                 retry.schedule(for: self) { make(request, arguments, retry: $0, silent: silent, answer) }
             case .failure: answer(.failure(.noMetadata))
             }
+        }
+    }
+
+    /// Refuses a declaration that differs from the existing queue, unless that has lost its last consumer and is about
+    /// to be deleted.
+    private func refuse(
+        _ refusal: Refusal, _ request: QueueRequest, _ arguments: QueueArguments,
+        _ answer: @escaping Answer<DeclaredQueue>
+    ) {
+        guard let existing = topology.queue(request.name, vhost: vhost) else { return make(request, arguments, answer) }
+        guard existing.autoDelete else { return answer(.failure(refusal)) }
+        broker.counts(of: existing) { counted in
+            guard isAwaited() else { return }
+            if counted == .queueGone { make(request, arguments, answer) } else { answer(.failure(refusal)) }
         }
     }
 
