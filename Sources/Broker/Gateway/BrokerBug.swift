@@ -8,6 +8,8 @@ package enum BrokerBug: Sendable {
     case keepsAlarmsOnMainLoop
     /// The other event loops take a queue's first live member for its leader, and never ask another.
     case guessesLeader
+    /// The reply to a close does not wait for the channel's queues.
+    case confirmsCloseEarly
     /// A queue's refusal of a message is not passed on to the publisher.
     case forgetsRefusals
     /// A transaction settles its deliveries before its publishes are stored.

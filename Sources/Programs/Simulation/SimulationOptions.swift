@@ -32,8 +32,11 @@ package struct SimulationOptions: Sendable {
     /// If it is above 0, the only fault is that the first queue's leader is killed this many times. The run then lasts
     /// as long as that takes, and at least `duration`.
     package var leaderKills: Int
-    /// The number of shards of most processes. The others have fewer.
+    /// The numbers of shards and of event loops of most processes. The others have fewer.
     package var shards: Int
+    package var loops: Int
+    /// How late the tasks that the loops send each other can run.
+    let loopDelay: Interval
     /// The range from which the seed chooses the number of nodes. This or `zones` adds the faults of `ClusterLayout`.
     package var nodes: ClosedRange<Int>?
     /// The number of zones, or 0 for none. If only `nodes` is set, the seed decides.
@@ -52,7 +55,7 @@ package struct SimulationOptions: Sendable {
         hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false, hasAMQP10: Bool = false,
         hasTransactions: Bool = false, hasWorkQueues: Bool = false, hasSingleMessages: Bool = false,
         hasApplications: Bool = false, hasMixedReleases: Bool = false, hasOperator: Bool = false,
-        leaderKills: Int = 0, shards: Int = 1, nodes: ClosedRange<Int>? = nil, zones: Int? = nil,
+        leaderKills: Int = 0, shards: Int? = nil, loops: Int? = nil, nodes: ClosedRange<Int>? = nil, zones: Int? = nil,
         scenario: Scenario? = nil, idleQueues: Int? = nil,
         workCost: Interval? = nil, traceLine: (@Sendable (String) -> Void)? = nil
     ) {
@@ -72,7 +75,15 @@ package struct SimulationOptions: Sendable {
         self.hasApplications = hasApplications || plant?.needsApplications == true
         self.hasMixedReleases = hasMixedReleases || plant == .featureGateRemoved
         self.leaderKills = leaderKills
-        self.shards = shards
+        var random = SeededRandom(seed: seed ^ 0x100F_5EED)
+        func several(oneIn odds: UInt64) -> Int { random.oneIn(odds) ? 2 + Int(random.next(below: 3)) : 1 }
+        let drawn = (
+            loops: several(oneIn: plant?.needsLoops == true || scenario?.needsLoops == true ? 1 : 2),
+            shards: several(oneIn: 3)
+        )
+        self.loops = loops ?? drawn.loops
+        self.shards = shards ?? drawn.shards
+        loopDelay = .milliseconds(1 + random.next(below: 30))
         operatorRole = plant?.operatorRole ?? (hasOperator ? OperatorRole(seed: seed) : nil)
         self.nodes = nodes ?? operatorRole.map { _ in plant == nil ? 3...7 : 4...4 }
         self.zones = zones
@@ -93,7 +104,7 @@ package struct SimulationOptions: Sendable {
 
     var choosesLayout: Bool { scenario == nil && (nodes != nil || zones != nil) }
 
-    /// Random runs with one shard keep the times for which the seeds of the planted bugs are on record.
+    /// Random runs with one shard have more frequent heartbeats and a longer timeout than a server has by default.
     var liveness: LivenessConfiguration {
         guard shards > 1 || scenario != nil || choosesLayout else { return LivenessConfiguration() }
         return LivenessConfiguration(

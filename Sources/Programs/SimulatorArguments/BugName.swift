@@ -37,7 +37,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "learner-log-ignored", "queue-ids-reused", "empty-replica-counted", "alarmed-node-chosen",
         "term-reused", "unsynced-vote-counts", "first-entry-synced-alone", "slow-commits-ignored", "lease-kept-at-stop",
         "feature-gate-removed", "compaction-before-staging", "late-answer-trusted", "delayed-message-dropped",
-        "spool-dropped",
+        "spool-dropped", "alarms-kept-on-main-loop", "leader-guessed", "close-confirmed-early",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -8,7 +8,7 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "interrupted-transfer", "survivor-in-transfer", "survivor-ahead-of-metadata", "uncommitted-promotion",
         "unreadable-segment", "trimmed-stream", "shared-log", "stalled-replica", "mqtt-cut-link", "mqtt-isolated-node",
         "mqtt-slow-commit", "lost-zone", "lost-node", "growth", "forgotten-candidacy", "bounded-waits", "slow-syncs",
-        "slow-followers", "fast-worker",
+        "slow-followers", "fast-worker", "cut-off-member", "closed-channels",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

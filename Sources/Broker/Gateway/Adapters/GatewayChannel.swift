@@ -153,7 +153,7 @@ package final class GatewayChannel {
     private func close(_ session: QueueSession) {
         let goal = connection.output.hasLostSocket ? nil : session.closeGoal
         session.close()
-        guard let goal else { return }
+        guard let goal, !broker.planted(.confirmsCloseEarly) else { return }
         let countdowns = [closing, connection.closing]
         for countdown in countdowns { countdown.beginStep() }
         session.handle.whenClosed(goal) { for countdown in countdowns { countdown.endStep() } }

@@ -103,8 +103,7 @@ final class ClientPool {
     private func newSocket() -> SimulatedSocket {
         let isSlow = random.oneIn(4) && !simulation.plan.load.isSteady
         let delay = Interval.microseconds(isSlow ? random.next(below: 100_000) : 10)
-        let loops = process.broker.loops
-        return SimulatedSocket(process, on: loops[Int(random.next(below: UInt64(loops.count)))], readDelay: delay)
+        return SimulatedSocket(process, readDelay: delay)
     }
 
     // MARK: Load
@@ -193,7 +192,7 @@ final class ClientPool {
     func readCounts(of queue: QueueRecord) {
         let since = simulation.checker.applied(of: queue.group)
         openCounts += 1
-        process.broker.loop.counts(of: queue) { [unowned self] answer in
+        process.broker.anyLoop().gateway.counts(of: queue) { [unowned self] answer in
             openCounts -= 1
             guard case .counts(let counts) = answer else { return }
             simulation.checker.read(queue.group, since: since, ready: counts.ready, held: counts.unacknowledged)

@@ -3,11 +3,12 @@ import Primitives
 
 /// The byte pipe between a simulated client and a broker's protocol adapter. It knows no protocol.
 ///
-/// The broker receives the client's bytes at once, unless it has paused reading. The client receives the broker's bytes
+/// The broker receives the client's bytes at once, unless it has paused reading or its loop is stalled. The client receives the broker's bytes
 /// after a delay.
 final class SimulatedSocket: ConnectionTransport {
     unowned let process: SimulatedProcess
     private unowned let loop: GatewayLoop
+    private let executor: SimulatedLoop
     private var adapter: (any ProtocolAdapter)?
     /// What the client has written and the broker has not read. An AMQP 0-9-1 client writes whole frames.
     var output = ByteWriter()
@@ -26,9 +27,12 @@ final class SimulatedSocket: ConnectionTransport {
     /// The number of unread bytes at which the broker is told to stop writing.
     private static let window = 1 << 10
 
-    init(_ process: SimulatedProcess, on loop: GatewayLoop, readDelay: Interval) {
+    /// Opens a socket to any of the process's event loops.
+    init(_ process: SimulatedProcess, readDelay: Interval) {
         self.process = process
-        self.loop = loop
+        let chosen = process.broker.anyLoop()
+        loop = chosen.gateway
+        executor = chosen.executor
         self.readDelay = readDelay
     }
 
@@ -49,8 +53,10 @@ final class SimulatedSocket: ConnectionTransport {
     }
 
     func disconnect() {
-        adapter?.disconnected()
-        adapter = nil
+        guard let adapter else { return }
+        // A process that has ended releases its connections at once.
+        if process.isAlive { executor.run(adapter.disconnected) } else { adapter.disconnected() }
+        self.adapter = nil
     }
 
     /// Passes on some of the bytes now, and the rest a moment later.
@@ -91,7 +97,7 @@ final class SimulatedSocket: ConnectionTransport {
         let wasWritable = isWritable
         let bytes = input.take()
         bytes.withUnsafeBytes { onRead($0) }
-        if !wasWritable { adapter?.becameWritable() }
+        if !wasWritable { executor.run { [weak self] in self?.adapter?.becameWritable() } }
     }
 
     private func scheduleRead() {
@@ -121,7 +127,7 @@ final class SimulatedSocket: ConnectionTransport {
     func close() {
         guard let adapter else { return }
         self.adapter = nil
-        process.loop(after: .zero) { adapter.disconnected() }
+        executor.schedule(after: .zero, adapter.disconnected)
         onClose()
     }
 }

@@ -5,6 +5,7 @@ import Topology
 /// Keeps one peer link cut, or two, or all but a ring. Every node that reports itself ready has to confirm a message,
 /// or tell its client why not.
 struct LastingCuts {
+    static let invariant = "ready nodes answer"
     private static let probeTime = Interval.seconds(5)
 
     let script: Script
@@ -82,7 +83,7 @@ struct LastingCuts {
         for node in waiting.sorted() where try script.process(node).isReady {
             let isLeaderCut = simulation.leader(of: queue.group).map { simulation.network.isCut(node, $0) } ?? false
             try script.require(
-                excusesUnreachableLeader && isLeaderCut, invariant: "ready nodes answer",
+                excusesUnreachableLeader && isLeaderCut, invariant: Self.invariant,
                 "\(node) is ready, but neither confirms nor blocks; " + simulation.states(of: queue.group))
             simulation.coverage.add(.exemptSilentWait)
         }

@@ -89,7 +89,9 @@ extension PlantedBug {
         case .learnerLogIgnored: "leader completeness"
         case .queueIDsReused: OperatorChecks.uniqueIDs
         case .emptyReplicaCounted: OperatorChecks.trueTolerance
-        case .alarmedNodeChosen: OperatorChecks.placement
+        case .alarmedNodeChosen, .alarmsKeptOnMainLoop: OperatorChecks.placement
+        case .leaderGuessed: LastingCuts.invariant
+        case .closeConfirmedEarly: LoopScenarios.closeInvariant
         case .featureGateRemoved: Releases.invariant
         case .compactionBeforeStaging, .lateAnswerTrusted: SimulatedLogWriter.invariant
         case .delayedMessageDropped, .spoolDropped: DeliveryLedger.invariant

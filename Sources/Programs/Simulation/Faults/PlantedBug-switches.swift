@@ -80,6 +80,10 @@ extension PlantedBug {
         }
     }
 
+    var needsLoops: Bool {
+        [.answeredForMainLoop, .alarmsKeptOnMainLoop].contains(self) || scenario?.needsLoops == true
+    }
+
     var needsApplications: Bool { self == .delayedMessageDropped || self == .spoolDropped }
 
     var streamBug: StreamBug? {
@@ -131,6 +135,9 @@ extension PlantedBug {
     var brokerBug: BrokerBug? {
         switch self {
         case .alarmedNodeChosen: .placesOnAlarmedNodes
+        case .alarmsKeptOnMainLoop: .keepsAlarmsOnMainLoop
+        case .leaderGuessed: .guessesLeader
+        case .closeConfirmedEarly: .confirmsCloseEarly
         case .oldMetadataTrusted: .trustsOwnMetadata
         case .refusalForgotten: .forgetsRefusals
         case .settledBeforeStored: .settlesBeforeStored

@@ -247,4 +247,10 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case delayedMessageDropped = "delayed-message-dropped"
     /// The messages that were confirmed from a spool are dropped if its writer dies.
     case spoolDropped = "spool-dropped"
+    /// Only the main event loop avoids nodes with an alarm when it places replicas.
+    case alarmsKeptOnMainLoop = "alarms-kept-on-main-loop"
+    /// The other event loops send a queue's commands to its first live member, even if that knows no leader.
+    case leaderGuessed = "leader-guessed"
+    /// A channel's close is confirmed before it has taken effect in the queues.
+    case closeConfirmedEarly = "close-confirmed-early"
 }

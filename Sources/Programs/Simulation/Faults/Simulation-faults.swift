@@ -17,7 +17,12 @@ extension Simulation {
             process(anyNode)?.pause(for: some(.milliseconds(20), .seconds(4)))
         }
         chain(plan.loopStall) { [unowned self] in
-            process(anyNode)?.stall(for: some(.milliseconds(20), .seconds(4)))
+            guard let process = process(anyNode) else { return }
+            let time = some(.milliseconds(20), .seconds(4))
+            guard let alone = pick(Array(process.broker.executors.dropFirst())), !random.oneIn(3) else {
+                return process.stall(for: time)
+            }
+            process.stallAlone(alone, for: time)
         }
         chain(plan.partition) { [unowned self] in partition() }
         chain(plan.linkReset) { [unowned self] in

@@ -14,6 +14,8 @@ final class SimulatedBroker {
     unowned let process: SimulatedProcess
     let shard: Shard
     let queues: QueueService
+    /// The main loop is the first.
+    let executors: [SimulatedLoop]
     private(set) var wiring: NodeWiring!
     private var lastPieceTicket: UInt64 = 0
     private lazy var streamFiles = SimulatedStreamFiles(process)
@@ -28,12 +30,11 @@ final class SimulatedBroker {
         shard = process.shard
         queues = process.shard.queues
         var random = SeededRandom(seed: seed)
-        let plan = LoopPlan(process.simulation.options, isSteady: process.simulation.plan.load.isSteady)
+        let most = UInt64(process.simulation.options.loops)
         // Now and then a node restarts with fewer loops.
-        let count = random.oneIn(4) ? 1 + random.next(below: plan.mostLoops) : plan.mostLoops
-        let executors: [any LoopExecutor] = (0..<count).map { _ in
-            SimulatedLoop(process, plan: plan, seed: random.next())
-        }
+        let count = random.oneIn(4) ? 1 + random.next(below: most) : most
+        let delay = process.simulation.plan.load.isSteady ? .microseconds(100) : process.simulation.options.loopDelay
+        executors = (0..<count).map { _ in SimulatedLoop(process, longestDelay: delay, seed: random.next()) }
         var configuration = process.simulation.plan.load.limits.broker(on: process.node)
         if process.simulation.transactions != nil { configuration.maxMessageSize = TransactionWorkload.maxMessageSize }
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
@@ -52,12 +53,21 @@ final class SimulatedBroker {
         wiring.requests.planted = loop.planted
     }
 
+    /// A random event loop that can take a client or a request now.
+    func anyLoop() -> (gateway: GatewayLoop, executor: SimulatedLoop) {
+        let running = zip(wiring.brokers.accessors, executors).compactMap { accessor, executor in
+            executor.isRunning ? accessor().map { ($0, executor) } : nil
+        }
+        return running[running.count == 1 ? 0 : Int(process.random.next(below: UInt64(running.count)))]
+    }
+
     /// The copy of the topology on the loop that is furthest behind. Clients may rely on what it contains.
     var oldestTopology: Topology { loops.map(\.node.topology).min { $0.lastApplied < $1.lastApplied } ?? topology }
     var oldestApplied: LogIndex { loops.map(\.node.topology.lastApplied).min() ?? .zero }
 
     /// Makes the gateways release their queues when the process ends, so that no reference cycle is left in memory.
     func crash() {
+        for executor in executors { executor.crash() }
         for loop in loops {
             for queue in loop.node.topology.groups {
                 loop.receive(.leaderMessage(.groupGone, group: queue.group, from: nodeID, loop: nil))
@@ -78,6 +88,7 @@ final class SimulatedBroker {
         for loop in loops { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
     }
 
+    func plant(_ bug: BrokerBug) { for loop in loops { loop.planted.activeBug = bug } }
 }
 
 extension SimulatedBroker: NodeDelegate {

@@ -41,7 +41,12 @@ extension SimulatedProcess {
     /// Sends a heartbeat to every peer, ticks the failure detector, and closes the peer links of silent peers.
     func pulse() {
         heartbeats.sequence += 1
-        if loopTime.beginProbe(now: now) { loop(after: .zero) { [unowned self] in loopTime.probeAnswered() } }
+        if loopTime.beginProbe(now: now) {
+            loop(after: .zero) { [unowned self] in
+                let slowest = broker.executors.max { $0.stalledUntil < $1.stalledUntil }
+                slowest?.run { [unowned self] in loopTime.probeAnswered() }
+            }
+        }
         let loopAge = loopTime.age(now: now)
         for peer in peers {
             guard let stream = stream(to: peer) else { continue }

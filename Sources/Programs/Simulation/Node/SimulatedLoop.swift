@@ -1,48 +1,59 @@
 import Gateway
 import Primitives
 
-/// How many event loops the nodes of a seed have, and how late the tasks that the loops send each other can run.
-struct LoopPlan {
-    /// The most loops that a process has. Each start draws its own number.
-    private(set) var mostLoops: UInt64 = 1
-    /// The longest that a busy loop serves its sockets before it runs its tasks.
-    private(set) var longestDelay = Interval.zero
-
-    init(_ options: SimulationOptions, isSteady: Bool) {
-        var random = SeededRandom(seed: options.seed ^ 0x100F_5EED)
-        // The other planted bugs have nothing to do with event loops.
-        guard options.plant == .answeredForMainLoop || options.plant == nil && random.oneIn(3) else { return }
-        mostLoops = 2 + random.next(below: 3)
-        longestDelay = isSteady ? .microseconds(100) : .milliseconds(1 + random.next(below: 30))
-    }
-}
-
 /// An event loop of a simulated process. Its tasks run in order, but late by a delay of their own, while its clients'
-/// bytes are handled at once. All loops of a process pause and stall together.
+/// bytes are handled at once. It pauses and stalls with its process, and can also stall alone.
 ///
 /// A simulation runs on one thread, so nothing here is shared between threads.
 final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
     private unowned let process: SimulatedProcess
+    /// The longest that the loop serves its sockets before it runs its tasks.
     private let longestDelay: Interval
     private var random: SeededRandom
     /// When the last task that was submitted runs.
     private var lastTask = Instant.zero
+    private(set) var stalledUntil = Instant.zero
+    /// The work that became due during a stall, in order.
+    private var backlog = Ring<() -> Void>()
 
-    init(_ process: SimulatedProcess, plan: LoopPlan, seed: UInt64) {
+    init(_ process: SimulatedProcess, longestDelay: Interval, seed: UInt64) {
         self.process = process
-        longestDelay = plan.longestDelay
+        self.longestDelay = longestDelay
         random = SeededRandom(seed: seed)
     }
+
+    /// False from the beginning of a stall until the loop takes up the work that has waited.
+    private(set) var isRunning = true
+
+    func stall(until time: Instant) {
+        stalledUntil = max(stalledUntil, time)
+        isRunning = false
+        process.loop(at: time) { [self] in
+            isRunning = process.now >= stalledUntil
+            while isRunning, let work = backlog.popFirst() { work() }
+        }
+    }
+
+    /// Does the work now, or after the stall.
+    func run(_ work: @escaping () -> Void) {
+        if isRunning { work() } else { backlog.append(work) }
+    }
+
+    /// Releases the waiting work, which refers to the loop, when the process ends.
+    func crash() { backlog.removeAll() }
 
     var isCurrent: Bool { true }
 
     func execute(_ task: @escaping @Sendable () -> Void) {
         let longest = random.oneIn(8) ? longestDelay : .microseconds(60)
         lastTask = max(lastTask, process.now + Interval(nanoseconds: random.next(below: longest.nanoseconds + 1)))
-        process.loop(at: lastTask, task)
+        process.loop(at: lastTask) { [self] in run(task) }
     }
 
-    func schedule(after delay: Interval, _ action: @escaping () -> Void) { process.loop(after: delay, action) }
+    func schedule(after delay: Interval, _ action: @escaping () -> Void) {
+        process.loop(after: delay) { [self] in run(action) }
+    }
+
     var instant: Instant { process.now }
     var wallTime: WallTime { process.wall }
     func newSecret() -> String { process.secret }

@@ -177,7 +177,14 @@ final class SimulatedProcess {
         simulation.disturbed(node, until: now + time)
     }
 
-    /// When no thread of the process is paused or busy any more.
+    /// Stalls one of the event loops that serve only clients.
+    func stallAlone(_ loop: SimulatedLoop, for time: Interval) {
+        simulation.coverage.add(.loopStalledAlone)
+        loop.stall(until: now + time)
+        simulation.disturbed(node, until: now + time)
+    }
+
+    /// When the process is not paused any more, and its main loop is free.
     var busyUntil: Instant { max(pausedUntil, loopTime.freeAt) }
 
     /// Ends the draining of the node, as `NodeBroker` does at an operator's request.
@@ -210,6 +217,7 @@ final class SimulatedProcess {
         if let bug = plant.queueHostBug { shard.queues.plant(bug) }
         if let bug = plant.streamBug { shard.queues.streams.planted.activeBug = bug }
         if let bug = plant.shardBug { shard.plant(bug) }
+        if let bug = plant.brokerBug { broker.plant(bug) }
         guard let bug = plant.mqttBug else { return }
         shard.mqttStores?.planted.activeBug = bug
         broker.plant(bug)

@@ -18,7 +18,7 @@ extension PlantedBug {
     var operatorRole: OperatorRole? {
         switch self {
         case .learnerLogIgnored, .queueIDsReused: .olderCopies
-        case .emptyReplicaCounted, .alarmedNodeChosen: .membership
+        case .emptyReplicaCounted, .alarmedNodeChosen, .alarmsKeptOnMainLoop: .membership
         default: nil
         }
     }

@@ -96,7 +96,7 @@ final class RunbookOperator {
     private func declareQueue(size: Int = 3) {
         declarations += 1
         request { [self, name = "operator-\(declarations)"] process in
-            let placement = process.broker.loop.placeQuorumQueue(size: size, isBalanced: false)
+            let placement = process.broker.anyLoop().gateway.placeQuorumQueue(size: size, isBalanced: false)
             if case .quorum(let members, _) = placement { check(added: members, to: [], by: process) }
             let queue = QueueDeclaration(vhost: "/", name: name, durable: true, autoDelete: false, placement: placement)
             _ = process.propose(.declareQueue(queue))
@@ -105,7 +105,7 @@ final class RunbookOperator {
 
     private func rebalance(without node: NodeID? = nil) {
         request(avoiding: node) { [self] process in
-            let (loop, topology) = (process.broker.loop, process.shard.topology)
+            let (loop, topology) = (process.broker.anyLoop().gateway, process.shard.topology)
             let nodes = loop.eligibleNodes(among: process.shard.clusterMembers.filter { $0 != node })
             var spread = QueueRebalancer(
                 topology.groups, over: nodes, zones: topology.zonesByNode, replicas: loop.targetReplicaCount)

@@ -32,6 +32,10 @@ package enum Scenario: String, CaseIterable, Sendable {
     case slowSyncs = "slow-syncs"
     case slowFollowers = "slow-followers"
     case fastWorker = "fast-worker"
+    case cutOffMember = "cut-off-member"
+    case closedChannels = "closed-channels"
+
+    var needsLoops: Bool { self == .cutOffMember || self == .closedChannels }
 
     /// The coverage point that shows that a run has produced the intended situation.
     package var goal: CoveragePoint {
@@ -57,6 +61,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .lostNode: .replacedVoter
         case .growth: .joinedNode
         case .fastWorker: .deliveryAhead
+        case .cutOffMember: .publishPastCutMember
+        case .closedChannels: .requestAfterClose
         case .forgottenCandidacy: .forgottenCandidacy
         case .boundedWaits, .slowSyncs, .slowFollowers: .timedRequest
         }
@@ -74,6 +80,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .slowSyncs: try WaitScenarios(script: script).countSyncsOfFailover()
         case .slowFollowers: try WaitScenarios(script: script).timeQuietQueueBesideBusyOnes()
         case .fastWorker: try WorkerScenarios(script: script).failLeadersOfFastWorkers()
+        case .cutOffMember: try LoopScenarios(script: script).publishPastCutMember()
+        case .closedChannels: try LoopScenarios(script: script).followCloses()
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
         case .mqttCutLink: try NetworkScenarios(script: script).separateMQTTGateways()
         case .mqttIsolatedNode: try NetworkScenarios(script: script).isolateMQTTSubscriber()
@@ -103,6 +111,8 @@ extension PlantedBug {
         case .fixedStallLimit: .shortFaults
         case .leadershipNotClaimed: .misplacedLeader
         case .unpacedElections: .massPause
+        case .leaderGuessed: .cutOffMember
+        case .closeConfirmedEarly: .closedChannels
         case .termReused: .forgottenCandidacy
         case .lookaheadForgotten: .fastWorker
         case .leaseKeptAtStop: .boundedWaits
@@ -160,6 +170,7 @@ extension FaultPlan {
             prepareForTiming(sync: .milliseconds(2))
             shard = ShardConfiguration()
             load.diskRates = [NodeID(2): WaitScenarios.slowRate, NodeID(3): WaitScenarios.slowRate]
+        case .cutOffMember: nodes = 5
         case .damagedLeader: shard.cacheLimit = 8 << 10
         case .interruptedTransfer: shard.readAhead = 4 << 10
         case .survivorInTransfer:
@@ -173,7 +184,7 @@ extension FaultPlan {
         case .stalledReplica: shard = ShardConfiguration()
         case .trimmedStream, .sharedLog: shard.snapshotThreshold = 8 << 10
         case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
-            .mqttIsolatedNode, .mqttSlowCommit, .shortFaults, .deposedLeader, .forgottenCandidacy:
+            .mqttIsolatedNode, .mqttSlowCommit, .shortFaults, .deposedLeader, .forgottenCandidacy, .closedChannels:
             break
         }
     }
