@@ -44,7 +44,9 @@ final class SimulatedLoop: LoopExecutor, @unchecked Sendable {
 
     var isCurrent: Bool { true }
 
-    func execute(_ task: @escaping @Sendable () -> Void) {
+    func execute(_ task: @escaping @Sendable () -> Void) { submit(task) }
+
+    func submit(_ task: @escaping () -> Void) {
         let longest = random.oneIn(8) ? longestDelay : .microseconds(60)
         lastTask = max(lastTask, process.now + Interval(nanoseconds: random.next(below: longest.nanoseconds + 1)))
         process.loop(at: lastTask) { [self] in run(task) }

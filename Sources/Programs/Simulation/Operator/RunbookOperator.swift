@@ -93,19 +93,35 @@ final class RunbookOperator {
         }
     }
 
+    /// Runs `place` on any event loop, once that has had the main loop's news of alarms and nodes.
+    ///
+    /// - Parameter place: is told whether the news is still current, so that its choice can be checked.
+    private func onAnyLoop(of process: SimulatedProcess, _ place: @escaping (GatewayLoop, _ isCurrent: Bool) -> Void) {
+        let (loop, executor) = process.broker.anyLoop()
+        guard !loop.isMainLoop else { return place(loop, true) }
+        let news = { [process.broker.loop.alarms.alarmedNodes, process.shard.liveNodes] }
+        let (earlier, applied) = (news(), process.shard.topology.lastApplied)
+        process.loop(after: NodeDriver.tickInterval) {
+            executor.submit { place(loop, news() == earlier && process.shard.topology.lastApplied == applied) }
+        }
+    }
+
     private func declareQueue(size: Int = 3) {
         declarations += 1
         request { [self, name = "operator-\(declarations)"] process in
-            let placement = process.broker.anyLoop().gateway.placeQuorumQueue(size: size, isBalanced: false)
-            if case .quorum(let members, _) = placement { check(added: members, to: [], by: process) }
-            let queue = QueueDeclaration(vhost: "/", name: name, durable: true, autoDelete: false, placement: placement)
-            _ = process.propose(.declareQueue(queue))
+            onAnyLoop(of: process) { [self] loop, isCurrent in
+                let placement = loop.placeQuorumQueue(size: size, isBalanced: false)
+                if isCurrent, case .quorum(let members, _) = placement { check(added: members, to: [], by: process) }
+                let queue = QueueDeclaration(
+                    vhost: "/", name: name, durable: true, autoDelete: false, placement: placement)
+                _ = process.propose(.declareQueue(queue))
+            }
         }
     }
 
     private func rebalance(without node: NodeID? = nil) {
         request(avoiding: node) { [self] process in
-            let (loop, topology) = (process.broker.anyLoop().gateway, process.shard.topology)
+            let (loop, topology) = (process.broker.loop, process.shard.topology)
             let nodes = loop.eligibleNodes(among: process.shard.clusterMembers.filter { $0 != node })
             var spread = QueueRebalancer(
                 topology.groups, over: nodes, zones: topology.zonesByNode, replicas: loop.targetReplicaCount)
