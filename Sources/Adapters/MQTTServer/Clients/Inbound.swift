@@ -34,6 +34,8 @@ final class Inbound {
     /// The result of the metadata check that the present message has waited for.
     private var isMetadataCurrent: Bool?
     private var hasLoggedRefusal = false
+    /// A message of a client before MQTT 5.0 was not taken. The client will resend it, so no later one may pass.
+    private var awaitsResend = false
     private var hasRepetitions = false
     private var isClosingSoon = false
 
@@ -63,6 +65,7 @@ final class Inbound {
             throw MQTTError(
                 .receiveMaximumExceeded, "the client has more than \(receiveMaximum) unacknowledged messages")
         }
+        if awaitsResend && packet.qos != .atMostOnce { return refuse(packet, .unspecifiedError, "it follows another") }
         let message = try message(of: packet)
         guard !message.withTopic(Topic.isReserved) else {
             return refuse(packet, .notAuthorized, "the topic is reserved")
@@ -167,7 +170,9 @@ final class Inbound {
         // A metadata check holds only for the packet that waited for it.
         isMetadataCurrent = nil
         logRefusal(text)
-        if packet.qos != .atMostOnce { complete(expectAnswer(to: packet.qos, packet.packetID), reason) }
+        guard packet.qos != .atMostOnce else { return true }
+        if session.version != .v5 && reason != .notAuthorized { awaitsResend = true }
+        complete(expectAnswer(to: packet.qos, packet.packetID), reason)
         return true
     }
 
