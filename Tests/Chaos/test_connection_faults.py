@@ -5,6 +5,7 @@ import pika
 import pytest
 from local_cluster import wait_for
 from ordinary_user import OWN_OFFSET, new_user
+from stomp_wire import local_port
 
 
 @pytest.fixture(scope="module")
@@ -69,7 +70,7 @@ def test_a_blocked_publisher_is_told_and_outlasts_its_heartbeat(user):
 
 
 def test_a_silent_connection_of_another_protocol_continues_after_healing(user):
-    with socket.create_connection(("127.0.0.1", 61613 + OWN_OFFSET), timeout=30) as client:
+    with socket.create_connection(("127.0.0.1", local_port(61612, 1, OWN_OFFSET)), timeout=30) as client:
         client.sendall(b"CONNECT\nlogin:guest\npasscode:guest\n\n\0")
         assert client.recv(4096).startswith(b"CONNECTED")
         user.warren("chaos", "silence", "--client", "stomp")

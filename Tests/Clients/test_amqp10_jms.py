@@ -10,7 +10,7 @@ from amqp10_wire import AMQP_HEADER, RECEIVER, RELEASED, SENDER, UNSETTLED, bodi
 from local_cluster import OFFSET
 from mqtt_wire import MQTT
 from proton import UNDESCRIBED, Array, Data, Described, byte, int32, symbol, ulong
-from stomp_wire import Stomp
+from stomp_wire import Stomp, local_port
 
 pytest_plugins = ["amqp10", "amqp10_wire"]
 QUEUE, TOPIC, TEMPORARY_QUEUE, TEMPORARY_TOPIC = 0, 1, 2, 3
@@ -228,7 +228,7 @@ def test_selectors_apply_to_the_messages_of_every_protocol(jms, connect, new_que
     channel.confirm_delivery()
     expiring = new_queue(message_ttl=0, dead_letter_exchange="amq.topic", dead_letter_routing_key=name)
     with contextlib.closing(MQTT.open(1883 + OFFSET).connect()) as mqtt, \
-            contextlib.closing(Stomp.open(61613 + OFFSET)) as stomp:
+            contextlib.closing(Stomp.open(local_port(61612, 1, OFFSET))) as stomp:
         stomp.login()
         for colour in "red", "blue", "red":
             channel.basic_publish("amq.topic", name, f"amqp {colour}", pika.BasicProperties(headers={"colour": colour}))
