@@ -19,7 +19,7 @@ GATE_SECONDS = 12
 GATE = """
     conformance-* clients-contract clients-confirmed_messages clients-mqtt clients-shovels chaos-chaos chaos-recovery
     chaos-rejoin chaos-exactly_once chaos-epochs chaos-stored_data chaos-pauses chaos-restores chaos-identity
-    chaos-disks chaos-backup chaos-network chaos-replica_changes chaos-shards""".split()
+    chaos-disks chaos-backup chaos-network chaos-replica_changes chaos-shards chaos-event_loops""".split()
 
 # Patterns of files, and of the jobs that are about them.
 SUBJECTS = {

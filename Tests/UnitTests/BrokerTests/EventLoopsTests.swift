@@ -138,6 +138,26 @@ import Topology
         #expect(cluster[1].mostForwarded > 700_000 && cluster[1].mostForwarded < 1_701_000)
     }
 
+    @Test func everyLoopKnowsOfALostDataLink() {
+        let cluster = TestCluster(nodes: 2, loops: 2)
+        let node = cluster[1].broker(on: 1).node
+        #expect(node.isUp(NodeID(2)) && node.isLinked(NodeID(2)))
+        cluster.lose(2, at: 1)
+        cluster.run()
+        #expect(node.isUp(NodeID(2)) && !node.isLinked(NodeID(2)))
+    }
+
+    /// The ticks of the main loop pile up during the stall, and the client's heartbeats wait in its socket.
+    @Test func aLoopThatStallsAloneKeepsItsClients() {
+        let cluster = TestCluster(loops: 2)
+        let client = TestClient.open(cluster, loop: 1)
+        cluster[1].stalledLoop = 1
+        cluster.tick(200_000, step: .milliseconds(500))
+        cluster[1].stalledLoop = nil
+        cluster.tick(1_000)
+        #expect(!client.isClosed)
+    }
+
     /// Whoever hears of a new queue may use it by a connection on any loop.
     @Test func changesAreAnsweredOnceAllLoopsKnow() {
         let cluster = TestCluster(loops: 3)

@@ -30,6 +30,8 @@ final class TestNode: WiredNode {
 
     /// Whether reads from the log wait, as on a disk that does not answer.
     var holdsReads = false
+    /// The number of an event loop that runs nothing.
+    var stalledLoop: Int?
     /// If set, the main gateway sees this copy of the metadata instead of the shard's.
     var pinnedTopology: Topology?
     /// Stops the node from updating its lease, so that the test can set it.
@@ -73,7 +75,9 @@ final class TestNode: WiredNode {
     /// Passes the pending events between the event loops, and runs the timers that are due within `time`.
     func runLoops(for time: Interval = .zero) {
         if isLeasePinned { brokers.flushed() } else { wiring.flushed() }
-        for loop in loops.reversed() { loop.eventLoop.advanceTime(by: .nanoseconds(Int64(time.nanoseconds))) }
+        for (number, loop) in loops.enumerated().reversed() where number != stalledLoop {
+            loop.eventLoop.advanceTime(by: .nanoseconds(Int64(time.nanoseconds)))
+        }
     }
 
     /// Flushes the gateways and the shard, performs the shard's I/O, and returns whether there was any work.

@@ -208,6 +208,15 @@ import Testing
         #expect(dialogue.flush() == ["n1 resume [s5 1/1]"])
     }
 
+    @Test func aRefusalWithoutAHintLeadsToTheNextMember() {
+        let (dialogue, _) = attached()
+        _ = dialogue.receive(.notLeader(epoch: dialogue.currentEpoch, term: Term(2), hint: nil))
+        for time: UInt64 in [0, 100] {
+            dialogue.client.tick(now: .zero + .milliseconds(time)) { NodeID($0.rawValue + 1) }
+        }
+        #expect(dialogue.flush() == ["n3 resume [s5 1/1]"])
+    }
+
     @Test func silenceMakesItResume() {
         let (dialogue, session) = attached()
         #expect(!dialogue.needsTick)

@@ -1,0 +1,82 @@
+import AMQP
+import Primitives
+import QuorumQueue
+import Testing
+import Topology
+
+/// What the reply to a close waits for, and for how long.
+@Suite struct CloseTests {
+    private let close = Method.channelClose(ChannelClose(replyCode: 200, replyText: "", classID: 0, methodID: 0))
+
+    /// A client that has a session with the queue `q`, with or without a consumer.
+    private func client(of cluster: TestCluster, loop: Int = 0, consumes: Bool) -> TestClient {
+        let client = TestClient.open(cluster, loop: loop)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        client.send(consumes ? .basicConsume(BasicConsume(queue: "q")) : .basicGet(BasicGet(queue: "q")))
+        _ = client.hear()
+        return client
+    }
+
+    @Test(arguments: [0, 1]) func aPublisherDoesNotWaitForTheCommit(loop: Int) {
+        let cluster = TestCluster(loops: 2)
+        let publisher = client(of: cluster, loop: loop, consumes: false)
+        cluster.queue("q")?.losesAnswers = true
+        publisher.publish("m", key: "q")
+        publisher.send(close)
+        #expect(publisher.hear() == ["channel.close-ok"])
+    }
+
+    @Test func aConsumerWaitsThroughAFailover() throws {
+        let cluster = TestCluster(nodes: 3)
+        let consumer = client(of: cluster, consumes: true)
+        let group = try #require(cluster.group("q"))
+        cluster.depose(group)
+        consumer.send(close)
+        consumer.send(
+            .connectionClose(ConnectionClose(replyCode: 200, replyText: "", classID: 0, methodID: 0)), channel: 0)
+        cluster.tick(500)
+        #expect(consumer.hear() == [])
+        cluster.elect(NodeID(2), group)
+        #expect(consumer.hear() == ["channel.close-ok", "connection.close-ok"])
+        #expect(cluster.queue(group).machine.consumerCount == 0)
+    }
+
+    @Test func onlyTheFirstSecondWithoutALeaderDelaysCloses() throws {
+        let cluster = TestCluster(nodes: 3)
+        let (first, second) = (client(of: cluster, consumes: true), client(of: cluster, consumes: true))
+        cluster.depose(try #require(cluster.group("q")))
+        first.send(close)
+        cluster.tick(1_200)
+        #expect(first.hear() == ["channel.close-ok"])
+        second.send(close)
+        #expect(second.hear() == ["channel.close-ok"])
+    }
+
+    @Test func aChannelThatIsOpenedAgainGetsItsRepliesInOrder() {
+        let cluster = TestCluster()
+        let consumer = client(of: cluster, consumes: true)
+        cluster.queue("q")?.losesAnswers = true
+        consumer.send(close)
+        consumer.send(.channelOpen(ChannelOpen()))
+        #expect(consumer.hear() == ["channel.close-ok", "channel.open-ok"])
+        cluster.tick(2_000)
+        #expect(consumer.hear() == [])
+    }
+
+    @Test func theReplyFollowsTheDeletionOfAnAutoDeleteExchange() {
+        let cluster = TestCluster(nodes: 3)
+        let consumer = TestClient.open(cluster)
+        consumer.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", type: "fanout", autoDelete: true)))
+        consumer.send(.queueDeclare(QueueDeclare(queue: "q", autoDelete: true)))
+        consumer.send(.queueBind(QueueBind(queue: "q", exchange: "x")))
+        consumer.send(.basicConsume(BasicConsume(queue: "q")))
+        _ = consumer.hear()
+        cluster.depose(.topology)
+        consumer.send(close)
+        #expect(consumer.hear() == [])
+        cluster.elect(NodeID(1), .topology)
+        cluster.tick(200)
+        #expect(consumer.hear() == ["channel.close-ok"])
+        #expect(cluster[1].topology.exchange("x", vhost: "/") == nil)
+    }
+}
