@@ -35,6 +35,18 @@ def test_the_jobs_hold_every_test_file_once():
     assert len({job.name for job in process_jobs()}) == len(process_jobs())
 
 
+def test_half_of_the_jobs_have_several_event_loops_and_shards(monkeypatch):
+    def several(some_jobs):
+        return [job for job in some_jobs if process_tests.SEVERAL_THREADS.items() <= job.env.items()]
+
+    for name in process_tests.SEVERAL_THREADS:
+        monkeypatch.delenv(name, raising=False)
+    assert len(process_jobs()) / 2 <= len(several(process_jobs())) < len(process_jobs())
+    assert several(process_tests.core_jobs(parse(["core"])))
+    monkeypatch.setenv("WARREN_SHARDS", "1")
+    assert several(process_jobs()) == []
+
+
 def test_an_empty_value_means_the_default():
     assert parse(["--seeds", "", "--tasks", ""]) == parse([])
 

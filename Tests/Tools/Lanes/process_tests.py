@@ -3,6 +3,7 @@ import functools
 import os
 import re
 import subprocess
+import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -14,6 +15,7 @@ from .options import ROOT, SUITES, Options
 
 # This suite runs its cases in parallel by itself and writes one table of results, so it is one job.
 CONFORMANCE = "Tests/Conformance"
+SEVERAL_THREADS = {"WARREN_EVENT_LOOPS": "3", "WARREN_SHARDS": "2"}
 # Gives a command ports, a packet filter and mounts of its own.
 IN_NAMESPACES = ["unshare", "--net", "--mount", "bash", "-c", 'ip link set lo up && exec "$@"', "-"]
 
@@ -95,6 +97,16 @@ class ProcessTests(Job):
         return sum(map(len, re.findall(r"(?m)^[.sFE]+(?= |$)", self.text())))
 
 
+def threads_for(path: str) -> dict[str, str]:
+    """The conformance suite and three files in five run on nodes with several event loops and shards, as servers have.
+
+    The file's name decides, so that a repetition meets the same nodes. The user's own variables take precedence.
+    """
+    is_several = path.startswith(CONFORMANCE) or zlib.crc32(path.partition("::")[0].encode()) % 5 < 3
+    is_chosen = any(name in os.environ for name in SEVERAL_THREADS)
+    return SEVERAL_THREADS if is_several and not is_chosen else {}
+
+
 def pytest_job(options: Options, suite: str, label: str, paths: list[str], *, on_host: bool, offset: int = 0
                ) -> ProcessTests:
     offset += int(os.environ.get("WARREN_PORT_OFFSET") or 100)
@@ -105,7 +117,8 @@ def pytest_job(options: Options, suite: str, label: str, paths: list[str], *, on
     table = LOGS / f"conformance{options.stage and '-'}{options.stage}.json"
     return ProcessTests(
         f"{suite}-{label}", command.split() + selection + tasks,
-        env={"WARREN_PORT_OFFSET": str(offset), "WARREN_BINARY": str(options.built / "warren")},
+        env={"WARREN_PORT_OFFSET": str(offset), "WARREN_BINARY": str(options.built / "warren"),
+             **threads_for(paths[0])},
         needs_lane=True, ports=str(offset) if on_host or not has_namespaces() else "", paths=paths,
         extra=["--numprocesses", "6", f"--table={table}"] if suite == "conformance" and label != "files" else [])
 
