@@ -153,12 +153,12 @@ package final class AMQP10Connection: ProtocolAdapter {
         session.receive(frame, raw)
     }
 
-    /// Returns nil for a session that the server has ended.
+    /// Returns nil for a session that one side has ended.
     @inline(__always)
     private func session(on channel: UInt16) throws(AMQP10Error) -> Session? {
         if let recent, recent.number == channel { return recent }
         recent = sessions[channel]
-        guard recent != nil || endingChannels.contains(channel) else {
+        guard recent != nil || endingChannels.contains(channel) || unansweredEnds[channel] != nil else {
             throw AMQP10Error(.illegalState, "channel \(channel) has no session")
         }
         return recent

@@ -146,6 +146,8 @@ package final class ClientConnection: ProtocolAdapter {
         // A late reply to the broker's `channel.close`, after both sides closed the channel at the same time.
         if frame.type == .method && MethodID.peek(payload) == ChannelCloseOk.id { return }
         guard frame.type == .method, MethodID.peek(payload) == ChannelOpen.id else {
+            // Other threads of a client may go on using a channel until they learn that it is closed.
+            guard closingChannels[frame.channel] == nil else { return }
             throw .channel("expected 'channel.open' on channel \(frame.channel)")
         }
         _ = try ChannelOpen(payload: payload)
