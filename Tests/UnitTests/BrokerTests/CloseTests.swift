@@ -1,6 +1,9 @@
 import AMQP
+import Gateway
+import GatewayHost
 import Primitives
 import QuorumQueue
+import Replication
 import Testing
 import Topology
 
@@ -61,6 +64,43 @@ import Topology
         #expect(consumer.hear() == ["channel.close-ok", "channel.open-ok"])
         cluster.tick(2_000)
         #expect(consumer.hear() == [])
+    }
+
+    @Test func framesThatCrossTheReplyAreIgnored() {
+        let cluster = TestCluster()
+        let consumer = client(of: cluster, consumes: true)
+        cluster.queue("q")?.losesAnswers = true
+        consumer.send(close)
+        consumer.send(.basicAck(BasicAck(deliveryTag: 1)))
+        consumer.publish("late", key: "q")
+        cluster.tick(1_200)
+        #expect(consumer.hear() == ["channel.close-ok"])
+    }
+
+    @Test(arguments: [false, true]) func noCloseWaitsForAQueueWhoseNodesAreDown(consumes: Bool) {
+        let cluster = TestCluster(nodes: 3, loops: 2)
+        let client = client(of: cluster, loop: 1, consumes: consumes)
+        cluster.queue("q")?.losesAnswers = true
+        for node in [NodeID(2), NodeID(3)] {
+            cluster[1].shard.nodeSuspected(node, now: cluster.now)
+            cluster[1].wiring.handle(.nodeDown(node))
+        }
+        cluster.run()
+        client.publish("m", key: "q")
+        client.send(close)
+        #expect(client.hear() == ["channel.close-ok"])
+    }
+
+    @Test func aRefusedDeclarationDoesNotKeepAnAutoDeleteQueueFromExpiring() {
+        let cluster = TestCluster()
+        TestClient.open(cluster).send(
+            .queueDeclare(QueueDeclare(queue: "q", autoDelete: true, arguments: ["x-expires": 2_000])))
+        let first = cluster.group("q")
+        for _ in 0..<6 {
+            TestClient.open(cluster).send(.queueDeclare(QueueDeclare(queue: "q", autoDelete: true)))
+            cluster.tick(500)
+        }
+        #expect(first != nil && cluster.group("q") != first)
     }
 
     @Test func theReplyFollowsTheDeletionOfAnAutoDeleteExchange() {

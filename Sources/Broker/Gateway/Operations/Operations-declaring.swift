@@ -150,7 +150,10 @@ extension Operations {
         _ answer: @escaping Answer<DeclaredQueue>
     ) {
         guard let existing = topology.queue(request.name, vhost: vhost) else { return make(request, arguments, answer) }
-        guard existing.autoDelete else { return answer(.failure(refusal)) }
+        // Asking a queue would restart its expiry.
+        guard existing.autoDelete, broker.hasLiveMajority(existing.group),
+            topology.effectiveArguments(of: existing)["expires"] == nil
+        else { return answer(.failure(refusal)) }
         broker.counts(of: existing) { counted in
             guard isAwaited() else { return }
             if counted == .queueGone { make(request, arguments, answer) } else { answer(.failure(refusal)) }

@@ -34,6 +34,12 @@ extension GatewayLoop {
         return reachable.first { $0 > last } ?? reachable.first ?? last
     }
 
+    /// Whether enough of a queue's nodes are up for it to have a leader.
+    func hasLiveMajority(_ group: GroupID) -> Bool {
+        let members = node.topology.queue(group: group)?.members ?? []
+        return 2 * members.count(where: node.isUp) > members.count
+    }
+
     /// True on one event loop in the cluster: the main loop of the queue's preferred leader or owner.
     func isPreferredGateway(of queue: QueueRecord) -> Bool {
         guard isMainLoop else { return false }

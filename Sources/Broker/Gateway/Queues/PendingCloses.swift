@@ -5,7 +5,7 @@ import Topology
 /// The closed sessions of one queue whose clients have not been told yet. A client that is told may use the queue
 /// through another connection at once, and must not overtake its own commands.
 final class PendingCloses {
-    /// How long a close waits. It does not wait for a queue that has been without a leader for this long.
+    /// How long a close waits. If the queue has no leader, the time runs from when it lost it.
     static let timeout = Interval.seconds(1)
 
     enum Goal {
@@ -39,10 +39,9 @@ final class PendingCloses {
 
     /// Calls `done` when the queue client's commands so far have reached the goal, or after the timeout.
     func wait(until goal: Goal, _ done: @escaping () -> Void) {
-        let since = handle.leaderlessSince ?? broker.now
-        guard broker.now - since < PendingCloses.timeout else { return done() }
-        let close = Close(
-            goal: goal, batch: handle.client.lastBatch, deadline: broker.now + PendingCloses.timeout, done: done)
+        let deadline = (handle.leaderlessSince ?? broker.now) + PendingCloses.timeout
+        guard broker.now < deadline, broker.hasLiveMajority(handle.group) else { return done() }
+        let close = Close(goal: goal, batch: handle.client.lastBatch, deadline: deadline, done: done)
         if goal == .sent { sending.append(close) } else { committing.append(close) }
         handle.markDirty()
     }
