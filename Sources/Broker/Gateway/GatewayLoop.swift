@@ -329,7 +329,6 @@ package final class GatewayLoop {
     func forget(_ handle: QueueHandle) {
         guard queues[handle.group] === handle else { return }
         handle.noteUnanswered()
-        handle.ownerWatch?.countKeptBytes()
         queues[handle.group] = nil
     }
 }

@@ -19,7 +19,7 @@ final class OwnerWatch {
     private(set) var spool: SpoolWriter?
     private let memory: ClientMemory
     /// The unanswered bytes that count as the node's `ClientMemory.keptBytes`, instead of against the loop's budget.
-    private(set) var keptBytes = 0 { didSet { memory.addKeptBytes(keptBytes - oldValue) } }
+    private var keptBytes = 0 { didSet { memory.addKeptBytes(keptBytes - oldValue) } }
 
     init(_ handle: QueueHandle, owner: NodeID) {
         self.handle = handle
@@ -35,8 +35,7 @@ final class OwnerWatch {
     func review() -> Bool {
         if spool?.finish() == true { spool = nil }
         guard let since = broker.messaging.silentSince[owner] else {
-            (isSilent, keptBytes) = (false, 0)
-            handle.noteUnanswered()
+            isSilent = false
             if missedCount > 0 { log("a node-local queue has missed messages while its node was silent") }
             missedCount = 0
             return false
@@ -69,6 +68,12 @@ final class OwnerWatch {
     func countKeptBytes() {
         keptBytes = min(handle.client.unansweredBytes, keptBytes + max(0, room))
         handle.noteUnanswered()
+    }
+
+    /// Releases the kept bytes that the queue has answered, and returns the others.
+    func keptBytes(among unanswered: Int) -> Int {
+        keptBytes = min(keptBytes, unanswered)
+        return keptBytes
     }
 
     /// Calls `confirm` with the number of a session's last command that is safe without the queue's node.

@@ -117,7 +117,8 @@ final class QueueHandle {
 
     /// Brings the gateway's sum of unanswered bytes up to date.
     func noteUnanswered() {
-        let bytes = max(0, client.unansweredBytes - (ownerWatch?.keptBytes ?? 0))
+        var bytes = client.unansweredBytes
+        if let ownerWatch { bytes -= ownerWatch.keptBytes(among: bytes) }
         guard bytes != countedBytes else { return }
         broker.largeBodies.unanswered += bytes - countedBytes
         countedBytes = bytes
