@@ -74,6 +74,16 @@ import Testing
         }
     }
 
+    @Test func theThresholdForEndingTransactionsIsNotDividedAmongTheLoops() {
+        // This is above one loop's half of the 2 MiB.
+        let client = transaction(of: 1, loop: 1)
+        client.publish(String(repeating: "x", count: 500_000), key: "q", frameMax: 131_072)
+        observe(memory: ClientMemoryTests.limit)
+        client.publish("blocked", key: "q")
+        cluster.tick(14_000)
+        #expect(client.hear() == [])
+    }
+
     // MARK: Answers
 
     /// A client that does not read, and that has published unroutable messages until the broker stopped reading.

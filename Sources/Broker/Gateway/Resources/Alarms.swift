@@ -134,7 +134,7 @@ package final class Alarms {
 
     /// Aborts transactions that may keep this node's memory alarm raised. Their connections are not read, so their
     /// commits cannot arrive. Each round frees this loop's share of a sixteenth of the memory limit, largest
-    /// transaction first. Nothing is aborted if the transactions hold less than that.
+    /// transaction first. Nothing is aborted if the node's transactions hold less than that sixteenth.
     func relieveMemoryAlarm(now: Instant) {
         guard broker.clientMemory.isShort else {
             nextRelief = nil
@@ -150,8 +150,11 @@ package final class Alarms {
             ($0.connection.isAlarmed || $0.connection.limitsPublishersByCredit) && size($0) > 0
                 && $0.publisher.pace.distribution == nil
         }
-        var wanted = broker.configuration.resourceLimits.alarmRelief / max(1, broker.configuration.eventLoops)
-        guard blocked.reduce(0, { $0 + size($1) }) >= wanted else { return }
+        let relief = broker.configuration.resourceLimits.alarmRelief
+        var wanted = relief / max(1, broker.configuration.eventLoops)
+        guard broker.clientMemory.transactionBytes >= relief, blocked.reduce(0, { $0 + size($1) }) >= wanted else {
+            return
+        }
         for channel in blocked.sorted(by: { (size($0), $0.serial) > (size($1), $1.serial) }) where wanted > 0 {
             wanted -= size(channel)
             channel.connection.log("aborted a transaction to clear the memory alarm", level: .warning)
