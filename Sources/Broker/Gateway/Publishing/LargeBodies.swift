@@ -28,9 +28,12 @@ struct LargeBodies {
     private var favoured: Publisher?
 
     /// - Parameter loops: event loops of the node, each with a limit of its own.
-    init(_ limits: ResourceLimits, loops: Int) { limit = LargeBodies.limit(of: limits) / max(1, loops) }
+    init(_ limits: ResourceLimits, loops: Int) {
+        // With less, the commands for a single unavailable queue would hold up the large bodies for all others.
+        limit = max(LargeBodies.limit(of: limits) / max(1, loops), limits.minShare)
+    }
 
-    /// The budget of all event loops together.
+    /// The budget that the event loops divide among them.
     static func limit(of limits: ResourceLimits) -> Int {
         max(Int(min(limits.memory / share, largestLimit)), limits.minShare)
     }
