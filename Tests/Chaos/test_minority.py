@@ -213,7 +213,11 @@ def test_a_node_in_a_minority_keeps_no_message_of_a_client_that_has_left(start_c
     run("Chaos/heal")
     for name in names:
         publish(log_in(name, 1), name, b"after")
-    wait_for(lambda: [ask(f"queues/%2F/{name}", 2).get("messages") for name in names] == [5, 4, 4])
+
+    def lengths():
+        return [ask(f"queues/%2F/{name}", 2).get("messages") for name in names]
+
+    wait_for(lambda: lengths() == [5, 4, 4], describe=lambda: f"the lengths are {lengths()}")
     for connection in (orderly, unconfirmed, isolated.connection):
         connection.close()
 

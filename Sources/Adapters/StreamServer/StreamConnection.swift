@@ -253,6 +253,8 @@ package final class StreamConnection: ProtocolAdapter {
     /// The frames that were read are still executed, such as a last StoreOffset.
     package func socketClosed() {
         guard session != nil else { return close() }
+        // The client sends these messages again through another node.
+        if gateway.heldInput.isWaiting && gateway.isInMinority { return close() }
         if !input.isPaused { gateway.log("client unexpectedly closed its socket", level: .warning) }
         resume()
     }
