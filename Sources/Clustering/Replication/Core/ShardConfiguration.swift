@@ -29,7 +29,7 @@ package struct ShardConfiguration: Sendable {
     /// A shard with at most this many replicas gives a node event to all of them at once. A larger one visits the idle
     /// replicas in the background, a quarter of this number in each `sweepInterval`; see `IdleReplicas`.
     package var sweepLimit = 256
-    /// The most concurrent membership changes. Each may transfer a whole log.
+    /// The node's most concurrent membership changes. Each may transfer a whole log.
     package var reconciliationLimit = 64
     /// How long a voter of the metadata group may be away before another node takes its vote.
     package var voterReplacementDelay = Interval.seconds(30)
@@ -91,6 +91,7 @@ package struct ShardConfiguration: Sendable {
 
     /// The most concurrent election campaigns on one shard, which is its share of the node's limit.
     var shardCampaignLimit: Int { max(campaignLimit / shards, min(campaignLimit, 64)) }
+    var shardReconciliationLimit: Int { max(reconciliationLimit / shards, 1) }
 
     /// Raises `stallLimit`, so that leaders do not step down in a network outage shorter than the failure timeout. TCP
     /// backs off exponentially, so a connection can stay silent for twice as long as the network was down.

@@ -157,7 +157,7 @@ final class MembershipReconciler {
         guard replica.isServing, !replica.isVolatile, !replica.isReconciling, !voters.takesOver(replica),
             let target = target(for: replica), !isSettled(replica, target)
         else { return }
-        guard running < shard.configuration.reconciliationLimit else {
+        guard running < shard.configuration.shardReconciliationLimit else {
             if !replica.listed.awaitsReconciliation {
                 replica.listed.awaitsReconciliation = true
                 waiting.append(replica.group)
@@ -183,7 +183,7 @@ final class MembershipReconciler {
         replica.leadership?.reconciliation.isRunning = false
         precondition(running > 0, "a membership change ended that was not counted")
         running -= 1
-        while running < shard.configuration.reconciliationLimit,
+        while running < shard.configuration.shardReconciliationLimit,
             let group = waiting.popFirst()
         {
             guard let next = shard.replicas[group] else { continue }
