@@ -7,7 +7,7 @@ import Replication
 final class GatewayAttachment {
     /// The size from which a frame is sent without waiting for the end of the tick.
     private static let frameSize = 512 << 10
-    /// The unfinished bytes from which its sessions have smaller windows.
+    /// The unfinished bytes from which the sessions of a node have smaller windows. Its gateways get equal shares.
     private static let window = 64 << 20
 
     /// Names the gateway and its epoch. The number is that of the last frame received.
@@ -21,6 +21,8 @@ final class GatewayAttachment {
     var ready = Ring<DeliveryCursor>()
     /// The size of the deliveries that have been sent and are not complete, without the messages in `kept`.
     var unfinishedBytes = 0
+    /// How many gateways of its node are attached, including this one.
+    var gatewaysOfNode = 1
     /// The queries that the state is current enough for.
     var queries = Ring<(id: UInt64, query: MQTTStoreQuery)>()
     /// A `retained` query that takes several ticks. Later queries wait for it.
@@ -44,7 +46,7 @@ final class GatewayAttachment {
 
     var gateway: GatewayID { header.gateway.gateway }
     var isOpen: Bool { request == nil && !isBroken }
-    var isFull: Bool { unfinishedBytes + kept.deliveredBytes >= GatewayAttachment.window }
+    var isFull: Bool { unfinishedBytes + kept.deliveredBytes >= GatewayAttachment.window / gatewaysOfNode }
     var hasWork: Bool { !ready.isEmpty || !queries.isEmpty || search != nil }
 
     func write(_ event: MQTTStoreEvent) {

@@ -45,6 +45,11 @@ final class MQTTStoreLeader {
 
     private func attachment(of gateway: GatewayID) -> GatewayAttachment? { attachments.first { $0.gateway == gateway } }
 
+    private func countGateways(of node: NodeID) {
+        let siblings = attachments.filter { $0.gateway.node == node }
+        for sibling in siblings { sibling.gatewaysOfNode = siblings.count }
+    }
+
     // MARK: Attachments
 
     func receive(_ requests: [MQTTStoreRequest], _ header: MQTTStoreFrameHeader) {
@@ -57,6 +62,7 @@ final class MQTTStoreLeader {
             let attachment = GatewayAttachment(header, of: replica.group, store.service)
             attachment.request = (answeredThrough, filterVersion)
             attachments.insert(attachment, at: attachments.partitioningIndex { $0.gateway > attachment.gateway })
+            countGateways(of: attachment.gateway.node)
             if isServing { open(attachment) }
             return
         }
@@ -127,6 +133,7 @@ final class MQTTStoreLeader {
     private func remove(_ attachment: GatewayAttachment) {
         close(attachment)
         attachments.removeAll { $0 === attachment }
+        countGateways(of: attachment.gateway.node)
     }
 
     private func close(_ attachment: GatewayAttachment) {

@@ -253,6 +253,12 @@ package final class MQTTRouter: TopicBridge {
         return true
     }
 
+    /// The bytes that wait here for persistent sessions. The stores' windows bound them, and not the `ClientBudget`.
+    package var storedBytes: Int {
+        hosts.values.lazy.flatMap(\.storedSessions.values).filter(\.isPersistent)
+            .reduce(0) { $0 + $1.connection.output.waitingForCredit }
+    }
+
     package var clientTotals: ClientTotals {
         var totals = ClientTotals()
         for session in hosts.values.lazy.flatMap(\.sessions.values) {

@@ -1,4 +1,5 @@
 import Gateway
+import MQTTServer
 import Primitives
 import QueueHost
 import QuorumQueue
@@ -52,7 +53,7 @@ struct SimulatedResources {
     }
 
     /// Beyond the budget, each connection may hold one message, a socket's buffer, and its deferred input including the
-    /// read that filled it.
+    /// read that filled it. Persistent MQTT sessions have windows of their own.
     private func checkBudget(of process: SimulatedProcess) {
         let loop = process.broker.loop
         let (held, budget) = (loop.clientBudget.heldBytes, loop.configuration.resourceLimits.clients)
@@ -63,7 +64,8 @@ struct SimulatedResources {
         }
         let deferred = loop.configuration.deferredLimit + largestRead
         let each = 2 * Int(process.simulation.plan.largestPadding) + 4_096 + deferred
-        guard held > budget + connections * each else { return }
+        let stored = process.broker.loops.reduce(0) { $0 + (($1.bridge as? MQTTRouter)?.storedBytes ?? 0) }
+        guard held - stored > budget + connections * each else { return }
         process.simulation.fail(
             "memory", "\(process.node) holds \(held) bytes for \(connections) connections; its budget is \(budget)")
     }
