@@ -242,5 +242,8 @@ def test_events_tell_who_leads(cluster, queue):
         suspicion = next(event for event in answer["events"] if event["event"] == "node_suspected")
         assert suspicion["reason"] == "link_reset" and suspicion["node"].startswith(f"warren-{leader}@")
         assert any(event["event"] == "all_led" for event in answer["events"])
-        times = [event["microseconds"] for event in answer["events"]]
-        assert times == sorted(times) and times[-1] <= answer["microseconds"]
+        # The shards report to the main loop, so only the events of one group are numbered in the order of their times.
+        for group in {event["group"] for event in answer["events"] if "group" in event}:
+            times = [event["microseconds"] for event in answer["events"] if event.get("group") == group]
+            assert times == sorted(times)
+        assert max(event["microseconds"] for event in answer["events"]) <= answer["microseconds"]
