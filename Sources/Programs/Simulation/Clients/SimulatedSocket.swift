@@ -3,8 +3,8 @@ import Primitives
 
 /// The byte pipe between a simulated client and a broker's protocol adapter. It knows no protocol.
 ///
-/// The broker receives the client's bytes at once, unless it has paused reading or its loop is stalled. The client receives the broker's bytes
-/// after a delay.
+/// The broker receives the client's bytes at once, unless it has paused reading or its loop is stalled. The client
+/// receives the broker's bytes after a delay.
 final class SimulatedSocket: ConnectionTransport {
     unowned let process: SimulatedProcess
     private unowned let loop: GatewayLoop
