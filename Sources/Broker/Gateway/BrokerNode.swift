@@ -37,6 +37,8 @@ package protocol BrokerNode: AnyObject {
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID)
     /// Calls `done` when no other event loop can overtake the messages that this one has sent to a node.
     func whenSent(to node: NodeID, _ done: @escaping () -> Void)
+    /// Makes the queues that this node leads hold back their deliveries to one of its event loops, or go on with them.
+    func setBackedUp(loop: UInt16, _ isBackedUp: Bool)
     /// Proposes a metadata change. `completion` runs once the local replica has applied it, or on failure.
     func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void)

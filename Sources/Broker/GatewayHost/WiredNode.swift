@@ -76,6 +76,15 @@ extension WiredNode {
 
     package func whenSent(to node: NodeID, _ done: @escaping () -> Void) { done() }
 
+    package func setBackedUp(loop: UInt16, _ isBackedUp: Bool) {
+        onEachShard { $0.setBackedUp(loop: loop, isBackedUp) }
+    }
+
+    func onEachShard(_ task: @escaping @Sendable (QueueService) -> Void) {
+        for number in 0..<queues.shardCount { shard.workers.run(on: number, now: instant) { task($0.queues) } }
+        setNeedsFlush()
+    }
+
     package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         if gateway.node == nodeID {
             wiring.brokers.receive(.gatewayMessage(payload, from: nodeID, loop: gateway.loop))

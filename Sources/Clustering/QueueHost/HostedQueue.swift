@@ -259,7 +259,7 @@ final class HostedQueue: HostedMachine {
             var source = QueueBodies(queue: self, leadership: leadership)
             var messages: [(GatewayID, LeaderMessage)] = []
             leadership.port.flush(
-                from: &source, isBackedUp: { self.host.isBackedUp($0) },
+                from: &source, isBackedUp: { service.holdsBack(self.replica.group, from: $0) },
                 byteLimit: service.configuration.tickBytesLimit, into: &messages)
             service.deliver(messages, group: replica.group)
         }

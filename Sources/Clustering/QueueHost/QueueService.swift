@@ -26,6 +26,8 @@ package final class QueueService: MachineService {
     /// The pieces of scans that wait for the disk, by the number of the read.
     var pieceReads: [UInt64: PieceRead] = [:]
     private var rules = RulePass()
+    /// The event loops of this node that are behind on their deliveries, and the queues that wait for each.
+    private var backedUpLoops: [UInt16: Set<GroupID>] = [:]
     package private(set) lazy var streams = StreamService(self)
     /// Messages that left the queues led by this node other than by an acknowledgement.
     package private(set) var departures = Departures()
@@ -135,6 +137,18 @@ package final class QueueService: MachineService {
             LeaderPort.replyNotLeader(message, term: leader.term, hint: leader.node, into: &answers)
         }
         deliver(answers, group: group)
+    }
+
+    /// Sets whether an event loop of this node is behind. Deliveries to it wait while it is.
+    package func setBackedUp(loop: UInt16, _ isBackedUp: Bool) {
+        guard !isBackedUp else { return backedUpLoops[loop] = backedUpLoops[loop] ?? [] }
+        for group in backedUpLoops.removeValue(forKey: loop)?.sorted() ?? [] { queues[group]?.replica.setNeedsFlush() }
+    }
+
+    /// Returns whether a queue's deliveries to a gateway have to wait. The queue is then flushed when they may go on.
+    func holdsBack(_ group: GroupID, from gateway: GatewayID) -> Bool {
+        guard gateway.node == host.node else { return host.isBackedUp(gateway.node) }
+        return !backedUpLoops.isEmpty && backedUpLoops[gateway.loop]?.insert(group) != nil
     }
 
     /// Passes messages to the gateways: directly to those of this node, and over the peer links to the others.

@@ -68,14 +68,14 @@ extension LeaderPort {
 
     /// Appends the messages for clients to `out`. Call it after each event loop iteration and each read of bodies.
     /// - Parameters:
-    ///   - isBackedUp: whether the peer link to a node is congested. Deliveries then wait, but answers are sent.
+    ///   - isBackedUp: whether the way to a gateway is congested. Deliveries then wait, but answers are sent.
     ///   - byteLimit: the budget for bodies per client. The rest waits for another flush; see `isPostponed`.
     public mutating func flush(
-        from source: inout some MessageBodySource, isBackedUp: (NodeID) -> Bool, byteLimit: Int = .max,
+        from source: inout some MessageBodySource, isBackedUp: (GatewayID) -> Bool, byteLimit: Int = .max,
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
         for index in gateways.indices where gateways[index].hasOutput {
-            let isFull = gateways[index].hasDeliveries && isBackedUp(gateways[index].id.node)
+            let isFull = gateways[index].hasDeliveries && isBackedUp(gateways[index].id)
             gateways[index].flush(from: &source, isBackedUp: isFull, byteLimit: byteLimit, into: &out)
         }
     }

@@ -205,6 +205,7 @@ extension CostNode: BrokerNode {
     }
 
     func whenSent(to node: NodeID, _ done: @escaping () -> Void) { done() }
+    func setBackedUp(loop: UInt16, _ isBackedUp: Bool) { shard.queues.setBackedUp(loop: loop, isBackedUp) }
 
     func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void

@@ -158,6 +158,26 @@ import Topology
         #expect(!client.isClosed)
     }
 
+    @Test func deliveriesWaitInTheirQueueWhileALoopIsBehind() throws {
+        let cluster = TestCluster(loops: 3)
+        let (publisher, behind, other) = (
+            TestClient.open(cluster), TestClient.open(cluster, loop: 1), TestClient.open(cluster, loop: 2)
+        )
+        for (client, queue) in [(behind, "q"), (other, "other")] {
+            client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true)))
+            consume(client, queue, "c")
+            _ = client.hear()
+        }
+        cluster[1].stalledLoop = 1
+        let body = String(repeating: "x", count: 1 << 20)
+        for _ in 0..<14 { publisher.publish(body, key: "q", frameMax: 131_072) }
+        #expect(try #require(cluster.queue("q")).sentBytes < 9 << 20)
+        publisher.publish("m", key: "other")
+        #expect(other.hear() == ["deliver c 1 [m]"])
+        cluster[1].stalledLoop = nil
+        #expect(behind.hear().count == 14)
+    }
+
     /// Whoever hears of a new queue may use it by a connection on any loop.
     @Test func changesAreAnsweredOnceAllLoopsKnow() {
         let cluster = TestCluster(loops: 3)

@@ -106,6 +106,7 @@ final class ClientLoop {
             let before = waiting[node, default: 0]
             waiting[node] = before - bytes
             if before >= ClientLoop.window { broker.receive(.peerLinkDrained(node)) }
+        case .delivered(let bytes): ask(.received(bytes))
         case .markerPassed(let node): if let done = markers[node]?.popFirst() { done() }
         case .alarms(let active): broker.alarms.setActive(active)
         case .lease(let status): broker.lease.update(status)
@@ -186,7 +187,8 @@ extension ClientLoop: BrokerNode {
     func isLinked(_ node: NodeID) -> Bool { peers.linked.contains(node) }
     func hasEnded(_ node: NodeID) -> Bool { peers.ended.contains(node) }
 
-    // Only the main loop measures resources and gets the peers' reports. This loop is told the resulting alarms.
+    // Only the main loop sends to other loops, measures resources and gets the peers' reports.
+    func setBackedUp(loop: UInt16, _ isBackedUp: Bool) {}
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
     func setAlarmedNodes(_ nodes: [NodeID]) {}
     func relieveMemory(limit: UInt64, logger: Logger) {}

@@ -1,9 +1,11 @@
 import Logging
 import Primitives
+import QueueClient
 
 /// The main loop's end of the channel to a client loop. It executes that loop's requests and sends it node events.
 final class LoopChannel {
     private unowned let node: any BrokerNode
+    private let loop: UInt16
     /// Holds nil until the client loop is initialized.
     private let client: LoopConfined<ClientLoop?>
     private var isStopped = false
@@ -14,6 +16,18 @@ final class LoopChannel {
     private var held: [NodeID: Ring<OutboundMessage>] = [:]
     /// The bytes sent or dropped for each destination node that have not been reported to the client loop.
     private var taken: [NodeID: Int] = [:]
+    /// The `inTransit` from which this node's leaders stop. The loop cannot pause a slow client's deliveries until it
+    /// has caught up with them.
+    private let deliveryWindow: Int
+    /// The bytes of the leaders' messages that the client loop is not known to have handled.
+    private var inTransit = 0 {
+        didSet {
+            let isBackedUp = inTransit >= deliveryWindow
+            if isBackedUp != (oldValue >= deliveryWindow) { node.setBackedUp(loop: loop, isBackedUp) }
+        }
+    }
+    /// The part of `inTransit` that no `LoopEvent.delivered` covers yet.
+    private var unannounced = 0
     /// The number of `LoopEvent.topology` events that the client loop has applied.
     private(set) var appliedSteps: UInt64 = 0
 
@@ -28,6 +42,8 @@ final class LoopChannel {
         executor: any LoopExecutor, mainLoop: any LoopExecutor, logger: Logger, now: Instant
     ) {
         self.node = node
+        self.loop = loop
+        deliveryWindow = max(1, configuration.backlogLimit / 2)
         client = LoopConfined(nil, to: executor)
         let gateway = GatewayID(node: node.nodeID, loop: loop)
         let incarnation = node.incarnation
@@ -54,6 +70,13 @@ final class LoopChannel {
             for outbound in held.removeValue(forKey: node) ?? Ring() { count(outbound, for: node) }
         }
         events.append(event)
+        guard case .node(.leaderMessage(let message, _, _, _)) = event else { return }
+        let size = message.sizeHint
+        inTransit += size
+        unannounced += size
+        guard unannounced >= deliveryWindow / 2 else { return }
+        events.append(.delivered(unannounced))
+        unannounced = 0
     }
 
     /// Sends the buffered events to the client loop at the end of a tick.
@@ -92,6 +115,7 @@ final class LoopChannel {
                 held[receiver, default: Ring()].append(outbound)
                 forward(to: receiver)
             }
+        case .received(let bytes): inTransit -= bytes
         case .topologyApplied: appliedSteps += 1
         case .propose(let proposal, let command):
             node.propose(command) { [weak self] result in self?.post(.proposed(proposal, result)) }

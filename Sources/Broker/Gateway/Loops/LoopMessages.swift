@@ -13,6 +13,8 @@ enum LoopEvent: Sendable {
     case metadataConfirmed(UInt64, Bool)
     /// The main loop has sent or dropped this many bytes for a node, which frees them in the client loop's window.
     case taken(Int, for: NodeID)
+    /// This many bytes of the leaders' messages precede this event. The answer is `LoopRequest.received`.
+    case delivered(Int)
     /// The main loop has reached the oldest `OutboundMessage.marker` for a node.
     case markerPassed(NodeID)
     case alarms(ClusterAlarms)
@@ -36,6 +38,7 @@ enum LoopRequest: Sendable {
     case propose(UInt64, TopologyCommand)
     /// Acknowledges that one `LoopEvent.topology` was applied.
     case topologyApplied
+    case received(Int)
     /// Requests a check that the topology has every change that any node has acknowledged. Carries a request number.
     case confirmMetadata(UInt64)
     /// The answer is a `leaderChanged`.

@@ -39,10 +39,3 @@ final class KeyRelief: Sendable {
             metadata: ["keys": "\(count)"])
     }
 }
-
-extension WiredNode {
-    fileprivate func onEachShard(_ task: @escaping @Sendable (QueueService) -> Void) {
-        for number in 0..<queues.shardCount { shard.workers.run(on: number, now: instant) { task($0.queues) } }
-        setNeedsFlush()
-    }
-}

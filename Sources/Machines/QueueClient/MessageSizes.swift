@@ -1,11 +1,10 @@
 import Primitives
-import QueueClient
 import QuorumQueue
 import StreamLog
 
 extension ClientMessage {
     /// The approximate encoded size in bytes, so that the buffer is allocated once.
-    var sizeHint: Int {
+    package var sizeHint: Int {
         guard case .commands(let commands) = self else { return 512 }
         return commands.batch.headers.count + commands.batch.bodies.count + 128
     }
@@ -13,7 +12,7 @@ extension ClientMessage {
 
 extension LeaderMessage {
     /// The approximate encoded size in bytes, so that the buffer is allocated once.
-    var sizeHint: Int {
+    package var sizeHint: Int {
         if case .stream(let answer) = self { return answer.reply.sizeHint }
         guard case .events(let batch) = self else { return 256 }
         var size = 64
