@@ -1,11 +1,13 @@
 """After the reply to a close, another connection finds what the close has done."""
+import json
+
 import pika
 import pytest
 from amqp10_wire import Wire
-from local_cluster import OFFSET, amqp_port, connect, run
+from local_cluster import OFFSET, amqp_port, ask, connect, exchange, run
 from socket_client import open_socket
 from stomp_wire import Stomp, local_port
-from traffic import publish
+from traffic import declare, publish
 
 ROUNDS = 200
 
@@ -117,6 +119,21 @@ def test_stomp_deliveries_are_requeued(queue, nodes, other):
         client.message()
         client.disconnect()
         assert other.basic_get(queue, auto_ack=True)[2] == b"held"
+
+
+def test_a_replica_that_cannot_join_does_not_make_its_queue_count_as_unavailable(cluster):
+    declare(1, "growing", arguments={"x-quorum-initial-group-size": 1})
+    replica = json.dumps({"node": ask("nodes", 1)[2]["name"]}).encode()
+    run("Cluster/node", 3, "stop")
+    assert exchange(1, "queues/quorum/%2F/growing/replicas/add", replica)[0] < 300
+    with connect(2) as first, connect(1) as second:
+        other = second.channel()
+        for _ in range(ROUNDS):
+            channel = first.channel()
+            channel.basic_publish("", "growing", b"held")
+            assert channel.basic_get("growing")[2] == b"held"
+            channel.close()
+            assert other.basic_get("growing", auto_ack=True)[2] == b"held"
 
 
 def test_a_channel_number_can_be_used_again_without_waiting(queue):

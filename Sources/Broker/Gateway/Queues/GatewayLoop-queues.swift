@@ -1,4 +1,5 @@
 package import Primitives
+import QueueClient
 package import Topology
 
 extension GatewayLoop {
@@ -34,10 +35,15 @@ extension GatewayLoop {
         return reachable.first { $0 > last } ?? reachable.first ?? last
     }
 
-    /// Whether enough of a queue's nodes are up for it to have a leader.
+    /// Whether enough of a queue's voters are up for it to have a leader. A leader may reach more than this node does.
     func hasLiveMajority(_ group: GroupID) -> Bool {
-        let members = node.topology.queue(group: group)?.members ?? []
-        return 2 * members.count(where: node.isUp) > members.count
+        if let handle = queues[group], handle.client.isAttached, let leader = handle.client.leader,
+            leader != node.nodeID, node.isUp(leader)
+        {
+            return true
+        }
+        let voters = node.topology.queue(group: group)?.holders ?? []
+        return 2 * voters.count(where: node.isUp) > voters.count
     }
 
     /// True on one event loop in the cluster: the main loop of the queue's preferred leader or owner.
