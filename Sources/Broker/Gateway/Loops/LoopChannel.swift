@@ -19,7 +19,7 @@ final class LoopChannel {
     /// The `inTransit` from which this node's leaders stop. The loop cannot pause a slow client's deliveries until it
     /// has caught up with them.
     private let deliveryWindow: Int
-    /// The bytes of the leaders' messages that the client loop is not known to have handled.
+    /// The bytes from this node's leaders that the client loop is not known to have handled.
     private var inTransit = 0 {
         didSet {
             let isBackedUp = inTransit >= deliveryWindow
@@ -70,7 +70,7 @@ final class LoopChannel {
             for outbound in held.removeValue(forKey: node) ?? Ring() { count(outbound, for: node) }
         }
         events.append(event)
-        guard case .node(.leaderMessage(let message, _, _, _)) = event else { return }
+        guard case .node(.leaderMessage(let message, _, node.nodeID, _)) = event else { return }
         let size = message.sizeHint
         inTransit += size
         unannounced += size
