@@ -1,10 +1,12 @@
 """The local commands touch only what the cluster has made, and refuse before they stop or delete anything."""
+import contextlib
 import os
 import pathlib
 import socket
 import subprocess
 
 import pytest
+from local_cluster import wait_for
 from machine import needs_root
 from ordinary_user import OWN_OFFSET, UID, finish, user  # noqa: F401
 
@@ -155,7 +157,13 @@ def test_a_taken_port_of_the_relay_stops_no_node(user):
 def test_a_node_whose_relay_port_was_taken_meanwhile_starts_without_the_relay(user):
     user.warren("local", "up", "--nodes", 2, "--relay")
     user.warren("chaos", "kill-node", 1)
-    with socket.create_server(("127.0.0.1", 25681 + OWN_OFFSET)):
+
+    def take_port():
+        # A killed process keeps its ports until its last thread has ended.
+        with contextlib.suppress(OSError):
+            return socket.create_server(("127.0.0.1", 25681 + OWN_OFFSET))
+
+    with wait_for(take_port, what="the node's port"):
         assert "--no-relay" in user.warren("chaos", "heal", status=1)
         user.warren("local", "up", "--no-relay")
 
