@@ -246,14 +246,12 @@ final class QueueSession: QueueSessionDelegate {
 
     /// Calls `done` when `whenCommitted` has completed for all of the sessions.
     static func whenCommitted(_ sessions: [QueueSession], _ done: @escaping () -> Void) {
-        // One more than the sessions, so that `done` is also called when there are none.
-        var awaited = sessions.count + 1
-        let committed = {
-            awaited -= 1
-            if awaited == 0 { done() }
+        let commits = Countdown()
+        for session in sessions {
+            commits.beginStep()
+            session.whenCommitted(commits.endStep)
         }
-        for session in sessions { session.whenCommitted(committed) }
-        committed()
+        commits.whenDone(done)
     }
 
     func get(autoAck: Bool, _ answer: @escaping (Got) -> Void) {
