@@ -30,7 +30,7 @@ extension GatewayLoop {
     /// Returns the reachable member of a queue that follows `last` in a cycle, or `last` if there is no other.
     func nextMember(of group: GroupID, after last: NodeID) -> NodeID {
         guard !planted(.guessesLeader) else { return last }
-        let members = node.topology.queue(group: group)?.members.sorted() ?? []
+        let members = node.topology.queue(group: group)?.members ?? []
         let reachable = members.filter { $0 == node.nodeID || node.isUp($0) && node.isLinked($0) }
         return reachable.first { $0 > last } ?? reachable.first ?? last
     }
