@@ -246,4 +246,7 @@ def test_events_tell_who_leads(cluster, queue):
         for group in {event["group"] for event in answer["events"] if "group" in event}:
             times = [event["microseconds"] for event in answer["events"] if event.get("group") == group]
             assert times == sorted(times)
-        assert max(event["microseconds"] for event in answer["events"]) <= answer["microseconds"]
+        times = [event["microseconds"] for event in answer["events"]]
+        assert max(times) <= answer["microseconds"]
+        if os.environ.get("WARREN_SHARDS", "1") == "1":
+            assert times == sorted(times)
