@@ -77,7 +77,8 @@ package struct SimulatorArguments: ParsableArguments {
     @Option(help: ArgumentHelp("Give most nodes this many shards. By default the seed decides.", valueName: "count"))
     package var shards: Int?
 
-    @Option(help: ArgumentHelp("The same for event loops.", valueName: "count"))
+    @Option(
+        help: ArgumentHelp("Give most nodes this many event loops. By default the seed decides.", valueName: "count"))
     package var loops: Int?
 
     @Option(help: "The number of nodes, from 3 to 31, or a range A..B. Adds zone outages, growth and self-healing.")

@@ -53,7 +53,7 @@ package final class GatewayChannel {
     /// The traffic that neither the publisher nor a subscription counts any more.
     package var earlierTraffic = MessageTraffic()
     private(set) var hasEnded = false
-    /// After `end`, the queues in which it has yet to take effect. The reply to a client's close waits for them.
+    /// Counts the queues in which the channel's end has yet to take effect. The reply to a close waits for them.
     package let closing = Countdown()
 
     init(_ connection: GatewayConnection, number: UInt16) {

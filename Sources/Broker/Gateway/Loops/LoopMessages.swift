@@ -38,6 +38,7 @@ enum LoopRequest: Sendable {
     case propose(UInt64, TopologyCommand)
     /// Acknowledges that one `LoopEvent.topology` was applied.
     case topologyApplied
+    /// Acknowledges the bytes of a `LoopEvent.delivered`.
     case received(Int)
     /// Requests a check that the topology has every change that any node has acknowledged. Carries a request number.
     case confirmMetadata(UInt64)
@@ -68,7 +69,7 @@ enum OutboundMessage: Sendable {
     case client(ClientMessage, group: GroupID)
     /// For the gateway of the node's event loop with this number.
     case gateway(Bytes, loop: UInt16)
-    /// Is not sent. The main loop reports when it has sent or dropped the messages before it.
+    /// A marker goes to no node. The main loop reports when it has sent or dropped the messages before it.
     case marker
 
     /// Bytes of commands and bodies.
