@@ -20,6 +20,8 @@ package enum BrokerBug: Sendable {
     case settlesRefusedLetters
     /// Each forwarder gives the dead letters numbers of its own.
     case renumbersLetters
+    /// Dead letters carry no floor, so their targets forget by distance.
+    case sendsNoFloor
     /// A conditional delete checks stale counts instead of sealing the queue.
     case deletesUnsealed
     /// A metadata change is acknowledged before the other nodes have applied it.

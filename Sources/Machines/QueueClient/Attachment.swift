@@ -135,6 +135,9 @@ struct Attachment: Sendable {
             }
             for consumer in session.consumers {
                 let name = ConsumerID(session: id, number: consumer.number)
+                for numbers in machine.recalledLetters(of: name, through: consumer.received) {
+                    events.append(.recalled(session: session.number, numbers))
+                }
                 deliveries += machine.deliveries(to: name, after: consumer.received)
                 guard let status = machine.creditStatus(of: name, received: consumer.received) else { continue }
                 events.append(

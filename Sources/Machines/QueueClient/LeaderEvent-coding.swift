@@ -13,6 +13,7 @@ extension LeaderEvent {
         case held = 8
         case positions = 9
         case creditStatus = 10
+        case recalled = 11
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -53,6 +54,10 @@ extension LeaderEvent {
             writer.writeVarint(UInt64(consumer))
             writer.writeVarint(skippedThrough)
             writer.write(UInt8(isActive ? 1 : 0))
+        case .recalled(let session, let numbers):
+            LeaderEvent.begin(.recalled, session, into: &writer)
+            writer.writeVarint(numbers.lowerBound)
+            writer.writeVarint(numbers.upperBound)
         case .held(let session, let consumer, let through):
             LeaderEvent.begin(.held, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
@@ -91,6 +96,10 @@ extension LeaderEvent {
             let flags = try reader.read(UInt8.self)
             guard through <= CommandLimits.number, flags < 2 else { throw .invalid("credit status") }
             self = .creditStatus(session: session, consumer: consumer, skippedThrough: through, isActive: flags == 1)
+        case .recalled:
+            let (first, last) = (try reader.readVarint(), try reader.readVarint())
+            guard first <= last, last <= CommandLimits.number else { throw .invalid("delivery") }
+            self = .recalled(session: session, first...last)
         case .held:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             let through = try reader.readVarint()

@@ -97,6 +97,8 @@ public enum LeaderEvent: Sendable {
         session: UInt64, consumer: UInt32, firstNumber: UInt64, MessageHistory, bodies: MessageBodies)
     /// The queue removed the consumer and requeued its messages, for example because another consumer replaced it.
     case consumerGone(session: UInt64, consumer: UInt32)
+    /// The session's forwarder no longer holds these dead letters, which it may not have received yet.
+    case recalled(session: UInt64, ClosedRange<UInt64>)
     /// The leader holds back the deliveries up to this number, because the consumer is paused.
     case held(session: UInt64, consumer: UInt32, through: UInt64)
     /// Precedes each delivery to a shovel or federation link. A message's position in the queue's log is its delivery

@@ -33,6 +33,9 @@ extension LeaderPort {
                 // Report the removal first, or the client could confirm a transaction that acked requeued messages.
                 gateways[index].events.append(.consumerGone(session: id.session.number, consumer: id.number))
                 gateways[index].replaced.append((id.session.number, id.number))
+            case .recalled(let id, let numbers):
+                guard let index = streaming(id) else { continue }
+                gateways[index].events.append(.recalled(session: id.number, numbers))
             case .deliver(let delivery):
                 guard let index = streaming(delivery.consumer.session) else { continue }
                 guard let unsent = delivery.after(gateways[index].lastSentAhead(to: delivery.consumer)) else {

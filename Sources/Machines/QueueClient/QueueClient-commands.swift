@@ -52,15 +52,15 @@ extension QueueClient {
         return sequence
     }
 
-    /// Enqueues a message that has a key.
+    /// Enqueues a message that has a key, or its source's floor, or both.
     /// - Returns: the sequence number; 0 when the session is gone.
     public mutating func publish(
-        _ session: SessionID, _ options: PublishOptions, job: JobHeader, length: Int,
+        _ session: SessionID, _ options: PublishOptions, job: JobHeader?, floor: LetterFloor? = nil, length: Int,
         fill: (UnsafeMutableRawBufferPointer) -> Void
     ) -> UInt64 {
         guard let index = open(session) else { return 0 }
         let sequence = beginPublish(index, length: length)
-        encoder.enqueue(options, job: job, length: length, fill: fill)
+        encoder.enqueue(options, job: job, floor: floor, length: length, fill: fill)
         return sequence
     }
 
@@ -206,6 +206,16 @@ extension QueueClient {
         guard let index = open(session) else { return 0 }
         let sequence = begin(index, size: 0)
         encoder.reread(consumer: consumer, numbers, numberedFrom: first)
+        return sequence
+    }
+
+    /// Asks for the queue's `LetterFloor`. The result is `floor`.
+    @discardableResult
+    public mutating func readFloor(_ session: SessionID) -> UInt64 {
+        guard let index = open(session) else { return 0 }
+        settleNow(index)
+        let sequence = begin(index, size: 0)
+        encoder.readFloor()
         return sequence
     }
 

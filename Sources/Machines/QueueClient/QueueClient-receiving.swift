@@ -151,6 +151,7 @@ extension QueueClient {
             events.append(.positions(id(number), consumer: consumer, offset: offset))
         case .creditStatus(let number, let consumer, let through, let isActive):
             events.append(.creditStatus(id(number), consumer: consumer, skippedThrough: through, isActive: isActive))
+        case .recalled(let number, let letters): events.append(.recalled(id(number), letters))
         case .held(let number, let consumer, let through): recordHeld(consumer, of: number, through: through)
         }
     }

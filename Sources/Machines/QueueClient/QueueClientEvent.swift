@@ -17,6 +17,8 @@ public enum QueueClientEvent: Sendable {
     case creditStatus(SessionID, consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// The queue removed the consumer and requeued its messages, for example because another consumer replaced it.
     case consumerGone(SessionID, consumer: UInt32)
+    /// See `LeaderEvent.recalled`.
+    case recalled(SessionID, ClosedRange<UInt64>)
     /// The queue no longer has the session, and will not answer its outstanding commands. The channel must be closed.
     case sessionLost(SessionID, SessionLoss)
     /// The answer to a status request.

@@ -26,4 +26,8 @@ package enum QueueBug: Hashable, Sendable {
     case lapsedReservationIsLost
     /// A new leader does not reserve the messages that its predecessor may have sent ahead.
     case forgetsLookahead
+    /// The floor ignores the dead letters that the forwarder holds.
+    case floorPassesBlockedLetters
+    /// An edit of one blocked letter takes all of them from the forwarder.
+    case recallsAllLetters
 }

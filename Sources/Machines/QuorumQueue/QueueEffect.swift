@@ -20,6 +20,8 @@ public enum QueueEffect: Hashable, Sendable {
     /// The queue detached the consumer. Either a new consumer replaced it, after a node failure or a reconnect of a
     /// shovel or federation link, or an operator is purging or requeueing dead letters that it could not forward.
     case consumerGone(ConsumerID)
+    /// An operator has taken the dead letters with these delivery numbers from the session that forwards them.
+    case recalled(SessionID, ClosedRange<UInt64>)
     /// An AMQP 1.0 consumer has become, or has ceased to be, the single active consumer.
     case activity(ConsumerID, isActive: Bool)
     /// The queue was about to be deleted as unused, but remains because it has consumers.

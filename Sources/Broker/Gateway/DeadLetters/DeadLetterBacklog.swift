@@ -46,16 +46,18 @@ struct DeadLetterBacklog {
         if letter.message.count > DeadLetterBacklog.smallSize { largeSizes[number] = letter.message.count }
     }
 
-    /// Removes a letter that is settled.
-    mutating func remove(_ number: UInt64, _ letter: UnsettledLetter) {
+    /// Removes a letter that is settled or recalled.
+    ///
+    /// - Parameter bodyLength: nil if it is unknown, and then counts as the mean.
+    mutating func remove(_ number: UInt64, bodyLength: @autoclosure () -> Int?) {
         guard numbers.contains(number) else { return }
+        bodyBytes = max(0, bodyBytes - (bodyLength() ?? bodyBytes / count))
         count -= 1
         guard count > 0 else { return self = DeadLetterBacklog() }
         numbers.remove(number)
-        bodyBytes = max(0, bodyBytes - letter.bodyLength)
         largeSizes[number] = nil
         scan.pass(number)
-        for queue in letter.storedIn { stored.remove(number, at: queue) }
+        for queue in storingQueues(of: number) { stored.remove(number, at: queue) }
     }
 
     mutating func wait(_ number: UInt64, for target: GroupID, _ letter: UnsettledLetter) {

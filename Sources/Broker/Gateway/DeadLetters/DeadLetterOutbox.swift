@@ -121,18 +121,21 @@ final class DeadLetterOutbox {
         guard let letter = item.letter.unsettled, let routed = letter.routed else { return fetchedBytes -= item.weight }
         var options = PublishOptions(priority: routed.priority, expiration: routed.expiration)
         options.isDeadLetter = broker.node.topology.isEnabled(.queueBacklogBytes)
+        var floor: LetterFloor?
         if let id = routed.publishingID {
             // A target would shorten its record of the publisher as it does for a source of dead letters.
             (options.publishingID, options.isDeadLetter) = (id, false)
         } else if var number = letter.identity {
             if broker.planted(.renumbersLetters) { number &+= item.letter.source.session.number << 20 }
             options.publishingID = PublishingID(publisher: item.letter.source.publisherID, number: number)
+            floor = item.letter.source.floor.latest
         }
         // A message that has waited elsewhere must not replace a newer job.
         let checksKey = !routed.isDeadLetter && !broker.node.topology.replacesJobs(in: group)
         let size = routed.bodyLength
         let isSent = routed.withParts(of: letter.message) { head, body in
-            target.publish(head, body, options, checksKey: checksKey, trace: item.trace) { [self] outcome in
+            target.publish(head, body, options, checksKey: checksKey, floor: floor, trace: item.trace) {
+                [self] outcome in
                 answered(item, size: size, isStored: outcome == .stored)
             }
         }

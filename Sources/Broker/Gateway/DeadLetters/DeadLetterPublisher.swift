@@ -60,6 +60,8 @@ final class DeadLetterPublisher {
         }
         let handle = broker.handle(for: group)
         let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: broker.now) }
+        // The answer precedes the first letter.
+        source.floor.readIfDue(from: handle, in: source.session)
         let options = ConsumerOptions(
             prefetch: DeadLetterSource.minPrefetch, tag: "dead letters", takesDeadLetters: true)
         handle.client.attach(source.session, consumer: DeadLetterSource.consumer, options: options)
@@ -377,6 +379,7 @@ final class DeadLetterPublisher {
         outboxes = outboxes.filter { !$0.value.isIdle(now) }
         for source in sources.values.sorted(by: { $0.handle.group < $1.handle.group }) where isCurrent(source) {
             regulate(source)
+            source.floor.readIfDue(from: source.handle, in: source.session)
             let isEmpty = source.letters.isEmpty && source.backlog.isEmpty
             if isEmpty && now - source.lastUse >= PublishTargets.idleLimit { end(source) }
         }

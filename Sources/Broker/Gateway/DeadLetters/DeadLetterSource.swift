@@ -53,6 +53,10 @@ final class DeadLetterSource {
     var lastTurn = GroupID.topology
     /// What to add to the numbers of each consumer's next delivery to get the letters' identities.
     private var identityOffsets: [UInt32: UInt64] = [:]
+    var floor = FloorReader()
+    /// The number of the last delivery, and the later ones that were recalled on their way here.
+    private var lastReceived: UInt64 = 0
+    private var recalledEarly: Set<UInt64> = []
     /// Names the queue to the targets of its letters. It is read once the metadata has the queue.
     private(set) lazy var publisherID: UInt64 = {
         let created = handle.broker.node.topology.queue(group: handle.group)?.createdAt ?? .zero
@@ -71,6 +75,8 @@ final class DeadLetterSource {
     func isNew(_ trace: String, _ number: UInt64) -> Bool { traces.updateValue(number, forKey: trace) == nil }
 
     func add(_ message: Bytes, number: UInt64, _ history: MessageHistory) {
+        lastReceived = number
+        guard recalledEarly.remove(number) == nil else { return }
         let letter = UnsettledLetter(
             message, history, identity: identityOffsets[DeadLetterSource.consumer].map { number &+ $0 })
         let known = letters.updateValue(letter, forKey: number)
@@ -104,7 +110,8 @@ final class DeadLetterSource {
 
     func settled(_ number: UInt64) {
         guard let letter = letters[number] else { return }
-        backlog.remove(number, letter)
+        backlog.remove(number, bodyLength: letter.bodyLength)
+        floor.noteSettled()
         releaseWindow(of: number)
         forget(number)
     }
@@ -246,8 +253,26 @@ extension DeadLetterSource: QueueSessionDelegate {
         if let sequence = fetch?.sequence, sequence <= through { routeFetched() }
     }
 
-    /// If the consumer is refused or removed, another node publishes this queue's dead letters.
-    func outcome(_ outcome: Outcome, of sequence: UInt64) { if case .consumerRefused = outcome { publisher.end(self) } }
+    func recalled(_ numbers: ClosedRange<UInt64>) {
+        if numbers.lowerBound > lastReceived { recalledEarly.insert(numbers.lowerBound) }
+        let inMemory = numbers.count <= letters.count ? Array(numbers) : letters.keys.filter(numbers.contains)
+        let blocked = backlog.numbers.intersection(RangeSet(Range(numbers))).ranges.joined()
+        for number in inMemory + blocked {
+            backlog.clearRoute(of: number)
+            backlog.remove(number, bodyLength: nil)
+            releaseWindow(of: number)
+            forget(number)
+            fetch?.numbers.remove(number)
+        }
+        if fetch?.numbers.isEmpty == true && fetch?.sequence == nil { fetch = nil }
+    }
+
+    func outcome(_ outcome: Outcome, of sequence: UInt64) {
+        if case .floor(let read) = outcome { floor.receive(read) }
+        if case .consumerRefused = outcome { publisher.end(self) }
+    }
+
+    /// Another node publishes this queue's dead letters.
     func consumerGone(_ consumer: UInt32) { publisher.end(self) }
     func ended(_ end: SessionEnd) { publisher.end(self) }
 }

@@ -44,13 +44,15 @@ package struct MessageEditor {
     }
 
     /// Answers with the outcome of each edit, and otherwise behaves like `edit`.
+    ///
+    /// - Parameter readsFloor: whether to add the queue's `LetterFloor` as a last outcome.
     package func send(
-        _ edits: [MessageEdit], while isAwaited: @escaping () -> Bool = { true },
+        _ edits: [MessageEdit], readsFloor: Bool = false, while isAwaited: @escaping () -> Bool = { true },
         _ answer: @escaping ([Outcome]?) -> Void
     ) {
         guard !edits.isEmpty else { return answer([]) }
         guard let handle = broker.existing(group) else { return answer(nil) }
-        handle.open { EditSession(handle, $0, answer) }.send(edits, while: isAwaited)
+        handle.open { EditSession(handle, $0, answer) }.send(edits, readsFloor: readsFloor, while: isAwaited)
     }
 
     /// Removes the waiting message with this key. Answers whether there was one, and otherwise behaves like `edit`.
@@ -79,13 +81,14 @@ private final class EditSession: QueueSessionDelegate {
         self.answer = answer
     }
 
-    func send(_ edits: [MessageEdit], while isAwaited: @escaping () -> Bool) {
+    func send(_ edits: [MessageEdit], readsFloor: Bool, while isAwaited: @escaping () -> Bool) {
         for edit in edits {
             let sequence = handle.client.edit(session, edit)
             guard sequence != 0 else { return finish(nil) }
             sequences.append(sequence)
             handle.limit(sequence, of: session, while: isAwaited) { [handle, session] in handle.close(session) }
         }
+        if readsFloor { sequences.append(handle.client.readFloor(session)) }
     }
 
     private func finish(_ result: [Outcome]?) {

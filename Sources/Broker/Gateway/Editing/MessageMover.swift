@@ -61,7 +61,9 @@ package struct MessageMover {
             }
             let action: MessageEdit.Action =
                 asksForNumbers ? .beginMove(order) : .reserve(destination: order.destination)
-            source.send(messages.map { MessageEdit(action, in: status, ids: [$0.id]) }, while: isAwaited) { outcomes in
+            let edits = messages.map { MessageEdit(action, in: status, ids: [$0.id]) }
+            let readsFloor = asksForNumbers && broker.node.topology.isEnabled(.letterFloors)
+            source.send(edits, readsFloor: readsFloor, while: isAwaited) { outcomes in
                 guard let outcomes else { return answer(MoveOutcome(obstacle: .inDoubt)) }
                 var reserved: [MovingMessage] = []
                 var gone: Set<MessageID> = []
@@ -73,13 +75,16 @@ package struct MessageMover {
                         reserved.append(message)
                     }
                 }
-                forward(reserved) { answer(MoveOutcome(moved: $0.moved, obstacle: $0.obstacle, gone: gone)) }
+                let floor: LetterFloor? = if case .floor(let floor)? = outcomes.last { floor } else { nil }
+                forward(reserved, floor: floor) {
+                    answer(MoveOutcome(moved: $0.moved, obstacle: $0.obstacle, gone: gone))
+                }
             }
         }
     }
 
     /// Publishes reserved messages, and tells the source how the destination has answered.
-    func forward(_ messages: [MovingMessage], _ answer: @escaping (MoveOutcome) -> Void) {
+    func forward(_ messages: [MovingMessage], floor: LetterFloor?, _ answer: @escaping (MoveOutcome) -> Void) {
         guard !messages.isEmpty else { return answer(MoveOutcome()) }
         // The bodies need not wait for the source's answer.
         let names = messages.map { (id: $0.id, number: $0.number) }
@@ -101,8 +106,8 @@ package struct MessageMover {
                 }
                 options.publishingID = PublishingID(publisher: publisher, number: message.number)
                 let rule = message.isDeadLetter || status == .parked ? nil : handle.workQueue?.jobs
-                session.publish(
-                    bytes, options, rule?.header(copying: bytes, .move) ?? JobHeader(key: .absent, action: .move))
+                let job = rule?.header(copying: bytes, .move) ?? JobHeader(key: .absent, action: .move)
+                session.publish(bytes, options, job, floor: floor)
             }
         }
         session.endIfQueueIsGone()
@@ -141,11 +146,15 @@ private final class MoveSession: QueueSessionDelegate {
         self.answer = answer
     }
 
-    func publish(_ envelope: UnsafeRawBufferPointer, _ options: PublishOptions, _ job: JobHeader) {
+    func publish(
+        _ envelope: UnsafeRawBufferPointer, _ options: PublishOptions, _ job: JobHeader, floor: LetterFloor? = nil
+    ) {
         var options = options
         options.group = handle.messageGroup(of: envelope)
         unanswered.append(
-            handle.client.publish(session, options, job: job, length: envelope.count) { $0.copyMemory(from: envelope) })
+            handle.client.publish(session, options, job: job, floor: floor, length: envelope.count) {
+                $0.copyMemory(from: envelope)
+            })
     }
 
     func endIfQueueIsGone() {

@@ -39,7 +39,7 @@ final class MoveFinisher {
                 message?.number = stored.number
                 return message
             }
-            mover.forward(messages) { _ in done() }
+            mover.forward(messages, floor: move.floor) { _ in done() }
         }
     }
 }

@@ -76,10 +76,11 @@ final class PublishTarget: QueueSessionDelegate {
     @discardableResult
     func publish(
         _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions = PublishOptions(),
-        checksKey: Bool = false, trace: String? = nil, _ answer: ((PublishOutcome) -> Void)? = nil
+        checksKey: Bool = false, floor: LetterFloor? = nil, trace: String? = nil,
+        _ answer: ((PublishOutcome) -> Void)? = nil
     ) -> Bool {
         lastUse = handle.broker.now
-        let sequence = handle.publish(session, options, head, body, checksKey: checksKey)
+        let sequence = handle.publish(session, options, head, body, checksKey: checksKey, floor: floor)
         handle.markDirty()
         guard sequence != 0 else {
             forget()

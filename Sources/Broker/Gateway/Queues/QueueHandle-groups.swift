@@ -47,28 +47,33 @@ extension QueueHandle {
     @inline(__always)
     func publish(
         _ session: SessionID, _ options: PublishOptions, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer,
-        checksKey: Bool
+        checksKey: Bool, floor: LetterFloor? = nil
     ) -> UInt64 {
         var options = options
         options.headLength = UInt32(clamping: head.count)
-        if mayBeWorkQueue {
-            options.group = head.withUnsafeBytes { messageGroup(of: $0, body: body) }
-            if checksKey, let sequence = publishJob(session, options, head, body) { return sequence }
+        if mayBeWorkQueue { options.group = head.withUnsafeBytes { messageGroup(of: $0, body: body) } }
+        if mayBeWorkQueue && checksKey || floor != nil,
+            let sequence = publishSingly(session, options, head, body, checksKey: checksKey, floor: floor)
+        {
+            return sequence
         }
         return head.withUnsafeBytes { head in
             client.publish(session, options, length: head.count + body.count) { $0.fill(head, body) }
         }
     }
 
-    /// Returns nil, without publishing, unless the queue deduplicates and the message has a key.
+    /// Returns nil, without publishing, unless the message has a floor, or a key in a queue that deduplicates.
     @inline(never)
-    private func publishJob(
-        _ session: SessionID, _ options: PublishOptions, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer
+    private func publishSingly(
+        _ session: SessionID, _ options: PublishOptions, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer,
+        checksKey: Bool, floor: LetterFloor?
     ) -> UInt64? {
-        guard let rule = workQueue?.jobs else { return nil }
-        return head.withUnsafeBytes { head -> UInt64? in
-            guard let job = rule.header(publishing: head, body: body) else { return nil }
-            return client.publish(session, options, job: job, length: head.count + body.count) { $0.fill(head, body) }
+        head.withUnsafeBytes { head -> UInt64? in
+            let job = checksKey ? workQueue?.jobs?.header(publishing: head, body: body) : nil
+            guard job != nil || floor != nil else { return nil }
+            return client.publish(session, options, job: job, floor: floor, length: head.count + body.count) {
+                $0.fill(head, body)
+            }
         }
     }
 

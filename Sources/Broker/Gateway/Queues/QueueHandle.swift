@@ -235,6 +235,7 @@ final class QueueHandle {
             ownerWatch?.spool?.sessionLost(id)
             delegates.removeValue(forKey: id.number)?.ended(.lost(loss))
         case .consumerGone(let id, let consumer): delegates[id.number]?.consumerGone(consumer)
+        case .recalled(let id, let numbers): delegates[id.number]?.recalled(numbers)
         case .status(let request, let ready, let unacknowledged, let consumers):
             countRequests.removeValue(forKey: request)?.answer(
                 .counts(QueueCounts(ready: ready, unacknowledged: unacknowledged, consumers: consumers)))

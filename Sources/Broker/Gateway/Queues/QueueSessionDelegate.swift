@@ -15,6 +15,8 @@ protocol QueueSessionDelegate: AnyObject {
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// Another consumer has taken the place of this one.
     func consumerGone(_ consumer: UInt32)
+    /// See `LeaderEvent.recalled`.
+    func recalled(_ numbers: ClosedRange<UInt64>)
     /// The queue is node-local, and its node has been silent for so long that clients should not wait for it.
     func ownerIsSilent()
     /// The session has ended without being closed by its delegate. No further events follow.
@@ -27,6 +29,7 @@ extension QueueSessionDelegate {
     func locate(_ consumer: UInt32, offset: UInt64) {}
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
     func consumerGone(_ consumer: UInt32) {}
+    func recalled(_ numbers: ClosedRange<UInt64>) {}
     func ownerIsSilent() {}
 }
 

@@ -6,6 +6,8 @@ struct DeadLetters: Sendable {
     private(set) var runs = IndexedRuns()
     /// The size of the dead letters, as counted towards the queue's byte limit.
     private(set) var bytes = 0
+    /// How many of them a forwarder has had, so that they have numbers.
+    private(set) var numberedCount = 0
     /// The dead letters that the forwarding consumer last reported as unpublishable. They are not in `count`.
     var blocked = BlockedLetters()
 
@@ -19,7 +21,7 @@ struct DeadLetters: Sendable {
     }
 
     private mutating func insert(_ run: MessageRun, rank: UInt64) {
-        bytes += run.bytes
+        adjustTotals(run, by: 1)
         // The parts of a divided run share a rank, and stay in order by their positions.
         runs.insert(joining: IndexedRuns.Item(rank: rank, place: run.first, run: run))
     }
@@ -27,13 +29,18 @@ struct DeadLetters: Sendable {
     /// Removes up to `limit` (at least 1) consecutive dead letters of one log entry from the front.
     mutating func popFirst(limit: Int) -> MessageRun? {
         guard count > 0, let run = runs.popFirst(limit: limit) else { return nil }
-        bytes -= run.bytes
+        adjustTotals(run, by: -1)
         return run
     }
 
     mutating func remove(_ message: MessageRun) {
-        bytes -= message.bytes
+        adjustTotals(message, by: -1)
         runs.remove(message)
+    }
+
+    private mutating func adjustTotals(_ run: MessageRun, by sign: Int) {
+        bytes += sign * run.bytes
+        if run.state.letterOffset != 0 { numberedCount += sign * Int(run.count) }
     }
 
     func forEach(_ visit: (MessageRun) -> Void) { runs.forEach(visit) }

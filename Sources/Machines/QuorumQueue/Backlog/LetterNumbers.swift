@@ -5,7 +5,7 @@ struct LetterNumbers: Sendable {
     /// 0 until `skip` is first called.
     var next: UInt64 = 0
     /// The epoch of the last forced recovery, and the queue's first entry in it.
-    private var epoch: UInt64 = 0
+    private(set) var epoch: UInt64 = 0
     private var epochStart = LogIndex.zero
     private static let marker: UInt8 = 0x4E
 

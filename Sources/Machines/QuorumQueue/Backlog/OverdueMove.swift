@@ -19,6 +19,8 @@ package struct OverdueMove: Sendable {
     package let status: MessageStatus
     /// By ascending number.
     package var messages: [Message]
+    /// Set by the leader, from state machine version 8 on.
+    package var floor: LetterFloor?
 
     /// Takes the oldest move to the destination that follows `previous`, so that an unavailable one delays no other.
     package init?(in backlog: borrowing Backlog, at time: WallTime, after previous: UInt64) {

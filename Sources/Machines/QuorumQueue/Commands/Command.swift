@@ -45,6 +45,8 @@ enum CommandTag: UInt8 {
     case leaderStream = 40
     case forgetKeys = 41
     case lookAhead = 42
+    case readFloor = 43
+    case floor = 44
 }
 
 /// The reason why a message is requeued.
@@ -118,6 +120,8 @@ public enum Command: Hashable, Sendable {
     case share(TransactionShare)
     /// Lets the leader send a consumer so many messages before its settlements are committed. Requires `queue_rules_7`.
     case lookAhead(consumer: UInt32, UInt32)
+    /// Asks for the queue's ``LetterFloor``. Requires `queue_rules_8`.
+    case readFloor
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)
@@ -205,6 +209,8 @@ public struct EnqueueRun: Hashable, Sendable {
     public var options: PublishOptions
     /// The offset of the message's `JobHeader` within the command headers; 0 if it has none.
     var jobOffset: UInt32 = 0
+    /// The same for its `LetterFloor`.
+    var floorOffset: UInt32 = 0
     /// The offset of the bodies' checksums within the command headers. Each is a little-endian CRC32C (u32), which in
     /// a grouped command is followed by the message's group (u32).
     public var checksumsOffset: Int
@@ -226,6 +232,13 @@ public struct EnqueueRun: Hashable, Sendable {
         guard jobOffset != 0 else { return nil }
         var reader = ByteReader(UnsafeRawBufferPointer(rebasing: headers[Int(jobOffset)...]))
         return try? JobHeader(decoding: &reader)
+    }
+
+    /// Returns the floor of the queue that has sent the command's only message, if it has one.
+    public func floor(in headers: UnsafeRawBufferPointer) -> LetterFloor? {
+        guard floorOffset != 0 else { return nil }
+        var reader = ByteReader(UnsafeRawBufferPointer(rebasing: headers[Int(floorOffset)...]))
+        return try? LetterFloor(decoding: &reader)
     }
 
     /// Length of all bodies in bytes; cannot overflow, as `count` and `length` are bounded.

@@ -71,12 +71,19 @@ public struct CommandEncoder: ~Copyable, Sendable {
         append(checksum: checksum, length: length, options)
     }
 
-    /// Adds a message that has a key.
+    /// Adds a message that has a key, or its source's floor, or both.
     public mutating func enqueue(
-        _ options: PublishOptions, job: JobHeader, length: Int, fill: (UnsafeMutableRawBufferPointer) -> Void
+        _ options: PublishOptions, job: JobHeader?, floor: LetterFloor? = nil, length: Int,
+        fill: (UnsafeMutableRawBufferPointer) -> Void
     ) {
-        begin(.job)
-        job.encode(into: &headers)
+        if let floor {
+            begin(.floor)
+            floor.encode(into: &headers)
+        }
+        if let job {
+            begin(.job)
+            job.encode(into: &headers)
+        }
         enqueue(options, length: length, fill: fill)
         run = nil
     }
@@ -208,6 +215,9 @@ public struct CommandEncoder: ~Copyable, Sendable {
         write(consumer, numbers)
         headers.writeVarint(first)
     }
+
+    /// Asks for the queue's ``LetterFloor``.
+    public mutating func readFloor() { sessionCommand(.readFloor) }
 
     /// Fetches one message, as for `basic.get`. It is delivered under the reserved consumer number 0.
     public mutating func get(autoAck: Bool) {

@@ -52,7 +52,8 @@ public struct CommandReader {
         case .get: return .get(autoAck: try readFlag())
         case .take: return .take
         case .share: return .share(try TransactionShare(decoding: &reader))
-        case .job, .edit, .cancelJob: return try readSingleMessageCommand(tag)
+        case .readFloor: return .readFloor
+        case .floor, .job, .edit, .cancelJob: return try readSingleMessageCommand(tag)
         case .pause: return .pause(until: WallTime(milliseconds: try reader.readVarint()))
         case .purge: return .purge
         case .gatewayDown: return .gatewayDown(NodeID(try reader.read()))
@@ -115,13 +116,21 @@ public struct CommandReader {
     private mutating func readSingleMessageCommand(_ tag: CommandTag) throws(DecodingFailure) -> Command {
         if tag == .edit { return .edit(try MessageEdit(decoding: &reader)) }
         if tag == .cancelJob { return .cancelJob(try JobKey(decoding: &reader)) }
-        let offset = reader.offset
-        _ = try JobHeader(decoding: &reader)
-        let next = CommandTag(rawValue: try reader.read())
+        var (next, floorOffset, jobOffset): (CommandTag?, Int, Int) = (tag, 0, 0)
+        if next == .floor {
+            floorOffset = reader.offset
+            _ = try LetterFloor(decoding: &reader)
+            next = CommandTag(rawValue: try reader.read())
+        }
+        if next == .job {
+            jobOffset = reader.offset
+            _ = try JobHeader(decoding: &reader)
+            next = CommandTag(rawValue: try reader.read())
+        }
         guard next == .enqueue || next == .enqueueGrouped else { throw .invalid("job's message") }
         var run = try readEnqueue(isGrouped: next == .enqueueGrouped)
         guard run.count == 1 else { throw .invalid("enqueue count") }
-        run.jobOffset = UInt32(clamping: offset)
+        (run.floorOffset, run.jobOffset) = (UInt32(clamping: floorOffset), UInt32(clamping: jobOffset))
         return .enqueue(run)
     }
 

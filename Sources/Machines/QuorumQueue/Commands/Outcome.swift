@@ -25,6 +25,7 @@ public enum Outcome: Hashable, Sendable {
     case edited(mask: UInt64)
     /// A message is reserved for a move under this number. With 0, its destination needs a receipt instead.
     case moving(number: UInt64)
+    case floor(LetterFloor)
 }
 
 /// The reason why a queue rejected a message.
@@ -59,7 +60,7 @@ extension Outcome {
     /// Writes a tag (u8) and the fields, with reasons as u8 and numbers as varints: 1 rejected(reason), 2
     /// purged(count), 3 getEmpty, 4 got(number, remaining), 5 consumerRefused(reason), 6 sealed(ready), 7 inUse(ready,
     /// others, consumers), 8 shown(count, remaining), 9 drained(through, ready), 10 edited(mask),
-    /// 11 moving(number).
+    /// 11 moving(number), 12 floor(epoch, time, number).
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .rejected(let reason):
@@ -94,6 +95,9 @@ extension Outcome {
         case .moving(let number):
             writer.write(UInt8(11))
             writer.writeVarint(number)
+        case .floor(let floor):
+            writer.write(UInt8(12))
+            floor.encode(into: &writer)
         case .inUse(let ready, let others, let consumers):
             writer.write(UInt8(7))
             writer.writeVarint(ready)
@@ -127,6 +131,7 @@ extension Outcome {
         case 9: self = .drained(through: try reader.readVarint(), ready: try reader.readVarint())
         case 10: self = .edited(mask: try reader.readVarint())
         case 11: self = .moving(number: try reader.readVarint())
+        case 12: self = .floor(try LetterFloor(decoding: &reader))
         default: throw .invalid("outcome")
         }
     }

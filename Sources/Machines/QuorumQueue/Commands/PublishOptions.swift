@@ -9,6 +9,9 @@ public struct PublishingID: Hashable, Sendable {
         self.publisher = publisher
         self.number = number
     }
+
+    /// The ID under which a queue remembers that it has refused a moved message.
+    var refusal: PublishingID { PublishingID(publisher: ~publisher, number: number) }
 }
 
 /// The per-message options of an enqueue command.

@@ -65,12 +65,12 @@ struct JobPublish {
 
     /// A refusal is final, because the source releases the message while another node may still be sending it.
     private func receiveMoved(in machine: inout QueueMachine, into effects: inout [QueueEffect]) -> Bool {
-        let refusal = run.options.publishingID.map { PublishingID(publisher: ~$0.publisher, number: $0.number) }
+        let refusal = run.options.publishingID?.refusal
         guard let refusal, !machine.publishers.isDuplicate(refusal) else { return refuse(in: &machine, into: &effects) }
         let isFree = job.key != .absent && !isDuplicate(in: &machine)
         guard store(in: &machine, into: &effects) else {
             machine.publishers.recordAccepted(
-                refusal, at: machine.appliedIndex, version: machine.version, isDeadLetter: true)
+                refusal, at: machine.appliedIndex, version: machine.version, isDeadLetter: machine.version < 8)
             return false
         }
         if isFree && machine.backlog.jobs.count < job.cacheSize { takeKey(in: &machine, limit: job.cacheSize) }

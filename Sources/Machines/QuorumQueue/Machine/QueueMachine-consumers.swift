@@ -59,6 +59,7 @@ extension QueueMachine {
         case .reread(let number, let numbers, let first):
             guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
             effects += consumers[slot].copies(of: numbers, numberedFrom: first).map { .deliver($0) }
+        case .readFloor: record(.floor(LetterFloor(of: &self)), at: index, sequence: sequence, into: &effects)
         case .get(let autoAck):
             get(autoAck: autoAck, at: index, sequence: sequence, into: &effects)
         case .take: get(autoAck: false, isOperator: true, at: index, sequence: sequence, into: &effects)

@@ -54,7 +54,8 @@ extension QueueMachine.CommandContext {
                 machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects)
                 break
             }
-            guard !machine.publishers.isDuplicate(id) else { break }
+            let floor = machine.floor(of: run, in: entry)
+            guard !machine.publishers.isDuplicate(id, floor: floor) else { break }
             let isLetter = run.options.isDeadLetter
             // The source does not repeat a letter that this queue has dead-lettered in turn, except after a failover.
             if machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects)
@@ -63,9 +64,9 @@ extension QueueMachine.CommandContext {
             {
                 if isLetter && machine.publishers.mayHaveForgotten(id) { machine.traffic.recordUnchecked(1) }
                 machine.publishers.recordAccepted(
-                    id, at: machine.appliedIndex, version: machine.version, isDeadLetter: isLetter)
+                    id, at: machine.appliedIndex, version: machine.version, isDeadLetter: isLetter, floor: floor)
             } else {
-                machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version)
+                machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version, floor: floor)
             }
         case .share(let share):
             let outcome = share.judge(from: sessionIndex, in: &machine, entry, into: &effects)

@@ -4,7 +4,7 @@ import StreamLog
 extension QueueMachine {
     /// The supported machine versions. A queue's leader proposes an upgrade once the cluster's feature level shows that
     /// every node supports the new version.
-    public static let versions: ClosedRange<UInt32> = 1...7
+    public static let versions: ClosedRange<UInt32> = 1...8
 
     /// A digest of the whole state, the same on every replica that applied the same entries, whether from the log or
     /// on top of a snapshot; costs time in proportion to the snapshot.
@@ -122,7 +122,7 @@ extension QueueMachine {
     /// The uncompressed snapshot size in bytes, within a factor of four, for deciding when a snapshot is worthwhile.
     /// Costs time in proportion to sessions and consumers.
     public var approximateSnapshotSize: Int {
-        var size = 48 + nodes.count * 6 + gateways.count * 11 + publishers.records.count * 16
+        var size = 48 + nodes.count * 6 + gateways.count * 11 + publishers.approximateSnapshotSize
         size += (stream?.approximateSnapshotSize ?? 0) + publishers.links.approximateSnapshotSize
         size += backlog.approximateSnapshotSize + publishers.receipts.approximateSnapshotSize
         for session in sessions {

@@ -16,9 +16,11 @@ extension QueueMachine {
     /// Appends the last `count` messages of an enqueue command to the stream. Their bodies end at the offset `end`.
     mutating func appendToStream(_ run: EnqueueRun, last count: Int, endingAt end: Int, of entry: Entry) {
         if let id = run.options.publishingID {
-            guard !publishers.isDuplicate(id) else { return }
+            let floor = floor(of: run, in: entry)
+            guard !publishers.isDuplicate(id, floor: floor) else { return }
             if run.options.isDeadLetter && publishers.mayHaveForgotten(id) { traffic.recordUnchecked(1) }
-            publishers.recordAccepted(id, at: appliedIndex, version: version, isDeadLetter: run.options.isDeadLetter)
+            publishers.recordAccepted(
+                id, at: appliedIndex, version: version, isDeadLetter: run.options.isDeadLetter, floor: floor)
         }
         let added = stream?.publish(count: count, length: run.length, at: end - count * run.length, of: entry) ?? 0
         if isStream { traffic.published += added }

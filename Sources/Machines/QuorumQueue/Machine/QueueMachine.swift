@@ -66,6 +66,8 @@ public struct QueueMachine: Sendable {
         var returning: [MessageRun] = []
         /// The messages of lost consumers that are about to be requeued as failed deliveries; empty between commands.
         var failing: [MessageRun] = []
+        /// The delivery number of the last recalled letter, at which the search for the next one begins.
+        var lastRecalled: UInt64 = 0
     }
 
     /// The highest session ID that a gateway (an event loop that serves clients) has opened.

@@ -89,6 +89,18 @@ struct UnsettledRuns: Sendable {
         }
     }
 
+    /// Returns the delivery number of a message. The search spreads out from the number `hint`.
+    func number(of position: Position, near hint: UInt64) -> UInt64? {
+        let start = lastRun(upTo: hint)
+        for step in 0..<2 * (runs.count - head) {
+            let at = step.isMultiple(of: 2) ? start + step / 2 : start - 1 - step / 2
+            guard at >= head, at < runs.count, (runs[at].messages.first..<runs[at].messages.end).contains(position)
+            else { continue }
+            return runs[at].number + (position.rawValue - runs[at].messages.first.rawValue)
+        }
+        return nil
+    }
+
     /// Removes the messages `taken` from `runs[at]`, splitting it if needed, and returns the next index to examine.
     private mutating func cut(_ taken: UnsettledRun, from at: Int) -> Int {
         let run = runs[at]

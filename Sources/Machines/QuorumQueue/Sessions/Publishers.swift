@@ -14,6 +14,8 @@ struct Publishers: Sendable {
         var missing: [ClosedRange<UInt64>] = []
         /// The log index of the publisher's last message that was not a duplicate.
         var used: LogIndex
+        /// The newest floor, if the publisher is a queue that sends its own. `first` then stays above forgotten numbers.
+        var floor: LetterFloor?
 
         func isMissing(_ number: UInt64) -> Bool {
             let at = missingIndex(of: number)
@@ -73,8 +75,26 @@ struct Publishers: Sendable {
             if number > range.lowerBound { missing.insert(range.lowerBound...number - 1, at: at) }
         }
 
-        /// Stops tracking the numbers of dead letters that are far behind the newest. A source has only a few hundred
-        /// letters under way, but leaves gaps in every target if it spreads them over several.
+        /// Tracks the numbers from a newer floor on, and forgets the gaps below it.
+        mutating func follow(_ new: LetterFloor) {
+            guard floor.map(new.isNewer) ?? true else { return }
+            if new.number < min(floor?.number ?? .max, first) {
+                lowerFirst(to: new.number)
+                refuse(new.number)
+            }
+            floor = new
+            forget(gaps: missingIndex(of: min(new.number, last)))
+        }
+
+        /// Stops tracking the numbers up to the end of the lowest `count` gaps.
+        mutating func forget(gaps count: Int) {
+            guard count > 0 else { return }
+            first = missing[count - 1].upperBound + 1
+            missing.removeFirst(count)
+        }
+
+        /// Stops tracking the numbers of dead letters that are far behind the newest, for a source that sends no floor.
+        /// It has only a few hundred letters under way, but leaves gaps in every target if it spreads them over several.
         mutating func forgetDistant() {
             var distance: UInt64 = 0
             // The gap at a source's change of leader is huge, but holds no letters.
@@ -82,9 +102,7 @@ struct Publishers: Sendable {
                 distance += 8 + min($0.upperBound - $0.lowerBound, 1_024)
                 return distance > 16_384
             }
-            guard let distant, distant < missing.count - 1 else { return }
-            first = missing[distant].upperBound + 1
-            missing.removeFirst(distant + 1)
+            if let distant, distant < missing.count - 1 { forget(gaps: distant + 1) }
         }
 
         /// Stops tracking the publisher's lowest sequence numbers while there are too many gaps among them. In state
@@ -108,6 +126,10 @@ struct Publishers: Sendable {
     /// The maximum number of gaps tracked in a publisher's sequence numbers. Beyond it, the lowest are discarded. A
     /// publisher that spreads its messages over several queues leaves gaps in each.
     static let missingLimit = 4_096
+    /// The gaps of all publishers at which those with a floor lose their oldest. A floor stops at a blocked letter.
+    static let gapLimit = 262_144
+    /// The gaps by which a record grows before they are counted again.
+    private static let gapStep = 1_024
     /// The maximum number of rejected sequence numbers (state machine version 1) or ranges (version 2) per publisher.
     static let refusedLimit = 256
 
@@ -133,40 +155,77 @@ struct Publishers: Sendable {
             && !records[position].isMissing(message.number)
     }
 
+    /// As `isDuplicate`, but also true for a number that its source has settled.
+    mutating func isDuplicate(_ message: PublishingID, floor: LetterFloor?) -> Bool {
+        guard let floor, let position = find(message.publisher) else { return isDuplicate(message) }
+        records[position].follow(floor)
+        guard let newest = records[position].floor, newest.epoch == floor.epoch, message.number < newest.number
+        else { return isDuplicate(message) }
+        // A refused move has to be refused again.
+        return !isDuplicate(message.refusal)
+    }
+
     /// Whether the record of a dead letter or a moved message may have been dropped at one of the bounds.
     func mayHaveForgotten(_ message: PublishingID) -> Bool {
         guard let position = find(message.publisher) else { return records.count == Publishers.limit }
+        guard records[position].floor == nil else { return message.number < records[position].first }
         // `forgetDistant` leaves this many gaps, and a repeat of a forgotten number opens one before them.
         return records[position].missing.count >= 15 && message.number <= records[position].missing[0].upperBound
     }
 
     /// Records that the queue accepted a new message. `version` is the machine version.
-    mutating func recordAccepted(_ message: PublishingID, at index: LogIndex, version: UInt32, isDeadLetter: Bool) {
-        let position = findOrInsert(for: message)
-        let gaps = records[position].missing.count
-        if version >= 3 { records[position].skip(to: message.number) }
-        if version >= 4 { records[position].lowerFirst(to: message.number) }
+    mutating func recordAccepted(
+        _ message: PublishingID, at index: LogIndex, version: UInt32, isDeadLetter: Bool, floor: LetterFloor? = nil
+    ) {
+        let (position, gaps) = track(message, at: index, version: version, floor: floor)
         records[position].removeMissing(message.number)
-        if isDeadLetter && version >= 7 && records[position].missing.count / 64 > gaps / 64 {
+        records[position].last = max(records[position].last, message.number)
+        if isDeadLetter, version >= 7, records[position].floor == nil, records[position].missing.count / 64 > gaps / 64
+        {
             records[position].forgetDistant()
         }
-        records[position].forgetLowest(version: version)
-        records[position].last = max(records[position].last, message.number)
-        records[position].used = index
+        limitGaps(at: position, grownFrom: gaps, version: version)
     }
 
     /// Records that the queue was full and rejected a new message. `version` is the machine version.
-    mutating func recordRefused(_ message: PublishingID, at index: LogIndex, version: UInt32) {
-        let position = findOrInsert(for: message)
-        if version >= 3 { records[position].skip(to: message.number) }
-        if version >= 4 { records[position].lowerFirst(to: message.number) }
-        records[position].used = index
+    mutating func recordRefused(_ message: PublishingID, at index: LogIndex, version: UInt32, floor: LetterFloor? = nil)
+    {
+        let (position, gaps) = track(message, at: index, version: version, floor: floor)
         guard !records[position].isMissing(message.number) else { return }
         records[position].last = max(records[position].last, message.number)
         guard message.number >= records[position].first else { return }
         records[position].refuse(message.number)
-        records[position].forgetLowest(version: version)
+        limitGaps(at: position, grownFrom: gaps, version: version)
     }
+
+    /// Extends the publisher's record to a message. Returns its index in `records`, and its former number of gaps.
+    private mutating func track(_ message: PublishingID, at index: LogIndex, version: UInt32, floor: LetterFloor?)
+        -> (position: Int, gaps: Int)
+    {
+        let position = findOrInsert(for: message)
+        let gaps = records[position].missing.count
+        if let floor { records[position].follow(floor) }
+        if version >= 3 { records[position].skip(to: message.number) }
+        if version >= 4 && floor == nil { records[position].lowerFirst(to: message.number) }
+        records[position].used = index
+        return (position, gaps)
+    }
+
+    private mutating func limitGaps(at position: Int, grownFrom former: Int, version: UInt32) {
+        guard records[position].floor != nil else { return records[position].forgetLowest(version: version) }
+        guard records[position].missing.count / Publishers.gapStep > former / Publishers.gapStep else { return }
+        while gapCount > Publishers.gapLimit,
+            let largest = records.indices.filter({ records[$0].floor != nil })
+                .max(by: { records[$0].missing.count < records[$1].missing.count }),
+            records[largest].missing.count >= Publishers.gapStep
+        {
+            records[largest].forget(gaps: records[largest].missing.count / 8)
+        }
+    }
+
+    private var gapCount: Int { records.reduce(0) { $0 + $1.missing.count } }
+
+    var approximateSnapshotSize: Int { records.count * 16 + gapCount * 4 }
 
     private mutating func findOrInsert(for message: PublishingID) -> Int {
         if let known = find(message.publisher) { return known }
@@ -193,6 +252,8 @@ extension Publishers {
             writer.writeVarint(record.first)
             writer.writeVarint(record.last - record.first)
             writer.writeVarint(record.used.rawValue)
+            if version >= 8 { writer.write((record.floor == nil ? 0 : 1) as UInt8) }
+            record.floor?.encode(into: &writer)
             guard version >= 2 else {
                 writer.writeVarint(record.missing.reduce(0) { $0 + UInt64($1.count) })
                 for range in record.missing { for number in range { writer.writeVarint(number) } }
@@ -222,8 +283,9 @@ extension Publishers {
                 throw .invalid("order of publishers")
             }
             guard record.used <= appliedIndex else { throw .invalid("publisher's last use") }
+            if version >= 8, try reader.readFlags(below: 2) != 0 { record.floor = try LetterFloor(decoding: &reader) }
             let refused = try reader.readCount(ofSize: version >= 2 ? 2 : 1)
-            guard refused <= Publishers.missingLimit else { throw .invalid("refused messages") }
+            guard refused <= Publishers.missingLimit || record.floor != nil else { throw .invalid("refused messages") }
             for _ in 0..<refused {
                 let lowest = try reader.readVarint()
                 let more = version >= 2 ? try reader.readVarint() : 0

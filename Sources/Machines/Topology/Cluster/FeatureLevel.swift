@@ -119,6 +119,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case spools = "spools_for_silent_nodes"
     /// Queues follow the seventh version of their rules.
     case numberedDeadLetters = "queue_rules_7"
+    case letterFloors = "queue_rules_8"
 
     package var level: FeatureLevel {
         switch self {
@@ -139,6 +140,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
             FeatureLevel(known: 12)
         case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests, .spools, .numberedDeadLetters:
             FeatureLevel(known: 13)
+        case .letterFloors: FeatureLevel(known: 14)
         }
     }
 
@@ -191,6 +193,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .earlyVoteRequests: "Candidates ask for votes while they sync their own"
         case .numberedDeadLetters:
             "Dead letters arrive once, a queue takes a transaction whole or not at all, and retries can be exponential"
+        case .letterFloors: "Blocked dead letters are not repeated, and a short outage parks no message"
         case .spools: "Publishers stop waiting for the exclusive and auto-delete queues of a silent node"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"

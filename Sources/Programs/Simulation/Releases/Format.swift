@@ -94,6 +94,7 @@ struct Format: CustomStringConvertible {
 
     private static func level(of command: Command, _ headers: UnsafeRawBufferPointer) -> UInt8 {
         switch command {
+        case .readFloor: return 14
         case .share, .forgetKeys, .lookAhead: return 13
         case .edit(let edit):
             switch edit.action {
@@ -102,6 +103,7 @@ struct Format: CustomStringConvertible {
             }
         case .enqueue(let run):
             let options = run.options
+            if run.floor(in: headers) != nil { return 14 }
             if options.mustFit || options.isInShare { return 13 }
             if options.isAdmitted || run.isGrouped || run.job(in: headers) != nil { return 12 }
             return options.isDeadLetter || options.isLinked ? 11 : options.isKept ? 10 : 1
@@ -110,7 +112,7 @@ struct Format: CustomStringConvertible {
         case .attach(_, let options): return options.usesCredit || options.link != 0 ? 11 : 1
         case .seal(let conditions):
             return conditions.contains(.ignoringHeld) ? 11 : conditions.contains(.ifDeadLettersForwarded) ? 10 : 6
-        case .upgrade(let version): return [2: 6, 3: 7, 4: 10, 5: 11, 6: 12, 7: 13][version] ?? .max
+        case .upgrade(let version): return [2: 6, 3: 7, 4: 10, 5: 11, 6: 12, 7: 13, 8: 14][version] ?? .max
         case .sealUnused: return 7
         case .serve, .peek: return 6
         case .session, .open, .close, .detach, .setPrefetch, .settle, .return, .discard, .get, .purge,
@@ -158,6 +160,7 @@ struct Format: CustomStringConvertible {
     private static func level(of event: LeaderEvent) -> UInt8 {
         switch event {
         case .deliver(_, _, _, let history, _): history.losses > 0 ? 12 : 1
+        case .recalled: 14
         case .held, .positions, .creditStatus: 11
         case .consumerGone: 6
         case .applied, .outcome, .refused, .outOfSequence, .sessionClosed: 1

@@ -86,14 +86,16 @@ final class Releases {
 }
 
 extension FaultPlan {
-    /// The highest feature levels of 0.1.0 in its two builds, 0.2.0 and 0.3.0.
-    private static let earlierReleases = [ClusterFeature.messageTracing, .conditionalChanges, .streams, .zones]
+    /// The highest feature levels of 0.1.0 in its two builds, 0.2.0, 0.3.0 and 0.4.0.
+    private static let earlierReleases = [
+        ClusterFeature.messageTracing, .conditionalChanges, .streams, .zones, .epochs,
+    ]
 
     mutating func drawRelease(_ options: SimulationOptions) {
         var random = SeededRandom(seed: options.seed ^ 0x4E1_EA5E)
         guard options.hasMixedReleases || options.isPlain && random.oneIn(6) else { return }
-        // Only 0.3.0 has zones and large clusters.
-        let releases = layout.isChosen ? [.zones] : Self.earlierReleases
+        // Zones and large clusters came with 0.3.0.
+        let releases = layout.isChosen ? [.zones, .epochs] : Self.earlierReleases
         featureLevel = random.element(of: releases)?.level ?? .newest
     }
 }

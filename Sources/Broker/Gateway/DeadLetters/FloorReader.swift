@@ -1,0 +1,27 @@
+import Primitives
+import QueueClient
+import QuorumQueue
+import Topology
+
+/// Keeps a forwarder's copy of its queue's `LetterFloor` recent. An old one is safe, but costs the targets memory.
+struct FloorReader {
+    /// A few letters are not worth a log entry.
+    private static let lettersPerReading = 256
+
+    private(set) var latest: LetterFloor?
+    private var settledCount = FloorReader.lettersPerReading
+    private var isReading = false
+
+    mutating func noteSettled() { settledCount += 1 }
+
+    mutating func readIfDue(from handle: QueueHandle, in session: SessionID) {
+        guard !isReading, settledCount >= FloorReader.lettersPerReading,
+            handle.broker.node.topology.isEnabled(.letterFloors), !handle.broker.planted(.sendsNoFloor)
+        else { return }
+        (isReading, settledCount) = (true, 0)
+        handle.client.readFloor(session)
+        handle.markDirty()
+    }
+
+    mutating func receive(_ floor: LetterFloor) { (latest, isReading) = (floor, false) }
+}
