@@ -135,7 +135,7 @@ struct Attachment: Sendable {
             }
             for consumer in session.consumers {
                 let name = ConsumerID(session: id, number: consumer.number)
-                for numbers in machine.recalledLetters(of: name, through: consumer.received) {
+                for numbers in LetterRecall.recalled(from: name, through: consumer.received, in: machine) {
                     events.append(.recalled(session: session.number, numbers))
                 }
                 deliveries += machine.deliveries(to: name, after: consumer.received)

@@ -241,6 +241,11 @@ public struct EnqueueRun: Hashable, Sendable {
         return try? LetterFloor(decoding: &reader)
     }
 
+    /// Machines before version 8 have no place for a floor in their snapshots.
+    func floor(in entry: Entry, version: UInt32) -> LetterFloor? {
+        floorOffset == 0 || version < 8 ? nil : entry.headers.withUnsafeBytes { floor(in: $0) }
+    }
+
     /// Length of all bodies in bytes; cannot overflow, as `count` and `length` are bounded.
     @inlinable public var bodiesLength: Int { count * length }
 

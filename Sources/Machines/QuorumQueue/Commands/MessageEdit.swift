@@ -99,7 +99,7 @@ extension MessageEdit {
             if status == .parked, machine.backlog.reserved[position] == nil,
                 machine.backlog.deadLetters.runs.message(at: position) == nil
             {
-                machine.recallLetter(at: position, into: &effects)
+                LetterRecall.recall(position, in: &machine, into: &effects)
             }
             if mustFit, let message = machine.backlog.find(position), message.status == status,
                 !Insertion(count: 1, length: Int(message.run.state.length)).fits(in: &machine, into: &effects)

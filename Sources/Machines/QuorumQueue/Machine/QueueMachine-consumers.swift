@@ -68,12 +68,12 @@ extension QueueMachine {
             JobPublish.forgetPurgedReceipts(in: &self, ofDeadLetters: false)
             record(recordPurged(backlog.purge()), at: index, sequence: sequence, into: &effects)
         case .purgeDeadLetters:
-            recallBlockedLetters(into: &effects)
+            LetterRecall.recallAll(in: &self, into: &effects)
             JobPublish.forgetPurgedReceipts(in: &self, ofDeadLetters: true)
             record(recordPurged(backlog.deadLetters.count), at: index, sequence: sequence, into: &effects)
             backlog.purgeDeadLetters()
         case .reviveDeadLetters:
-            recallBlockedLetters(into: &effects)
+            LetterRecall.recallAll(in: &self, into: &effects)
             record(.purged(UInt64(backlog.deadLetters.count)), at: index, sequence: sequence, into: &effects)
             backlog.reviveDeadLetters(version: version)
         case .edit(let edit):

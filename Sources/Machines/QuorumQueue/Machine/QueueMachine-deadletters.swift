@@ -1,5 +1,3 @@
-import Primitives
-
 // Dead letters, which stay in the queue until they have been published to the dead-letter exchange.
 extension QueueMachine {
     /// Dead-letters messages, or drops them if there is no dead-letter exchange. Messages over the delivery limit are
@@ -63,44 +61,5 @@ extension QueueMachine {
             give(run, to: slot, into: &effects)
         }
         return hasFreedGroup
-    }
-
-    /// The floor that a letter or a moved message carries. Earlier versions have no place for it in their snapshots.
-    func floor(of run: EnqueueRun, in entry: Entry) -> LetterFloor? {
-        run.floorOffset == 0 || version < 8 ? nil : entry.headers.withUnsafeBytes { run.floor(in: $0) }
-    }
-
-    /// Takes a letter that an operator has chosen from the forwarder, if that has blocked ones. It keeps the others,
-    /// because only it knows which targets have them already.
-    mutating func recallLetter(at position: Position, into effects: inout [QueueEffect]) {
-        guard version >= 8, !planted(.recallsAllLetters) else { return recallBlockedLetters(into: &effects) }
-        guard let slot = deadLetterSlot, backlog.deadLetters.blocked.count > 0,
-            let number = consumers[slot].unsettled.number(of: position, near: scratch.lastRecalled)
-        else { return }
-        scratch.lastRecalled = number
-        take(number...number, from: slot, .unused)
-        requeueReturning(.unused)
-        effects.append(.recalled(consumers[slot].id.session, number...number))
-    }
-
-    /// If the consumer forwards dead letters, returns the delivery numbers up to `last` that it no longer holds.
-    public func recalledLetters(of consumer: ConsumerID, through last: UInt64) -> [ClosedRange<UInt64>] {
-        guard version >= 8, let slot = deadLetterSlot, consumers[slot].id == consumer, last > 0 else { return [] }
-        let last = min(last, CommandLimits.number)
-        var (gaps, next): ([ClosedRange<UInt64>], UInt64) = ([], 1)
-        consumers[slot].unsettled.forEach(in: 1...last) { run in
-            if next < run.number { gaps.append(next...run.number - 1) }
-            next = run.end
-        }
-        return next <= last ? gaps + [next...last] : gaps
-    }
-
-    /// Detaches the internal consumer that forwards dead letters, if some of them cannot be published. Its dead letters
-    /// return to the queue, so that an operator's purge or requeue includes them.
-    mutating func recallBlockedLetters(into effects: inout [QueueEffect]) {
-        guard let slot = deadLetterSlot, backlog.deadLetters.blocked.count > 0 else { return }
-        requeueAll(from: slot, .unused)
-        effects.append(.consumerGone(consumers[slot].id))
-        detach(slot)
     }
 }

@@ -54,7 +54,7 @@ extension QueueMachine.CommandContext {
                 machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects)
                 break
             }
-            let floor = machine.floor(of: run, in: entry)
+            let floor = run.floor(in: entry, version: machine.version)
             guard !machine.publishers.isDuplicate(id, floor: floor) else { break }
             let isLetter = run.options.isDeadLetter
             // The source does not repeat a letter that this queue has dead-lettered in turn, except after a failover.

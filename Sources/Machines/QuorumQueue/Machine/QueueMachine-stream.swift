@@ -16,7 +16,7 @@ extension QueueMachine {
     /// Appends the last `count` messages of an enqueue command to the stream. Their bodies end at the offset `end`.
     mutating func appendToStream(_ run: EnqueueRun, last count: Int, endingAt end: Int, of entry: Entry) {
         if let id = run.options.publishingID {
-            let floor = floor(of: run, in: entry)
+            let floor = run.floor(in: entry, version: version)
             guard !publishers.isDuplicate(id, floor: floor) else { return }
             if run.options.isDeadLetter && publishers.mayHaveForgotten(id) { traffic.recordUnchecked(1) }
             publishers.recordAccepted(

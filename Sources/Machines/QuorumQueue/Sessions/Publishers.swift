@@ -14,7 +14,7 @@ struct Publishers: Sendable {
         var missing: [ClosedRange<UInt64>] = []
         /// The log index of the publisher's last message that was not a duplicate.
         var used: LogIndex
-        /// The newest floor, if the publisher is a queue that sends its own. `first` then stays above forgotten numbers.
+        /// The newest floor, if the publisher is a queue that sends its own. `first` then stays above forgotten gaps.
         var floor: LetterFloor?
 
         func isMissing(_ number: UInt64) -> Bool {
@@ -94,7 +94,7 @@ struct Publishers: Sendable {
         }
 
         /// Stops tracking the numbers of dead letters that are far behind the newest, for a source that sends no floor.
-        /// It has only a few hundred letters under way, but leaves gaps in every target if it spreads them over several.
+        /// It has only a few hundred letters under way, but leaves gaps in each of several targets.
         mutating func forgetDistant() {
             var distance: UInt64 = 0
             // The gap at a source's change of leader is huge, but holds no letters.
