@@ -1,6 +1,7 @@
 """Time to live, expiry of queues, length limits, delivery limits."""
 import time
 
+import pika
 import pytest
 from pika.exceptions import NackError
 
@@ -149,6 +150,25 @@ def test_reject_publish_keeps_the_oldest_with_a_limit_of(channel, queue, publish
             taken += 1
     assert taken >= 3
     assert bodies(take(channel, name, taken)) == [b"%100d" % number for number in range(taken)]
+
+
+def test_expired_messages_do_not_fill_a_queue(channel, fresh):
+    name = fresh("queue")
+    channel.queue_declare(name, durable=True, arguments=x(
+        queue_type="classic", max_length=1, overflow="reject-publish"))
+    channel.tx_select()
+    for body in numbers(3):
+        channel.basic_publish("", name, body, pika.BasicProperties(expiration="0"))
+    channel.tx_commit()
+    assert is_empty(channel, name)
+
+
+def test_get_does_not_count_expired_messages(channel, queue, publish):
+    name = queue()
+    publish(name, b"lives")
+    publish(name, b"expires", expiration="0")
+    time.sleep(0.05)
+    assert get(channel, name).method.message_count == 0
 
 
 def test_a_queue_that_rejected_takes_messages_again_when_there_is_room(channel, queue, publish):

@@ -37,6 +37,7 @@ extension QueueRules {
         }
         if case .int(let limit)? = arguments["delivery-limit"] {
             deliveryLimit = limit < 0 ? nil : UInt32(clamping: limit)
+            hasChosenDefaultLimit = deliveryLimit == QueueRules.defaultLimit && topology.isEnabled(.letterFloors)
             // A queue with unlimited retries redelivers without a delay by default.
             if limit < 0 { delayedRetry = .disabled }
         }

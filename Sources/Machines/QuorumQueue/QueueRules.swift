@@ -49,7 +49,9 @@ public struct QueueRules: Hashable, Sendable {
     /// What happens to a publish when the queue is at its length or byte limit.
     public var overflow = OverflowRule.dropHead
     /// The number of failed deliveries allowed for a message; nil for no limit.
-    public var deliveryLimit: UInt32? = 20
+    public var deliveryLimit: UInt32? = QueueRules.defaultLimit
+    /// Whether a user has set a limit that equals the default. Requires state machine version 8.
+    public var hasChosenDefaultLimit = false
     /// Whether dead letters are published to a dead-letter exchange.
     public var hasDeadLetterExchange = false
     /// Whether a message over the delivery limit is dropped, instead of kept, if there is no dead-letter exchange.
@@ -75,6 +77,21 @@ public struct QueueRules: Hashable, Sendable {
     public var delayedRetryJitter: UInt8 = 0
     /// Any other value than the default requires the feature `work_queues` on all nodes.
     public var limits = DeliveryLimits()
+
+    public static let defaultLimit: UInt32 = 20
+    /// How often a message fails beyond the default limit if its back-off was cut short to `longestHold`.
+    static let extraFailures = QueueRules.defaultLimit - DelayedRetryRule.immediateRetries
+
+    /// Whether a message that is over the delivery limit stays all the same. Short retries use the default limit up
+    /// within 35 seconds, so a brief outage would otherwise park one message after another.
+    func allowsExtraFailure(_ state: MessageState, _ reason: ReturnReason, hasShortRetries: Bool) -> Bool {
+        guard deliveryLimit == QueueRules.defaultLimit, !hasChosenDefaultLimit, delayedRetry == .refused,
+            !singleActiveConsumer, state.group == 0
+        else { return false }
+        let excess = state.deliveryCount - QueueRules.defaultLimit
+        guard excess == 1, reason.isFailure else { return excess <= QueueRules.extraFailures }
+        return reason == .refused && hasShortRetries
+    }
 
     /// Creates the rules of a queue without arguments or policies.
     public init() {}
@@ -132,17 +149,18 @@ extension QueueMachine {
 }
 
 extension QueueRules {
-    private static let flagCount = 13
+    private static let flagCount = 14
 
     /// Writes flags (u16: 1 message TTL, 2 length, 4 bytes, 8 delivery limit, 16 dead letter exchange, 32 drops
     /// failed, 64 single active consumer, 128 delayed retry, 256 its maximum, 512 highest priority, 1,024 classic,
-    /// 2,048 limits, 4,096 retry multiplier and jitter), the overflow rule (u8) and, as varints, the values that the
-    /// flags announce (priority, multiplier and jitter: u8).
+    /// 2,048 limits, 4,096 retry multiplier and jitter, 8,192 chosen default limit), the overflow rule (u8) and, as
+    /// varints, the values that the flags announce (priority, multiplier and jitter: u8).
     public func encode(into writer: inout ByteWriter) {
         let isSet = [
             messageTTL != nil, maxLength != nil, maxLengthBytes != nil, deliveryLimit != nil, hasDeadLetterExchange,
             dropsFailed, singleActiveConsumer, delayedRetry != .disabled, delayedRetryMax != nil,
             maxPriority != nil, isClassic, limits != DeliveryLimits(), delayedRetryMultiplier | delayedRetryJitter != 0,
+            hasChosenDefaultLimit,
         ]
         var flags: UInt16 = 0
         for (bit, isOn) in isSet.enumerated() where isOn { flags |= 1 << bit }
@@ -189,6 +207,7 @@ extension QueueRules {
         if isSet(8) { delayedRetryMax = try reader.readVarint() }
         if isSet(9) { maxPriority = try reader.read() }
         isClassic = isSet(10)
+        hasChosenDefaultLimit = isSet(13)
         if isSet(11) { limits = try DeliveryLimits(decoding: &reader) }
         guard isSet(12) else { return }
         delayedRetryMultiplier = try reader.read()

@@ -76,13 +76,15 @@ extension ReferenceModel {
 
     mutating func get(_ id: SessionID, _ sequence: UInt64, isOperator: Bool) {
         guard hasMessage() && mayDeliver || isOperator && readyCount > 0 else { return record(.getEmpty, id, sequence) }
-        let ready = readyCount
         if sessions[id]?.consumers[0] == nil {
             sessions[id]?.consumers[0] = Consumer(prefetch: 0, priority: 0, exclusive: false, attached: false)
         }
-        record(
-            .got(number: sessions[id]?.consumers[0]?.next ?? 0, remaining: UInt64(ready - 1)), id, sequence)
+        let number = sessions[id]?.consumers[0]?.next ?? 0
         deliver(to: ConsumerID(session: id, number: 0), isOperator: isOperator)
+        let delivery = effects.removeLast()
+        if version >= 8 { expire() }
+        record(.got(number: number, remaining: UInt64(readyCount)), id, sequence)
+        effects.append(delivery)
     }
 
     mutating func peek(skipped: Int, count: Int, _ id: SessionID, _ sequence: UInt64) {

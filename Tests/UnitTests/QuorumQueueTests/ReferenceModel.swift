@@ -250,6 +250,7 @@ struct ReferenceModel {
             return false
         } else if mayRefuse && !hasCapacity(for: message.length, run.options) {
             serve()
+            if version >= 8 { expire() }
             if !hasCapacity(for: message.length, run.options) {
                 let isDeadLettered = rules.overflow == .rejectPublishDeadLetter && !run.options.isKept
                 let isThere = version >= 4 && isDeadLettered && rules.hasDeadLetterExchange

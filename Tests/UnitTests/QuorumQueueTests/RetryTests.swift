@@ -12,7 +12,7 @@ private struct Workbench {
     var machine: QueueMachine { queue.machine }
 
     /// The messages are stored before the queue is upgraded.
-    init(messages: Int, version: UInt32 = 7, _ change: (inout QueueRules) -> Void = { _ in }) throws {
+    init(messages: Int, version: UInt32 = 8, _ change: (inout QueueRules) -> Void = { _ in }) throws {
         var rules = QueueRules()
         change(&rules)
         try say(.open, .enqueue(messages), .configure(rules, asOf: .zero), .upgrade(version))
@@ -95,14 +95,20 @@ struct RetryTests {
         #expect(queue.inbox.map(\.message) == (version == 6 ? [1] : [1, 2]))
     }
 
-    @Test func aFailingJobStopsASoleWorkerForLessThanAMinute() throws {
-        var queue = try Workbench(messages: 2)
+    @Test(arguments: [(7, false), (8, false), (8, true)] as [(UInt32, Bool)])
+    func aFailingJobStopsASoleWorkerForLessThanAMinute(version: UInt32, hasChosenLimit: Bool) throws {
+        var queue = try Workbench(messages: 2, version: version) { $0.hasChosenDefaultLimit = hasChosenLimit }
         try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
-        while queue.inbox.first?.message != 1 {
+        var passed: UInt64?
+        while queue.machine.messagesDead == 0 {
             if queue.inbox.isEmpty { try queue.awaitTimeout() }
-            try queue.say(.return(consumer: 1, queue.inbox.removeFirst().numbers, .refused))
+            let (numbers, message) = queue.inbox.removeFirst()
+            if message == 1 { passed = queue.machine.time.milliseconds }
+            try queue.say(message == 1 ? .settle(consumer: 1, numbers) : .return(consumer: 1, numbers, .refused))
         }
-        #expect(queue.machine.messagesDead == 1 && queue.machine.time.milliseconds < 60_000)
+        let parked = queue.machine.time.milliseconds
+        #expect(passed ?? parked < 36_000)
+        #expect((version == 7 || hasChosenLimit ? 0..<36_000 : 900_000..<1_200_000).contains(parked))
     }
 
     @Test(arguments: [nil, 500] as [UInt64?]) func aDelayGrowsByItsMultiplier(most: UInt64?) throws {

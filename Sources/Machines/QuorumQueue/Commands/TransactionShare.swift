@@ -51,8 +51,7 @@ public struct TransactionShare: Hashable, Sendable {
             return .rejected(.full)
         }
         if demand(in: &machine, entry).fits(in: machine, delivering: 0) { return TransactionShare.admitted }
-        // Messages that consumers can take now do not count against the limits.
-        machine.serve(into: &effects)
+        machine.makeRoom(into: &effects)
         let fits = demand(in: &machine, entry).fits(in: machine, delivering: machine.spareCredit)
         return fits ? TransactionShare.admitted : .rejected(.full)
     }

@@ -116,7 +116,8 @@ struct JobPublish {
         let isDelayed = run.options.delay ?? 0 > 0
         let freed = old.status == .ready && machine.backlog.reserved[old.run.first] == nil ? old.run.state : nil
         let isLimited = !isDelayed && !run.options.isAdmitted
-        // Messages that consumers can take now do not count against the limit. The old one is not among them.
+        // Messages that consumers can take now do not count against the limit. The old one is not among them, and
+        // must not expire here.
         if isLimited && freed == nil && machine.freeCapacity(for: new.state) == 0 { machine.serve(into: &effects) }
         guard !isLimited || machine.freeCapacity(for: new.state, replacing: freed) > 0 else {
             machine.traffic.published += 1

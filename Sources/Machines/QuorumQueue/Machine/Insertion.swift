@@ -3,7 +3,7 @@ struct Insertion {
     let count: Int
     /// The bytes of each message.
     let length: Int
-    /// Delayed messages share the room with all that are delayed.
+    /// Only release 0.4.0 asks this of delayed messages. They share the room with all that are delayed.
     var isDelayed = false
 
     /// After one refusal, the session's next messages are refused too, which keeps their order.
@@ -17,8 +17,7 @@ struct Insertion {
     func fits(in machine: inout QueueMachine, into effects: inout [QueueEffect]) -> Bool {
         guard machine.rules.overflow == .dropHead, !fits(machine.backlog, machine.runsReservedAhead, machine.rules)
         else { return true }
-        // Messages that consumers can take now do not count against the limit.
-        machine.serve(into: &effects)
+        machine.makeRoom(into: &effects)
         return fits(machine.backlog, machine.runsReservedAhead, machine.rules)
     }
 

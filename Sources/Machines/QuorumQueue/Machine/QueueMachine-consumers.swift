@@ -305,10 +305,18 @@ extension QueueMachine {
         } else {
             traffic.gets += 1
         }
-        let outcome = Outcome.got(number: consumers[slot].nextNumber, remaining: UInt64(backlog.ready.count - 1))
+        let (number, start) = (consumers[slot].nextNumber, effects.count)
+        if !isOperator {
+            assign(to: slot, limit: 1, into: &effects)
+        } else if let run = backlog.ready.assign(limit: 1, toOperator: true) {
+            give(run, to: slot, into: &effects)
+        }
+        // The next messages may have expired behind this one.
+        if version >= 8 { expire() }
+        let outcome = Outcome.got(number: number, remaining: UInt64(backlog.ready.count))
         record(outcome, at: index, sequence: sequence, into: &effects)
-        guard isOperator else { return assign(to: slot, limit: 1, into: &effects) }
-        if let run = backlog.ready.assign(limit: 1, toOperator: true) { give(run, to: slot, into: &effects) }
+        // The result precedes the delivery.
+        effects.swapAt(start, effects.count - 1)
     }
 
     mutating func addGetter(at index: Int) -> Int {

@@ -46,10 +46,10 @@ extension QueueMachine {
         if let delay = options.delay, delay > 0 {
             state.priority = priority
             let delayed = MessageRun(first: first, count: UInt16(count), state: state)
-            // Delayed messages take no room, but a full queue accepts none. Operators' messages were accepted before.
+            // Delayed messages take no room, but a full queue refuses those of a publisher that waits for the answer.
             let isChecked = version >= 7 && !options.isKept && !options.isAdmitted
             if isChecked && freeCapacity(for: state, isDeadLetter: options.isDeadLetter) == 0 {
-                serve(into: &effects)
+                makeRoom(into: &effects)
                 guard freeCapacity(for: state, isDeadLetter: options.isDeadLetter) > 0 else {
                     refuse(delayed, options, at: index, through: context.sequence - 1, into: &effects)
                     return false
@@ -75,8 +75,7 @@ extension QueueMachine {
         while rest.count > 0 {
             var fitting = freeCapacity(for: state, isDeadLetter: options.isDeadLetter)
             if fitting == 0 {
-                // Deliver first: messages that consumers can take now do not count against the limit.
-                serve(into: &effects)
+                makeRoom(into: &effects)
                 fitting = freeCapacity(for: state, isDeadLetter: options.isDeadLetter)
                 guard fitting > 0 else {
                     rest.state.priority = priority
@@ -89,6 +88,12 @@ extension QueueMachine {
             _ = rest.split(at: taken)
         }
         return true
+    }
+
+    /// Runs before a refusal. Messages that consumers can take now, or that have expired, do not count against a limit.
+    mutating func makeRoom(into effects: inout [QueueEffect]) {
+        serve(into: &effects)
+        if version >= 8 { expire() }
     }
 
     /// The attributes of newly published messages, except their priority.
@@ -224,16 +229,26 @@ extension QueueMachine {
         var kept: [MessageRun] = []
         swap(&kept, &scratch.returning)
         var dead: [MessageRun] = []
+        // The consumer that has refused a message gets no other until its retry, which then comes soon.
+        let waitsForRetry =
+            version >= 7 && !kept.isEmpty && (getter == nil ? servesOneAtATime : attachedConsumers == 0)
         kept.removeAll { run in
             if run.state.death != nil {
                 dead.append(run)
             } else if let limit = rules.deliveryLimit, run.state.deliveryCount > limit {
-                deadLetter(run, .deliveryLimit)
+                guard version >= 8, rules.allowsExtraFailure(run.state, reason, hasShortRetries: waitsForRetry) else {
+                    deadLetter(run, .deliveryLimit)
+                    return true
+                }
+                // The back-off begins again in full length, and later messages pass.
+                let failures = run.state.deliveryCount - QueueRules.extraFailures
+                guard let delay = asked ?? rules.retryDelay(after: failures, reason), delay > 0 else { return false }
+                backlog.delayed.insert(run, due: after(delay))
             } else if asked != 0, var delay = asked ?? rules.retryDelay(after: run.state.deliveryCount, reason) {
                 // A group keeps its own order, so its back-off need not hold up the queue.
                 var isBackOff = version >= 6 && due == nil && rules.delayedRetry == .refused && run.state.group == 0
                 if isBackOff && version >= 7 && !rules.singleActiveConsumer {
-                    isBackOff = getter == nil ? servesOneAtATime : attachedConsumers == 0
+                    isBackOff = waitsForRetry
                     if isBackOff { delay = min(delay, DelayedRetryRule.longestHold) }
                 }
                 if run.state.isGroupRetry && !planted(.retryFreesSlot) {

@@ -19,7 +19,11 @@ extension QueueModel {
         message.isReturned = true
         if reason.isFailure, version < 4 || message.death == nil { message.failures += 1 }
         if message.death == nil {
-            if let limit = rules.deliveryLimit, message.failures > limit {
+            if hasSecondRound(message, reason, wasFetched: wasFetched) {
+                message.due =
+                    due.map { max(time, $0.milliseconds) } ?? time + retryDelay(after: message.failures - 10, reason)
+                message.isBackedOff = false
+            } else if let limit = rules.deliveryLimit, message.failures > limit {
                 message.isSpent = true
                 message.holdsGroup = !rules.hasDeadLetterExchange && concurrency(of: message.group) == 1
             } else {
@@ -34,6 +38,15 @@ extension QueueModel {
             }
         }
         live[position] = message
+    }
+
+    /// Whether the message has ten more attempts, because its retries were short and nobody has chosen the limit.
+    private func hasSecondRound(_ message: Message, _ reason: ReturnReason, wasFetched: Bool) -> Bool {
+        guard version >= 8, rules.deliveryLimit == 20, !rules.hasChosenDefaultLimit, rules.delayedRetry == .refused,
+            !rules.singleActiveConsumer, message.group == 0, (21...30).contains(message.failures)
+        else { return false }
+        guard message.failures == 21, reason.isFailure else { return true }
+        return reason == .refused && (wasFetched ? attachedConsumers.isEmpty : servesOneAtATime)
     }
 
     private func retryDelay(after failures: UInt32, _ reason: ReturnReason) -> UInt64 {
