@@ -6,6 +6,8 @@ package enum BrokerBug: Sendable {
     case placesOnAlarmedNodes
     /// Only the main event loop places replicas with regard to the nodes' alarms.
     case keepsAlarmsOnMainLoop
+    /// A follower with a memory alarm does not tell its leaders how many keys it can keep.
+    case keepsKeyCeilingToItself
     /// The other event loops take a queue's first live member for its leader, and never ask another.
     case guessesLeader
     /// The reply to a close does not wait for the channel's queues.
@@ -14,6 +16,8 @@ package enum BrokerBug: Sendable {
     case forgetsRefusals
     /// A transaction settles its deliveries before its publishes are stored.
     case settlesBeforeStored
+    /// A commit ends with its client's connection.
+    case abandonsCommits
     /// A dead letter is settled before all of its target queues have stored it.
     case buriesEarly
     /// A dead letter is settled although its target queue has refused it.
@@ -44,6 +48,8 @@ package enum BrokerBug: Sendable {
     case ignoresCredit
     /// The AMQP 1.0 adapter accepts a message without waiting for its confirm.
     case acceptsEarly
+    /// A fast worker is sent messages ahead although its queue has turned that off.
+    case alwaysDeliversAhead
     /// A drain is completed without asking the queue for its ready messages.
     case drainsEarly
     /// An AMQP 1.0 transaction commits although one of its messages was refused.
@@ -52,6 +58,12 @@ package enum BrokerBug: Sendable {
     case commitsRevokedDeliveries
     /// A closing channel uses the return reason `lost` before all nodes know it.
     case ignoresFeatureLevel
+    /// A message needs room in the spools for each of its queues.
+    case spoolsEachCopy
     /// A message of a delayed exchange is dropped when it is due.
     case dropsDueMessages
+    /// A stream behind a delayed exchange gets its messages at once.
+    case delaysNothingForStreams
+    /// A queue that was declared again counts as having the delayed messages of its predecessor.
+    case marksQueuesByName
 }

@@ -9,6 +9,10 @@ package enum QueueHostBug: Sendable {
     case endsLeasesUnsealed
     /// A spool whose writer has died is removed without storing its messages.
     case dropsOrphanedSpools
+    /// In a memory alarm, a small queue loses keys like a large one.
+    case cutsAllKeysAlike
+    /// A leader sends ahead although it has committed nothing for long.
+    case sendsAheadAfterPause
 }
 
 #if TEST_HOOKS

@@ -120,6 +120,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     /// Queues follow the seventh version of their rules.
     case numberedDeadLetters = "queue_rules_7"
     case letterFloors = "queue_rules_8"
+    case sharedSpools = "shared_spools"
+    case keyCeilings = "key_ceilings"
+    case firstDeaths = "selection_by_first_death"
 
     package var level: FeatureLevel {
         switch self {
@@ -140,7 +143,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
             FeatureLevel(known: 12)
         case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests, .spools, .numberedDeadLetters:
             FeatureLevel(known: 13)
-        case .letterFloors: FeatureLevel(known: 14)
+        case .letterFloors, .sharedSpools, .keyCeilings, .firstDeaths: FeatureLevel(known: 14)
         }
     }
 
@@ -194,6 +197,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .numberedDeadLetters:
             "Dead letters arrive once, a queue takes a transaction whole or not at all, and retries can be exponential"
         case .letterFloors: "Blocked dead letters are not repeated, and a short outage parks no message"
+        case .sharedSpools: "The queues of a silent node share one stored copy of a message"
+        case .keyCeilings: "A memory alarm on a follower makes its leaders forget deduplication keys"
+        case .firstDeaths: "Dead letters can be selected by the queue in which they first died"
         case .spools: "Publishers stop waiting for the exclusive and auto-delete queues of a silent node"
         case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
         case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"
