@@ -179,15 +179,47 @@ def test_a_subscriber_on_a_silent_node_does_not_stop_the_other_queues_of_its_exc
             for _ in range(120):
                 plain.basic_publish("amq.direct", queue, bytes(100_000))
             wait_for(lambda: plain.queue_declare(queue, passive=True).method.message_count == 122)
-            with pytest.raises(pika.exceptions.NackError):
-                channel.basic_publish("amq.direct", queue, b"refused")
             assert "stopped" in ask("vhosts/%2F", 1)["cluster_state"].values()
         log = CLUSTER / "node-1/log"
         total = re.compile(rf"missed=(\d+).*{re.escape(own)}.*has missed")
         missed = wait_for(lambda: total.search(log.read_text(errors="replace")))
-        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 123 - int(missed[1]))
-        bodies = {owner.basic_get(own, auto_ack=True)[2] for _ in range(123 - int(missed[1]))}
+        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 122 - int(missed[1]))
+        bodies = {owner.basic_get(own, auto_ack=True)[2] for _ in range(122 - int(missed[1]))}
         assert bodies == {b"confirmed", b"committed", bytes(100_000)}
+
+
+def subscribe(connection, key, count):
+    channel = connection.channel()
+    queues = [channel.queue_declare("", exclusive=True).method.queue for _ in range(count)]
+    for name in queues:
+        channel.queue_bind(name, "amq.direct", key)
+    return lambda: {channel.queue_declare(name, passive=True).method.message_count for name in queues}
+
+
+def test_the_subscribers_on_a_silent_node_share_one_copy_of_a_message(queue):
+    with connect(2) as subscriber, connect(1) as publisher:
+        counts, channel = subscribe(subscriber, queue, 100), confirming(publisher)
+        with paused(2, at_most=30):
+            for _ in range(60):
+                channel.basic_publish("amq.direct", queue, os.urandom(4096))
+            assert "stopped" in ask("vhosts/%2F", 1)["cluster_state"].values()
+        wait_for(lambda: counts() == {60})
+
+
+def test_a_confirming_publisher_waits_when_a_silent_nodes_queue_has_no_room(queue):
+    with connect(2) as subscriber, connect(1) as publisher, ThreadPoolExecutor() as pool:
+        counts, channel, confirmed = subscribe(subscriber, queue, 1), confirming(publisher), []
+
+        def publish():
+            for _ in range(160):
+                confirmed.append(channel.basic_publish("amq.direct", queue, os.urandom(64 << 10)))
+
+        with paused(2):
+            running = pool.submit(publish)
+            wait_for(lambda: len(confirmed) >= 120 or running.done(), what="a full spool")
+            assert not wait([running], timeout=2).done, running.exception()
+        running.result()
+        wait_for(lambda: counts() == {160})
 
 
 def test_a_node_that_is_cut_off_confirms_nothing_for_a_queue_that_the_others_have_replaced(queue):

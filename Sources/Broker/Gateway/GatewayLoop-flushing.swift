@@ -14,6 +14,7 @@ struct Flushing {
     fileprivate var heldUp: [QueueHandle] = []
     /// Connections that sent direct replies to another node and are not read until a peer link has drained.
     var waitingForPeerLink: [GatewayConnection] = []
+    let spools = SpoolRounds()
     /// The work that publishers may still cause before the next flush.
     var turn = TurnBudget()
     /// The bytes of large bodies that may still be copied to sockets before the next flush ends.

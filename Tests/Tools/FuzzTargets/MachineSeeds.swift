@@ -150,8 +150,14 @@ enum MachineSeeds {
         .setZone(NodeID(1), nil),
         .releaseLeavingMembers(2, revision: 1),
         .appendToSpool(spool, offset: 0, Bytes("piece")),
+        sharedPieces,
         .endSpool(spool, isDelivered: false),
     ]
+
+    private static var sharedPieces: TopologyCommand {
+        var backlogs = [SpoolAppend.Backlog(spool: spool, offset: 5, pieces: [0, 1, 0])]
+        return .appendToSpools(SpoolAppend(taking: &backlogs, of: [Bytes("one"), Bytes("two")]))
+    }
 
     private static let spool = SpoolID(
         queue: GroupID(2), writer: NodeID(1), incarnation: Incarnation(2), loop: 0, number: 1)

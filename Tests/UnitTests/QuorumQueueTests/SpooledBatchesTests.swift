@@ -9,6 +9,10 @@ import Testing
         return encoder.take()
     }
 
+    private func encoded(_ batches: CommandBatch...) -> Bytes {
+        Bytes(SpooledBatches.encode(batches, pieceLimit: 50).flatMap { $0.toArray() })
+    }
+
     private func replayed(_ spool: Bytes) -> QueueMachine {
         var machine = QueueMachine()
         var effects: [QueueEffect] = []
@@ -21,13 +25,19 @@ import Testing
 
     @Test func onlyTheMessagesOfCompleteBatchesAreReplayed() {
         let first = batch(.session(session(4), 9), .enqueue(2), .purge, .session(session(5), 1), .open, .enqueue(1))
-        let whole = SpooledBatches.encode([
-            first, batch(.session(session(4), 12), .close), batch(.session(session(5), 3), .enqueue(4)),
-        ])
+        let whole = encoded(
+            first, batch(.session(session(4), 12), .close), batch(.session(session(5), 3), .enqueue(4, length: 300)))
         #expect(replayed(whole).messagesReady == 7)
         for length in 0..<whole.count {
             #expect(
-                replayed(whole[0..<length]).messagesReady == (length < SpooledBatches.encode([first]).count ? 0 : 3))
+                replayed(whole[0..<length]).messagesReady == (length < encoded(first).count ? 0 : 3))
         }
+    }
+
+    @Test func theSameMessagesOfOtherSessionsGiveTheSamePieces() {
+        let pieces = [4, 5].map { (number: UInt64) in
+            SpooledBatches.encode([batch(.session(session(number), number), .enqueue(2, length: 700))], pieceLimit: 500)
+        }
+        #expect(pieces[0] == pieces[1] && pieces[0].suffix(4).map(\.count) == [500, 200, 500, 200])
     }
 }

@@ -52,6 +52,8 @@ import Topology
                 // Requests that are sent again take effect once.
                 let index = Int(random.next(below: UInt64(harness.entries.count)))
                 _ = harness.append(headers: harness.entries[index].headers)
+            } else if level > 13 && random.oneIn(4) {
+                harness.apply(spools(&random, harness))
             } else if level > 11 && random.oneIn(4) {
                 harness.apply(untypedQueue(&random))
             } else if level > 9 && random.oneIn(4) {
@@ -67,6 +69,24 @@ import Topology
             _ = topology.apply(entry)
             return "\(topology.stateHash()) \(Data(entry.bytes.toArray()).base64EncodedString())\n"
         }.joined()
+    }
+
+    /// What came with level 14: spools that share their pieces.
+    private static func spools(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
+        let (node, incarnation) = (NodeID(1), Incarnation(1_000))
+        guard harness.topology.incarnation(of: node) == incarnation else { return .nodeIncarnation(node, incarnation) }
+        guard let queue = harness.topology.queue("spooled", vhost: "/") else {
+            return .declareQueue(.exclusive("spooled", incarnation: 1_000, connection: nil))
+        }
+        let ids = (1...3).map {
+            SpoolID(queue: queue.group, writer: node, incarnation: incarnation, loop: 0, number: $0)
+        }
+        guard !random.oneIn(4) else { return .endSpool(ids[0], isDelivered: true) }
+        var backlogs = ids.map {
+            SpoolAppend.Backlog(
+                spool: $0, offset: harness.topology.spools.length(of: $0), pieces: [0, Int(random.next(below: 3))])
+        }
+        return .appendToSpools(SpoolAppend(taking: &backlogs, of: ["a", "bb", "ccc"].map { Bytes($0) }))
     }
 
     /// What came with level 12: queues with classic defaults, some of which are declared again as quorum queues.

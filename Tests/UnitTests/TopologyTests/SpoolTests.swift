@@ -38,11 +38,40 @@ import Topology
         #expect(try harness.restored().spools.orphans(of: id.queue) == [id])
     }
 
-    @Test func aSnapshotAnswersOnlyForThePiecesThatItHas() {
-        let commands: [TopologyCommand] = [
-            .appendToSpool(id, offset: 0, Bytes("ab")), .appendToSpool(id, offset: 2, Bytes("c")),
-        ]
-        #expect(harness.topology.answers(to: commands) == [.done, .stale])
+    /// Adds the pieces to 100 new spools.
+    private mutating func share(_ pieces: [Bytes]) -> [SpoolID] {
+        let ids = (2...101).map {
+            SpoolID(queue: id.queue, writer: id.writer, incarnation: id.incarnation, loop: 0, number: $0)
+        }
+        var backlogs = ids.map { SpoolAppend.Backlog(spool: $0, offset: 0, pieces: Array(pieces.indices)) }
+        while case let append = SpoolAppend(taking: &backlogs, of: pieces), !append.isEmpty {
+            for _ in 0..<2 { harness.apply(.appendToSpools(append)) }
+        }
+        return ids
+    }
+
+    @Test mutating func spoolsShareEqualPieces() throws {
+        let pieces = (0..<200).map { Bytes([UInt8](repeating: $0, count: 10_000)) }
+        let whole = Bytes(pieces.flatMap { $0.toArray() })
+        let ids = share(pieces)
+        for topology in [harness.topology, try harness.restored()] {
+            #expect(topology.spools.size < whole.count * 5 / 4 && topology.spools.contents(of: id) == Bytes("ab"))
+            #expect(topology.stateHash() == harness.topology.stateHash())
+        }
+        for other in ids.dropLast() { harness.apply(.endSpool(other, isDelivered: true)) }
+        #expect(try harness.restored().spools.contents(of: ids[99]) == whole)
+        harness.apply(.deleteQueue(vhost: "/", name: "q", expected: nil))
+        #expect(harness.topology.spools.size == 0)
+    }
+
+    /// Writers go by the length, because a command's outcome is lost if it arrives in a snapshot.
+    @Test mutating func theLengthHasOnlyTheStoredPieces() {
+        let count = Spools.byteLimit / Spools.pieceLimit
+        let ids = share((0..<count).map { Bytes([UInt8](repeating: UInt8($0), count: Spools.pieceLimit)) })
+        let spools = harness.topology.spools
+        #expect(spools.size <= Spools.byteLimit)
+        #expect((count * 9 / 10..<count).contains(spools.length(of: ids[0]) / Spools.pieceLimit))
+        #expect(spools.contents(of: ids[0]).count == spools.length(of: ids[0]))
     }
 
     @Test mutating func aSpoolEndsWithItsQueue() {

@@ -337,6 +337,9 @@ package final class Publisher {
         channel.confirmsAreDue()
     }
 
+    /// Whether the client learns what has become of the present message.
+    var isAnswered: Bool { mode == .transactional || mode == .confirming && pace.expectsConfirms }
+
     package var unconfirmed: Int { ledger.unconfirmed }
 
     /// Emits the outcomes of the publishes that have become complete since the last call.

@@ -133,9 +133,7 @@ final class QueueSession: QueueSessionDelegate {
             watch.noteMissedMessage()
             // A channel for each message still adds the commands that open and close its session.
             if handle.isOverfull { publisher.block(on: handle, size: 0) }
-            guard tag != 0 else { return }
-            return publisher.pace.expectsConfirms
-                ? publisher.refuse(tag...tag, .unavailable) : publisher.confirm(tag...tag, isStored: false)
+            return tag == 0 ? () : publisher.confirm(tag...tag, isStored: false)
         }
         send(publisher, body, tag: tag)
         watch.countKeptBytes()
@@ -143,12 +141,11 @@ final class QueueSession: QueueSessionDelegate {
         if !hasRoom && handle.client.isBlocked { publisher.block(on: handle, size: body.count) }
     }
 
-    /// Whether the queue's node is silent, and the publisher goes on without it if there is no room. One that could not
-    /// be told so waits instead.
+    /// Whether the queue's node is silent, and the publisher goes on without it if there is no room. One that expects
+    /// an answer waits instead, and so does one that can be stopped by its credit.
     var mayMissMessages: Bool {
-        handle.ownerWatch?.isSilent == true && publisher.linkRound == nil && publisher.mode != .transactional
-            && (publisher.mode != .confirming || !publisher.pace.expectsConfirms
-                || publisher.refusesForDeletedTransientQueues)
+        handle.ownerWatch?.isSilent == true && publisher.linkRound == nil && !publisher.isAnswered
+            && !channel.connection.limitsPublishersByCredit
     }
 
     private func beginRound(_ next: LinkRound?) {

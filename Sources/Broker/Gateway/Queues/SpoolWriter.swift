@@ -18,7 +18,7 @@ final class SpoolWriter {
     }
 
     private unowned let handle: QueueHandle
-    private let id: SpoolID
+    let id: SpoolID
     private var length = 0
     /// The queue client's first batch that is not in the spool, or on its way there.
     private var nextBatch: UInt64 = 0
@@ -26,6 +26,9 @@ final class SpoolWriter {
     /// Set if the metadata has no room. Later messages wait for the queue's own answer.
     private var isRefused = false
     private var waiting: [SessionID: (_ through: UInt64) -> Void] = [:]
+    /// What the round under way confirms, and the length that the spool has by then.
+    private var round: [(session: SessionID, last: UInt64, confirm: (_ through: UInt64) -> Void)] = []
+    private var roundEnd = 0
     /// The sessions whose messages were confirmed from the spool.
     private var confirmed: [SessionID: Confirmed] = [:]
     /// Whether the queue has stored every confirmed message that it has answered.
@@ -48,55 +51,47 @@ final class SpoolWriter {
         waiting[session] = confirm
         guard !isWriting else { return }
         isWriting = true
-        // The caller may be in the middle of commands that have to share a batch.
-        handle.broker.node.schedule(after: .zero) { [self, handle] in withExtendedLifetime(handle) { beginRound() } }
+        handle.broker.flushing.spools.enlist(handle)
     }
 
-    private func beginRound() {
-        let round = waiting.sorted { $0.key < $1.key }.compactMap { session, confirm in
+    /// Returns the pieces of the messages that are not in the spool yet, and the offset at which they belong.
+    func beginRound() -> (pieces: [Bytes], offset: Int)? {
+        round = waiting.sorted { $0.key < $1.key }.compactMap { session, confirm in
             handle.client.lastUnanswered(session).map { (session: session, last: $0, confirm: confirm) }
         }
         waiting = [:]
-        guard !round.isEmpty else { return isWriting = false }
-        let bytes = SpooledBatches.encode(handle.client.unansweredBatches(from: nextBatch))
+        isWriting = !round.isEmpty
+        guard isWriting else { return nil }
+        let batches = handle.client.unansweredBatches(from: nextBatch)
+        let pieces = SpooledBatches.encode(batches, pieceLimit: Spools.pieceLimit)
         handle.markDirty()
-        guard length + bytes.count <= SpoolWriter.lengthLimit,
-            handle.broker.node.topology.spools.hasRoom(for: bytes.count)
-        else { return giveUp() }
         nextBatch = handle.client.openBatch
-        write(bytes) { [self] in
-            for (session, last, confirm) in round where handle.isOpen(session) {
-                confirmed[session] = Confirmed(through: last)
-                confirm(last)
-            }
-            beginRound()
+        roundEnd = pieces.reduce(length) { $0 + $1.count }
+        guard roundEnd > SpoolWriter.lengthLimit else { return (pieces, length) }
+        endRound()
+        return nil
+    }
+
+    func noteTimeout() { if length == 0 { mayReappear = true } }
+
+    /// Confirms the round's messages if the spool has all of them, and otherwise stops spooling.
+    func endRound() {
+        let finished = round
+        round = []
+        guard handle.broker.node.topology.spools.length(of: id) == roundEnd else {
+            return (isRefused, isWriting, waiting) = (true, false, [:])
         }
-    }
-
-    private func write(_ bytes: Bytes, then done: @escaping () -> Void) {
-        guard !bytes.isEmpty else { return done() }
-        let piece = bytes[0..<min(bytes.count, Spools.pieceLimit)]
-        handle.broker.node.propose(.appendToSpool(id, offset: UInt32(length), piece)) { [self, handle] result in
-            if case .failure = result, length == 0 { mayReappear = true }
-            switch result {
-            case .success(.done):
-                length += piece.count
-                write(bytes[piece.count..<bytes.count], then: done)
-            case .failure where !isAnswered:
-                handle.broker.node.schedule(after: .milliseconds(100)) { [self] in
-                    withExtendedLifetime(handle) { write(bytes, then: done) }
-                }
-            case .success, .failure: giveUp()
-            }
-            handle.reviewOwner()
+        length = roundEnd
+        for (session, last, confirm) in finished where handle.isOpen(session) {
+            confirmed[session] = Confirmed(through: last)
+            confirm(last)
         }
+        isWriting = !waiting.isEmpty
+        if isWriting { handle.broker.flushing.spools.enlist(handle) }
     }
 
-    private func giveUp() { (isRefused, isWriting, waiting) = (true, false, [:]) }
-
-    private var isAnswered: Bool {
-        handle.client.isGone || nextBatch == 0 || handle.client.isAnswered(batch: nextBatch - 1)
-    }
+    /// Whether the queue has answered for everything that the spool has, or is about to get.
+    var isAnswered: Bool { handle.client.isGone || nextBatch == 0 || handle.client.isAnswered(batch: nextBatch - 1) }
 
     /// Returns whether a session must stay open for now. The queue client could not tell a session that its own
     /// command has closed from one that the queue has closed without its messages.

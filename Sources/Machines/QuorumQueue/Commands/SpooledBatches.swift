@@ -2,13 +2,39 @@ package import Primitives
 
 /// The format of a spool: the unanswered batches of one queue client, each as its length-prefixed headers and bodies.
 package enum SpooledBatches {
-    package static func encode(_ batches: [CommandBatch]) -> Bytes {
-        var writer = ByteWriter()
-        for batch in batches {
-            writer.writeLengthPrefixed(batch.headers)
-            writer.writeLengthPrefixed(batch.bodies)
+    /// A shorter message is not worth a piece of its own.
+    private static let smallPiece = 256
+    /// Replaces the sessions, so that the queues which get the same messages get the same bytes.
+    private static let session = SessionID(
+        gateway: GatewayID(node: NodeID(1), loop: 0), incarnation: Incarnation(1), number: 1)
+
+    /// Encodes the messages of the batches, cut at their bounds into pieces of at most `limit` bytes.
+    package static func encode(_ batches: [CommandBatch], pieceLimit limit: Int) -> [Bytes] {
+        var pieces: [Bytes] = []
+        var small = ByteWriter()
+        func addPieces(_ bytes: Bytes) {
+            for start in stride(from: 0, to: bytes.count, by: limit) {
+                pieces.append(bytes[start..<min(start + limit, bytes.count)])
+            }
         }
-        return writer.take()
+        for original in batches {
+            var encoder = CommandEncoder()
+            encoder.session(session, firstSequence: 2, lowWater: 0)
+            original.headers.withUnsafeBytes { headers in
+                original.bodies.withUnsafeBytes { copyMessages(headers, $0, to: &encoder) }
+            }
+            let batch = encoder.take()
+            guard batch.commandCount > 0 else { continue }
+            small.writeLengthPrefixed(batch.headers)
+            small.writeVarint(UInt64(batch.bodies.count))
+            let table = MessageTable(headers: batch.headers, bodiesLength: batch.bodies.count)
+            for body in (0..<table.count).compactMap({ table[$0] }).map({ batch.bodies[$0.range] }) {
+                if max(small.count, body.count) >= smallPiece { addPieces(small.take()) }
+                if body.count >= smallPiece { addPieces(body) } else { small.write(body) }
+            }
+        }
+        addPieces(small.take())
+        return pieces
     }
 
     /// Returns batches that publish a spool's messages in a new session, whatever the queue's limits. The sessions that

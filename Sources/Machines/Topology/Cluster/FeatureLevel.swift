@@ -217,6 +217,7 @@ extension TopologyCommand {
         case .storeLeft, .storesReached: .returningStores
         case .setZone: .zones
         case .appendToSpool, .endSpool: .spools
+        case .appendToSpools: .sharedSpools
         case .releaseLeavingMembers: .joiningReplicas
         case .ifUnchanged: .conditionalChanges
         case .putUser(let user): user.feature

@@ -92,6 +92,7 @@ extension TopologyCommand {
             id.encode(into: &writer)
             writer.write(offset)
             writer.writeLengthPrefixed(piece)
+        case .appendToSpools(let append): append.encode(into: &writer)
         case .endSpool(let id, let isDelivered):
             id.encode(into: &writer)
             writer.write(flag: isDelivered)
@@ -140,6 +141,7 @@ extension TopologyCommand {
         case .releaseLeavingMembers: 34
         case .appendToSpool: 35
         case .endSpool: 36
+        case .appendToSpools: 37
         }
     }
 
@@ -242,6 +244,7 @@ extension TopologyCommand {
                 try SpoolID(decoding: &reader), offset: try reader.read(),
                 Bytes(copying: try reader.readLengthPrefixed(limit: Spools.pieceLimit)))
         case 36: self = .endSpool(try SpoolID(decoding: &reader), isDelivered: try reader.readFlag())
+        case 37: self = .appendToSpools(try SpoolAppend(decoding: &reader))
         default: throw .invalid("command")
         }
     }

@@ -3,7 +3,7 @@ package import Primitives
 
 // The canonical encoding of the state: equal states have equal bytes on every machine. Routing is rebuilt, not stored.
 //
-// Layout, little-endian, version 4 or 6 to 10: u8 version, from 6 on u8 feature level, u64 lastApplied, u64 lastID, u64
+// Layout, little-endian, version 4 or 6 to 11: u8 version, from 6 on u8 feature level, u64 lastApplied, u64 lastID, u64
 // generation, u64 accessGeneration, flag bootstrapped; then virtual hosts, users with permissions, nodes, incarnations,
 // stores of nodes, global parameters, each with a varint count and in sorted order. A virtual host is its record, its
 // declared exchanges, its queues (u64 id, u64 created, declaration, from version 5 on a flag and membership, in version
@@ -13,6 +13,7 @@ package import Primitives
 // which is written only if a node has a zone, is version 8 followed by the zones (varint count; u16 node, name).
 // From feature level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`. Version 10,
 // which is written only while there is a spool, is version 9 with any number of zones, followed by the `Spools`.
+// Version 11 takes its place while spools share pieces.
 // From level 13 on, the byte of `followsType` may also include 2, `QueueRecord.hasNarrowGroups`.
 
 extension Topology {
@@ -35,7 +36,7 @@ extension TopologyState {
         // Write the version that matches the feature level, so that nodes of an older release can read the snapshot.
         let version: UInt8 =
             if !spools.isEmpty {
-                TopologyState.version
+                spools.hasSharedPieces ? 11 : 10
             } else if featureLevel >= ClusterFeature.queueTypes.level {
                 zones.isEmpty ? 8 : 9
             } else if featureLevel >= ClusterFeature.singleRequests.level {
@@ -169,7 +170,7 @@ extension TopologyState {
         }
         if version > 6 { try decodeReturningStores(&reader) }
         if version > 8 { try decodeZones(&reader) }
-        if version > 9 { spools = try Spools(decoding: &reader) }
+        if version > 9 { spools = try Spools(decoding: &reader, hasSharedPieces: version > 10) }
         guard version != 9 || !zones.isEmpty, version != 10 || !spools.isEmpty else {
             throw .invalid("snapshot version")
         }

@@ -104,9 +104,6 @@ extension Topology {
                 .notFound(.queue(queue.name, vhost: queue.vhost))
             case (.declareExchange(let exchange), .exchange(_, created: true)):
                 .notFound(.exchange(exchange.name, vhost: exchange.vhost))
-            // The original may have been refused for lack of room.
-            case (.appendToSpool(let id, let offset, let piece), .done):
-                spools.contains(piece, at: Int(offset), in: id) ? .done : .stale
             default: outcome
             }
         }

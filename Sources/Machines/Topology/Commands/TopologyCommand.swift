@@ -81,6 +81,7 @@ package enum TopologyCommand: Hashable, Sendable {
     case setZone(NodeID, String?)
     /// Adds bytes to a spool, which the first piece creates.
     case appendToSpool(SpoolID, offset: UInt32, Bytes)
+    case appendToSpools(SpoolAppend)
     /// Removes a spool whose messages have been delivered, or else leaves them to the queue's node.
     case endSpool(SpoolID, isDelivered: Bool)
     /// Applies the command if the precondition holds; otherwise the outcome is `stale`. It cannot be nested.

@@ -47,21 +47,48 @@ package struct Spools: Sendable {
     /// Every node has all spools in memory, so the limit is for the whole cluster.
     package static let byteLimit = 16 << 20
     /// An estimate of the memory that a piece needs besides its bytes.
-    private static let pieceOverhead = 128
+    package static let pieceOverhead = 128
+
+    /// Bytes that several spools may contain.
+    private final class Piece: Hashable, Sendable {
+        let bytes: Bytes
+        private let digest: Int
+
+        init(_ bytes: Bytes) { (self.bytes, digest) = (bytes, bytes.hashValue) }
+
+        static func == (a: Piece, b: Piece) -> Bool { a === b || a.digest == b.digest && a.bytes == b.bytes }
+        func hash(into hasher: inout Hasher) { hasher.combine(digest) }
+    }
+
+    /// What one command has added to a spool.
+    private enum Addition: Sendable {
+        case own(Bytes)
+        case shared([Piece])
+
+        var size: Int {
+            switch self {
+            case .own(let bytes): bytes.count + Spools.pieceOverhead
+            case .shared(let pieces): 64 + 8 * pieces.count
+            }
+        }
+    }
 
     private struct Spool: Sendable {
         /// By offset.
-        var pieces: TreeDictionary<Int, Bytes> = [:]
+        var additions: TreeDictionary<Int, Addition> = [:]
         var length = 0
         var isOrphan = false
 
-        var size: Int { length + pieces.count * Spools.pieceOverhead }
+        var inOrder: [Addition] { additions.sorted { $0.key < $1.key }.map(\.value) }
     }
 
     /// No dictionary of a queue is empty.
     private var byQueue: TreeDictionary<GroupID, [SpoolID: Spool]> = [:]
+    /// The one copy of each shared piece, and how often the spools contain it.
+    private var shared: TreeDictionary<Piece, (piece: Piece, uses: Int)> = [:]
     package private(set) var size = 0
 
+    var hasSharedPieces: Bool { !shared.isEmpty }
     package var isEmpty: Bool { byQueue.isEmpty }
     package var queues: [GroupID] { byQueue.keys.sorted() }
 
@@ -69,7 +96,8 @@ package struct Spools: Sendable {
         size + count + (1 + (count - 1) / Spools.pieceLimit) * Spools.pieceOverhead <= Spools.byteLimit
     }
 
-    func contains(_ piece: Bytes, at offset: Int, in id: SpoolID) -> Bool { self[id]?.pieces[offset] == piece }
+    /// The bytes of a spool; 0 if there is none.
+    package func length(of id: SpoolID) -> Int { self[id]?.length ?? 0 }
 
     package func orphans(of queue: GroupID) -> [SpoolID] {
         byQueue[queue]?.filter(\.value.isOrphan).keys.sorted() ?? []
@@ -77,8 +105,11 @@ package struct Spools: Sendable {
 
     package func contents(of id: SpoolID) -> Bytes {
         var writer = ByteWriter()
-        for piece in self[id]?.pieces.sorted(by: { $0.key < $1.key }) ?? [] {
-            piece.value.withUnsafeBytes { writer.write($0) }
+        for addition in self[id]?.inOrder ?? [] {
+            switch addition {
+            case .own(let bytes): writer.write(bytes)
+            case .shared(let pieces): for piece in pieces { writer.write(piece.bytes) }
+            }
         }
         return writer.take()
     }
@@ -92,26 +123,70 @@ package struct Spools: Sendable {
         get { byQueue[id.queue]?[id] }
         set {
             var spools = byQueue[id.queue] ?? [:]
-            size += (newValue?.size ?? 0) - (spools[id]?.size ?? 0)
             spools[id] = newValue
             byQueue[id.queue] = spools.isEmpty ? nil : spools
         }
     }
 
-    mutating func append(_ piece: Bytes, at offset: Int, to id: SpoolID) -> TopologyOutcome {
+    private func continues(at offset: Int, _ id: SpoolID) -> Bool {
+        offset == length(of: id) && self[id]?.isOrphan != true
+    }
+
+    private mutating func add(_ addition: Addition, length: Int, to id: SpoolID) {
         var spool = self[id] ?? Spool()
-        if contains(piece, at: offset, in: id) { return .done }
-        guard offset == spool.length, !piece.isEmpty, !spool.isOrphan else { return .stale }
-        guard hasRoom(for: piece.count) else { return .invalid("spools are full") }
-        spool.pieces[offset] = piece
-        spool.length += piece.count
+        spool.additions[spool.length] = addition
+        spool.length += length
+        size += addition.size
         self[id] = spool
+    }
+
+    mutating func append(_ piece: Bytes, at offset: Int, to id: SpoolID) -> TopologyOutcome {
+        if case .own(piece)? = self[id]?.additions[offset] { return .done }
+        guard continues(at: offset, id), !piece.isEmpty else { return .stale }
+        guard hasRoom(for: piece.count) else { return .invalid("spools are full") }
+        add(.own(piece), length: piece.count, to: id)
         return .done
+    }
+
+    /// Skips the parts that do not continue their spools.
+    mutating func append(_ parts: [SpoolAppend.Part], of table: [Bytes]) -> TopologyOutcome {
+        let pieces = table.map { Piece($0) }.map { shared[$0]?.piece ?? $0 }
+        var next = self
+        for part in parts where next.continues(at: Int(part.offset), part.spool) {
+            next.share(part.pieces.map { pieces[Int($0)] }, with: part.spool)
+            guard max(next.size, next.length(of: part.spool)) <= Spools.byteLimit else {
+                return .invalid("spools are full")
+            }
+        }
+        self = next
+        return .done
+    }
+
+    private mutating func share(_ pieces: [Piece], with id: SpoolID) {
+        let copies = pieces.map { countUses(of: $0, adding: 1) }
+        add(.shared(copies), length: pieces.reduce(0) { $0 + $1.bytes.count }, to: id)
+    }
+
+    /// Returns the one copy of the piece.
+    private mutating func countUses(of piece: Piece, adding change: Int) -> Piece {
+        let (copy, uses) = shared[piece] ?? (piece, 0)
+        shared[copy] = uses + change == 0 ? nil : (copy, uses + change)
+        if uses == 0 || uses + change == 0 { size += change * (piece.bytes.count + Spools.pieceOverhead) }
+        return copy
+    }
+
+    private mutating func remove(_ id: SpoolID) {
+        for (_, addition) in self[id]?.additions ?? [:] {
+            size -= addition.size
+            guard case .shared(let pieces) = addition else { continue }
+            for piece in pieces { _ = countUses(of: piece, adding: -1) }
+        }
+        self[id] = nil
     }
 
     mutating func end(_ id: SpoolID, isDelivered: Bool, _ changes: inout [TopologyChange]) -> TopologyOutcome {
         if isDelivered {
-            self[id] = nil
+            remove(id)
         } else if self[id]?.isOrphan == false {
             self[id]?.isOrphan = true
             changes.append(.spoolOrphaned(id.queue))
@@ -120,46 +195,90 @@ package struct Spools: Sendable {
     }
 
     mutating func removeAll(of queue: GroupID) {
-        guard !isEmpty, let spools = byQueue.removeValue(forKey: queue) else { return }
-        for spool in spools.values { size -= spool.size }
+        guard !isEmpty, let spools = byQueue[queue] else { return }
+        for id in spools.keys { remove(id) }
     }
+}
 
-    /// A varint count; for each spool its ID, the flag `isOrphan`, a varint count and the length-prefixed pieces.
+// A varint count; for each spool its ID, the flag `isOrphan`, and its additions with a varint count. Without shared
+// pieces, each addition is length-prefixed bytes. With them, each begins with its number of pieces (varint), and only 0
+// is followed by such bytes. Pieces are numbered as they first appear (varint), and then followed by their bytes.
+extension Spools {
     func encode(into writer: inout ByteWriter) {
         let all = byQueue.values.joined().sorted { $0.key < $1.key }
+        var numbers: [Piece: Int] = [:]
         writer.writeVarint(UInt64(all.count))
         for (id, spool) in all {
             id.encode(into: &writer)
             writer.write(flag: spool.isOrphan)
-            writer.writeVarint(UInt64(spool.pieces.count))
-            for piece in spool.pieces.sorted(by: { $0.key < $1.key }) { writer.writeLengthPrefixed(piece.value) }
+            writer.writeVarint(UInt64(spool.additions.count))
+            for addition in spool.inOrder {
+                switch addition {
+                case .own(let bytes):
+                    if hasSharedPieces { writer.writeVarint(0) }
+                    writer.writeLengthPrefixed(bytes)
+                case .shared(let pieces):
+                    writer.writeVarint(UInt64(pieces.count))
+                    for piece in pieces {
+                        let number = numbers[piece] ?? numbers.count
+                        writer.writeVarint(UInt64(number))
+                        if numbers.updateValue(number, forKey: piece) == nil { writer.writeLengthPrefixed(piece.bytes) }
+                    }
+                }
+            }
         }
     }
-}
 
-extension Spools {
-    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    init(decoding reader: inout ByteReader, hasSharedPieces: Bool) throws(DecodingFailure) {
+        var known: [Piece] = []
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let id = try SpoolID(decoding: &reader)
             let isOrphan = try reader.readFlag()
             guard self[id] == nil else { throw .invalid("spool twice") }
             for _ in 0..<(try reader.readCount(limit: .max)) {
-                let piece = Bytes(copying: try reader.readLengthPrefixed(limit: Spools.pieceLimit))
-                guard append(piece, at: self[id]?.length ?? 0, to: id) == .done else { throw .invalid("spool") }
+                var pieces: [Piece] = []
+                for _ in 0..<(hasSharedPieces ? try reader.readCount(limit: .max) : 0) {
+                    let number = try reader.readVarint()
+                    guard number <= known.count else { throw .invalid("spool's piece") }
+                    if number == known.count { known.append(Piece(try reader.readSpoolPiece())) }
+                    pieces.append(known[Int(number)])
+                }
+                if pieces.isEmpty {
+                    let bytes = try reader.readSpoolPiece()
+                    add(.own(bytes), length: bytes.count, to: id)
+                } else {
+                    share(pieces, with: id)
+                }
+                guard max(size, length(of: id)) <= Spools.byteLimit else { throw .invalid("spool") }
             }
             guard self[id] != nil else { throw .invalid("empty spool") }
             self[id]?.isOrphan = isOrphan
         }
+        guard shared.count == known.count, shared.isEmpty != hasSharedPieces else { throw .invalid("spools' pieces") }
+    }
+}
+
+extension ByteReader {
+    mutating func readSpoolPiece() throws(DecodingFailure) -> Bytes {
+        let piece = Bytes(copying: try readLengthPrefixed(limit: Spools.pieceLimit))
+        guard !piece.isEmpty else { throw .invalid("spool's piece") }
+        return piece
     }
 }
 
 extension TopologyState {
+    /// Nothing would end a spool of a process that has ended, or of a queue that is gone.
+    private func mayGrow(_ id: SpoolID) -> Bool {
+        queue(id: id.queue.rawValue)?.isTransient == true && isMember(id.writer)
+            && incarnations[id.writer] == id.incarnation
+    }
+
     mutating func append(_ piece: Bytes, at offset: Int, toSpool id: SpoolID) -> TopologyOutcome {
-        // Nothing would end a spool of a process that has ended, or of a queue that is gone.
-        guard queue(id: id.queue.rawValue)?.isTransient == true, isMember(id.writer),
-            incarnations[id.writer] == id.incarnation
-        else { return .stale }
-        return spools.append(piece, at: offset, to: id)
+        mayGrow(id) ? spools.append(piece, at: offset, to: id) : .stale
+    }
+
+    mutating func append(toSpools append: SpoolAppend) -> TopologyOutcome {
+        spools.append(append.parts.filter { mayGrow($0.spool) }, of: append.pieces)
     }
 }
 

@@ -92,6 +92,7 @@ extension TopologyState {
         case .storesReached(let marks): recordHighWaterMarks(marks)
         case .setZone(let node, let zone): setZone(of: node, zone, &changes)
         case .appendToSpool(let id, let offset, let piece): append(piece, at: Int(offset), toSpool: id)
+        case .appendToSpools(let parts): append(toSpools: parts)
         case .endSpool(let id, let isDelivered): spools.end(id, isDelivered: isDelivered, &changes)
         case .ifUnchanged(let basis, let command): holds(basis) ? perform(command, at: time, &changes) : .stale
         }

@@ -18,7 +18,7 @@ struct TopologyState: Sendable {
         var name: Bytes
     }
 
-    static let version: UInt8 = 10
+    static let version: UInt8 = 11
 
     var lastApplied = LogIndex.zero
     /// The last ID assigned to a queue, membership revision or data directory. It never decreases.

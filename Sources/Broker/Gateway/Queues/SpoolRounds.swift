@@ -1,0 +1,95 @@
+import Primitives
+import Topology
+
+/// Writes to the spools of all queues of an event loop together, so that a message for many of them is stored once.
+final class SpoolRounds {
+    /// One round, of which one command is under way at a time.
+    private struct Round {
+        let broker: GatewayLoop
+        /// The handles keep their writers alive.
+        var handles: [QueueHandle] = []
+        var backlogs: [SpoolAppend.Backlog] = []
+        /// The distinct pieces.
+        var table: [Bytes] = []
+
+        var writers: [SpoolWriter] { handles.compactMap { $0.ownerWatch?.spool } }
+        var isShared: Bool { broker.node.topology.isEnabled(.sharedSpools) }
+    }
+
+    private var due: [QueueHandle] = []
+    private var isWriting = false
+
+    /// Includes a queue's `SpoolWriter` in the next round.
+    func enlist(_ handle: QueueHandle) {
+        due.append(handle)
+        guard !isWriting else { return }
+        isWriting = true
+        // The caller may be in the middle of commands that have to share a batch.
+        handle.broker.node.schedule(after: .zero) { [self] in begin() }
+    }
+
+    private func begin() {
+        guard let broker = due.first?.broker else { return isWriting = false }
+        var round = Round(broker: broker)
+        var numbers: [Bytes: Int] = [:]
+        var size = 0
+        let handles = due
+        due = []
+        for handle in handles {
+            guard let writer = handle.ownerWatch?.spool, let (pieces, offset) = writer.beginRound() else { continue }
+            let isShared = round.isShared && !broker.planted(.spoolsEachCopy)
+            let new = isShared ? Set(pieces.filter { numbers[$0] == nil }).map(\.count) : pieces.map(\.count)
+            let needed = new.reduce(0, +) + (isShared ? new.count * Spools.pieceOverhead : 0)
+            guard broker.node.topology.spools.hasRoom(for: size + needed) else {
+                writer.endRound()
+                continue
+            }
+            size += needed
+            let indices = pieces.map { piece in
+                if let known = numbers[piece] { return known }
+                numbers[piece] = round.table.count
+                round.table.append(piece)
+                return round.table.count - 1
+            }
+            round.handles.append(handle)
+            round.backlogs.append(SpoolAppend.Backlog(spool: writer.id, offset: offset, pieces: indices))
+        }
+        writeNext(of: round)
+    }
+
+    private func writeNext(of round: Round) {
+        var rest = round
+        let spools = round.broker.node.topology.spools
+        // A spool that has missed a piece takes no later one.
+        rest.backlogs.removeAll { spools.length(of: $0.spool) != $0.offset }
+        let append = SpoolAppend(taking: &rest.backlogs, of: round.table)
+        guard !append.isEmpty else { return end(round) }
+        propose(round.isShared ? [.appendToSpools(append)] : append.unshared, of: rest)
+    }
+
+    private func propose(_ commands: [TopologyCommand], of round: Round) {
+        let answers = Countdown()
+        var hasTimedOut = false
+        for command in commands {
+            answers.beginStep()
+            round.broker.node.propose(command) { result in
+                if case .failure = result { hasTimedOut = true }
+                answers.endStep()
+            }
+        }
+        answers.whenDone { [self] in
+            guard hasTimedOut else { return writeNext(of: round) }
+            for writer in round.writers { writer.noteTimeout() }
+            guard !round.writers.allSatisfy(\.isAnswered) else { return end(round) }
+            round.broker.node.schedule(after: .milliseconds(100)) { [self] in propose(commands, of: round) }
+        }
+    }
+
+    private func end(_ round: Round) {
+        for handle in round.handles {
+            handle.ownerWatch?.spool?.endRound()
+            handle.reviewOwner()
+        }
+        begin()
+    }
+}
