@@ -53,6 +53,7 @@ final class SessionPublisher {
                 step, receipt: nil, to: transaction, hadQueue: link.hadReplicatedQueue)
         }
         let number = publisher.nextNumber
+        publisher.expectConfirm(!delivery.isSettled)
         let congested = publisher.congestion.messageCount
         link.creditWindow.note(messageSize: message.count)
         if link.unconfirmed == 0 { link.creditWindow.isCongested = false }

@@ -212,7 +212,7 @@ final class VirtualHostRouter {
             router.queues.publish(
                 message.payload, properties: MQTTConversion.properties(of: message), on: route,
                 id: origin.map { PublishingID(publisher: $0.publisher, number: $0.number) },
-                from: session?.connection.gateway
+                from: session?.connection.gateway, isAnswered: session != nil && message.qos != .atMostOnce
             ) { confirmation?.answer($0) }
         }
         deliver(message, to: targets.local, from: session, origin: origin)

@@ -100,10 +100,11 @@ package final class PooledPublisher {
     /// - Parameters:
     ///   - id: lets the queues drop a repetition of the message.
     ///   - connection: nil for a will. No client repeats that, so it is sent again if a queue's session expires.
+    ///   - isAnswered: whether the client learns of a refusal.
     ///   - done: called once with the worst answer of the queues, possibly at once.
     package func publish(
         _ body: Bytes, properties: BasicProperties, on route: Route, id: PublishingID?,
-        from connection: GatewayConnection?, done: @escaping (PublishOutcome) -> Void
+        from connection: GatewayConnection?, isAnswered: Bool = false, done: @escaping (PublishOutcome) -> Void
     ) {
         let encoded = properties.encoded()
         // Consumers of AMQP 0-9-1 could not receive it.
@@ -116,9 +117,10 @@ package final class PooledPublisher {
             route.key.withUnsafeBytes { head.begin(exchange: exchange, routingKey: $0) }
         }
         encoded.withUnsafeBytes { head.finish(properties: $0) }
-        let options = PublishOptions(
+        var options = PublishOptions(
             expiration: properties.expiration.flatMap { UInt64($0) },
             delay: properties.headers?["x-opt-delivery-time"]?.delay(from: broker.node.wallTime), publishingID: id)
+        if !isAnswered { options.spareDelayedMessage(in: broker.node.topology) }
         if options.delay == nil, let headers = properties.headers,
             headers["x-opt-delivery-time"]?.isMistakenTime == true || headers["x-delay"]?.milliseconds ?? 0 > 0
         {

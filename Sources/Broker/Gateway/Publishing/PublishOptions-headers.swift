@@ -59,4 +59,10 @@ extension PublishOptions {
         publishingID = PublishingID(
             publisher: Bytes(name).withUnsafeBytes { StableHash.hash($0) }, number: UInt64(number))
     }
+
+    /// Makes a full queue accept the message if it is delayed, because nobody would hear of a refusal, and there may be
+    /// room when it is due. A queue does not check the room for a delayed message that has `isKept`.
+    mutating func spareDelayedMessage(in topology: Topology) {
+        if delay != nil && topology.isEnabled(.deadLettersBeforeDeletion) { isKept = true }
+    }
 }

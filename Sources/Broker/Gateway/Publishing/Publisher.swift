@@ -182,6 +182,7 @@ package final class Publisher {
         // As in RabbitMQ's plugin, the delay is negated, so a message republished with its headers is not delayed
         // again.
         if let delay = publish.options.delay { marks.append(("x-delay", -Int64(clamping: delay))) }
+        if !isAnswered { publish.options.spareDelayedMessage(in: broker.node.topology) }
         // The ID is negated too, so a republished message is not dropped as a duplicate.
         if let id = publish.options.publishingID {
             marks.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))
