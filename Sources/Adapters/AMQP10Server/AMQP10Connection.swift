@@ -272,7 +272,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     package func socketClosed() {
         switch state {
         case .open: resume()
-        case .leaving: break
+        case .leaving: leave()
         case .handshake, .closing, .closed: finish()
         }
     }
@@ -295,7 +295,8 @@ package final class AMQP10Connection: ProtocolAdapter {
             state = .leaving(since: gateway.broker.now)
         }
         guard case .leaving = state else { return }
-        if sessions.values.contains(where: \.isBusy) { gateway.markDirty() } else { confirmClose() }
+        let isBusy = sessions.values.contains { $0.isBusy && !($0.onlyCommits && gateway.output.hasLostSocket) }
+        if isBusy { gateway.markDirty() } else { confirmClose() }
     }
 
     /// Once the client has the answer, its deliveries are requeued and it may declare its exclusive queues again.

@@ -68,6 +68,8 @@ final class Session: AdapterChannel {
 
     var isPaused: Bool { pausedSince != nil }
     var isBusy: Bool { pausedSince != nil || isReplaying }
+    /// Whether only a commit is pending, which the gateway completes without the client, and perhaps an `end`.
+    var onlyCommits: Bool { channel.isCommitting && !isReplaying && deferred.count == (hasDeferredEnd ? 1 : 0) }
 
     /// - Parameter raw: the bytes of `frame`.
     @inline(__always)

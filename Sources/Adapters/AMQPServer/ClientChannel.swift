@@ -193,6 +193,9 @@ final class ClientChannel {
     /// Whether an operation or a deferred frame is pending.
     var isBusy: Bool { (operation != 0 || !deferred.isEmpty) && !isClosing && !hasEnded }
 
+    /// Whether only a commit is pending, which the gateway completes without the client, and perhaps a close.
+    var onlyCommits: Bool { gateway.isCommitting && deferred.count == (isClosedByClient ? 1 : 0) }
+
     func isCurrent(_ token: UInt64) -> Bool { operation == token && !hasEnded }
 
     /// Ends the operation and calls `answer` to write the reply. Does nothing if the operation has already ended.

@@ -18,7 +18,7 @@ extension ClientConnection {
     /// Handles the client's close of the connection or its socket. Its earlier frames are executed first. Once it gets
     /// `connection.close-ok`, its deliveries are requeued and it may declare its exclusive queues again.
     func leave() {
-        if openChannels.contains(where: \.isBusy) {
+        if openChannels.contains(where: { $0.isBusy && !($0.onlyCommits && output.hasLostSocket) }) {
             for channel in openChannels { channel.publisher.noteLeaving() }
             gateway.deadlines.heartbeatAfter = nil
             gateway.deadlines.silenceLimit = nil
@@ -52,7 +52,7 @@ extension ClientConnection {
 
     package func socketClosed() {
         if stage == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
-        // Otherwise a commit could take effect only in part, and messages that were read would be dropped.
+        // Otherwise commits and messages that were read would be dropped.
         let mayCommit = openChannels.contains { $0.isBusy && $0.gateway.transaction != nil }
         if stage == .open && (hasWaitingPublisher || mayCommit) { leave() } else { release() }
     }

@@ -63,7 +63,16 @@ package final class STOMPConnection: ProtocolAdapter {
 
     package func resume() {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
-        if output.hasLostSocket && input.isDrained { close() }
+        if output.hasLostSocket && (input.isDrained || onlyCommits) { close() }
+    }
+
+    /// Whether only a commit is pending, which the gateway completes without the client, and perhaps a DISCONNECT.
+    private var onlyCommits: Bool {
+        guard case .open(let session) = state, session.channel.isCommitting else { return false }
+        return input.withWaitingBytes { bytes in
+            let next = bytes.drop { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
+            return next.isEmpty || next.starts(with: "DISCONNECT".utf8)
+        }
     }
 
     private func parse(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int) {

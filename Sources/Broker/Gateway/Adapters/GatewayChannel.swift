@@ -39,6 +39,8 @@ package final class GatewayChannel {
     package private(set) lazy var subscriptions = SubscriptionTable(self)
     /// Set while the channel is in transaction mode.
     package internal(set) var transaction: Transaction?
+    var commit: PendingCommit?
+    package var isCommitting: Bool { commit != nil }
     package internal(set) lazy var namedTransactions = NamedTransactions(self)
 
     var sessions: [GroupID: QueueSession] = [:]
@@ -52,6 +54,8 @@ package final class GatewayChannel {
     var traced = TracedMessages()
     /// The traffic that neither the publisher nor a subscription counts any more.
     package var earlierTraffic = MessageTraffic()
+    /// Set by the first `end`. The channel has ended too, unless it stays for its commit.
+    private(set) var hasLostClient = false
     private(set) var hasEnded = false
     /// Counts the queues in which the channel's end has yet to take effect. The reply to a close waits for them.
     package let closing = Countdown()
@@ -123,10 +127,16 @@ package final class GatewayChannel {
     // MARK: Ending
 
     /// Requeues the channel's unacknowledged deliveries and releases the adapter. It may be called more than once.
+    /// A commit that has begun goes on, and keeps the deliveries that it settles.
     ///
     /// - Parameter isOrderly: the client or an operator closed the channel, as opposed to an error or a lost socket.
     package func end(isOrderly: Bool = false) {
         guard !hasEnded else { return }
+        if !hasLostClient {
+            (hasLostClient, adapter, replyNames) = (true, nil, [])
+            broker.usage.leave(Usage(.channels, of: .user(access.user)))
+        }
+        if commit?.outlivesClient() == true { return releaseAllButCommit(isOrderly: isOrderly) }
         subscriptions.requeueAll(isOrderly: isOrderly)
         // The client was processing these messages, so they count as failed deliveries.
         settleHeld(.requeue(.failed))
@@ -137,8 +147,6 @@ package final class GatewayChannel {
         broker.noteEnded(in: access.vhost) { $0.messages += traffic }
         subscriptions.end()
         namedTransactions.end()
-        adapter = nil
-        replyNames = []
         transaction = nil
         streams = nil
         publisher.end()
@@ -146,14 +154,25 @@ package final class GatewayChannel {
         sessions.removeAll()
         for session in open { close(session) }
         for session in streamSessions.values.sorted(by: { $0.id < $1.id }) { session.close() }
-        broker.usage.leave(Usage(.channels, of: .user(access.user)))
         broker.unregister(self)
+        commit?.end()
+    }
+
+    private func releaseAllButCommit(isOrderly: Bool) {
+        subscriptions.requeueAllButHeld(isOrderly: isOrderly)
+        namedTransactions.end()
+        for session in sessions.values.sorted(by: { $0.id < $1.id }) { delayReply(until: session.closeGoal, session) }
     }
 
     private func close(_ session: QueueSession) {
-        let goal = connection.output.hasLostSocket ? nil : session.closeGoal
+        let goal = session.closeGoal
         session.close()
-        guard let goal, !broker.planted(.confirmsCloseEarly) else { return }
+        delayReply(until: goal, session)
+    }
+
+    /// Makes the reply to a close wait for the session's commands so far.
+    private func delayReply(until goal: PendingCloses.Goal?, _ session: QueueSession) {
+        guard let goal, !connection.output.hasLostSocket, !broker.planted(.confirmsCloseEarly) else { return }
         let countdowns = [closing, connection.closing]
         for countdown in countdowns { countdown.beginStep() }
         session.handle.whenClosed(goal) { for countdown in countdowns { countdown.endStep() } }

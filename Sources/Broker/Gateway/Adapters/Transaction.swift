@@ -52,15 +52,20 @@ package final class Transaction {
         heldCount = 0
     }
 
-    /// - Parameter done: called once, unless the channel ends first. After a refusal the adapter must end the channel,
-    ///   which requeues the unsettled deliveries.
+    /// - Parameter done: called at most once, possibly after the adapter has ended the channel. After a refusal the
+    ///   adapter must end the channel, which requeues the unsettled deliveries.
     package func commit(_ done: @escaping (Refusal?) -> Void) { Transaction.commit([self], done) }
 
     /// Commits the transactions of several channels as one. No delivery is settled before all messages are stored.
     ///
-    /// - Parameter done: called once, unless a channel ends first. The adapter must then end the others too.
-    static func commit(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
-        if let refusal = obstacle(to: parts) { return done(refusal) }
+    /// - Parameter answer: called at most once. If the adapter ends one channel before, it must end the others too.
+    static func commit(_ parts: [Transaction], _ answer: @escaping (Refusal?) -> Void) {
+        if let refusal = obstacle(to: parts) { return answer(refusal) }
+        let pending = PendingCommit(of: parts.map(\.channel), on: parts[0].channel.broker)
+        let done = { (refusal: Refusal?) in
+            pending.end()
+            answer(refusal)
+        }
         let sessions = parts.flatMap(\.settlingSessions)
         let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
         let replacedBefore = replacedConsumers()

@@ -85,6 +85,26 @@ extension SubscriptionTable {
         }
     }
 
+    /// As `requeueAll`, but ends the subscriptions, and spares the deliveries that a commit is about to settle.
+    func requeueAllButHeld(isOrderly: Bool) {
+        for subscription in consumers { stop(subscription) }
+        let loss: ReturnReason = topology.isEnabled(.orderedRetries) ? .lost : .failed
+        // The queue blames one message in each range, so adjacent runs are joined.
+        var joined: [AcknowledgedRun] = []
+        for run in takeAll().sorted(by: { ($0.slot, $0.numbers.lowerBound) < ($1.slot, $1.numbers.lowerBound) }) {
+            if let last = joined.last, last.slot == run.slot, last.numbers.upperBound + 1 == run.numbers.lowerBound {
+                joined[joined.count - 1].numbers = last.numbers.lowerBound...run.numbers.upperBound
+            } else {
+                joined.append(run)
+            }
+        }
+        for run in joined {
+            guard let subscription = self[slot: run.slot] else { continue }
+            let isForgiven = isOrderly && hasOnlyDefaultLimit(subscription.queueRecord)
+            apply(.requeue(isForgiven ? .unused : subscription.state == .getting ? .failed : loss), to: run)
+        }
+    }
+
     private func hasOnlyDefaultLimit(_ queue: QueueRecord?) -> Bool {
         guard let queue, !queue.hasClassicRules else { return false }
         return queue.declaredType != .quorum && topology.effectiveArguments(of: queue)["delivery-limit"] == nil

@@ -412,6 +412,7 @@ final class QueueSession: QueueSessionDelegate {
             loss == .refused(.limit)
             ? "a queue that this channel uses has reached its maximum number of channels"
             : "a queue lost contact with this node for too long, and requeued this channel's unacknowledged messages"
+        channel.commit?.end()
         channel.adapter?.fail(.unavailable(reason))
     }
 

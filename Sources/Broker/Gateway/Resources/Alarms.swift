@@ -148,7 +148,7 @@ package final class Alarms {
         }
         let blocked = broker.channels.values.filter {
             ($0.connection.isAlarmed || $0.connection.limitsPublishersByCredit) && size($0) > 0
-                && $0.publisher.pace.distribution == nil
+                && $0.publisher.pace.distribution == nil && !$0.hasLostClient
         }
         let relief = broker.configuration.resourceLimits.alarmRelief
         var wanted = relief / max(1, broker.configuration.eventLoops)

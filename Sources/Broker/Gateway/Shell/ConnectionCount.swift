@@ -3,16 +3,21 @@ import Synchronization
 /// Counts the client connections of a node across all of its event loops.
 package final class ConnectionCount: Sendable {
     private let count = Atomic<Int>(0)
+    /// The commits that go on without their clients.
+    private let commits = Atomic<Int>(0)
     /// The open connections and channels, by user and virtual host.
     let usage = UsageCount()
     let memory = ClientMemory()
     /// Tracks failed logins to throttle password guessing.
     let logins = Mutex(LoginThrottle())
     package let loginAttempts = LoginAttempts()
+    /// The virtual hosts and names of the delayed exchanges that the log has named.
+    private let keptReturns = Mutex<Set<[String]>>([])
 
     package init() {}
 
-    package var isZero: Bool { count.load(ordering: .relaxed) == 0 }
+    /// Whether there is neither a connection nor a commit that one has left behind.
+    package var isZero: Bool { count.load(ordering: .relaxed) == 0 && commits.load(ordering: .relaxed) == 0 }
 
     package func isAbove(_ limit: Int) -> Bool { count.load(ordering: .relaxed) > limit }
 
@@ -26,4 +31,18 @@ package final class ConnectionCount: Sendable {
     }
 
     func leave() { count.wrappingSubtract(1, ordering: .relaxed) }
+
+    /// Returns true once for each of the first 1,000 exchanges.
+    func isFirstKeptReturn(by exchange: String, in vhost: String) -> Bool {
+        keptReturns.withLock { $0.count < 1_000 && $0.insert([vhost, exchange]).inserted }
+    }
+
+    /// Counts a commit whose client has gone, or returns false if `limit` has been reached.
+    func admitCommit(limit: Int) -> Bool {
+        guard commits.wrappingAdd(1, ordering: .relaxed).oldValue >= limit else { return true }
+        endCommit()
+        return false
+    }
+
+    func endCommit() { commits.wrappingSubtract(1, ordering: .relaxed) }
 }

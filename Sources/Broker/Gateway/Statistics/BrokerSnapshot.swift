@@ -132,7 +132,7 @@ extension GatewayLoop {
         for connection in connections.values where connection.isListed {
             totals[connection.clientProtocol].connections += 1
         }
-        for channel in channels.values where channel.connection.isListed {
+        for channel in channels.values where channel.connection.isListed && !channel.hasLostClient {
             let clientProtocol = channel.connection.clientProtocol
             totals[clientProtocol].channels += 1
             totals[clientProtocol].consumers += channel.consumerCount
@@ -157,7 +157,9 @@ extension GatewayLoop {
     }
 
     func channelsInOrder(_ filter: ClientFilter?) -> [GatewayChannel] {
-        channels.values.filter { filter?.matches($0.connection) ?? true }.sorted { $0.serial < $1.serial }
+        channels.values.filter { !$0.hasLostClient && filter?.matches($0.connection) ?? true }.sorted {
+            $0.serial < $1.serial
+        }
     }
 
     /// The channels of the matching connections, in the order in which they were opened.

@@ -1,0 +1,54 @@
+import Primitives
+
+/// A commit that has begun and has no result yet. Its channels outlive their client until then, because messages that
+/// have been sent cannot be taken back, and the acknowledgements have to follow them.
+final class PendingCommit {
+    private static let checkInterval = Interval.milliseconds(500)
+
+    private var channels: [GatewayChannel]
+    private let broker: GatewayLoop
+    private let since: Instant
+    /// Whether it counts in `ConnectionCount`, because a channel has lost its client.
+    private var isCounted = false
+
+    init(of channels: [GatewayChannel], on broker: GatewayLoop) {
+        self.channels = channels
+        self.broker = broker
+        since = broker.now
+        for channel in channels { channel.commit = self }
+    }
+
+    private var hasStalled: Bool { channels.contains { $0.stall(since: since, now: broker.now) != nil } }
+
+    /// Returns whether a channel has to stay although its client is gone.
+    func outlivesClient() -> Bool {
+        guard !hasStalled, !broker.planted(.abandonsCommits),
+            channels.contains(where: { $0.transaction?.settlements.isEmpty == false || $0.publisher.holdsMessages })
+        else { return false }
+        guard !isCounted else { return true }
+        isCounted = broker.connectionCount.admitCommit(limit: broker.configuration.connectionLimit)
+        if isCounted { watchTime() }
+        return isCounted
+    }
+
+    private func watchTime() {
+        broker.node.schedule(after: PendingCommit.checkInterval) { [weak self] in
+            guard let self, isCounted else { return }
+            if hasStalled { end() } else { watchTime() }
+        }
+    }
+
+    /// Ends the channels that have stayed only for this commit.
+    func end() {
+        let released = channels
+        channels = []
+        if isCounted { broker.connectionCount.endCommit() }
+        isCounted = false
+        for channel in released { channel.commit = nil }
+        for channel in released where channel.hasLostClient { channel.end() }
+    }
+}
+
+extension Publisher {
+    fileprivate var holdsMessages: Bool { !held.messages.isEmpty }
+}
