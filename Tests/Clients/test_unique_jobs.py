@@ -309,22 +309,30 @@ def test_a_restored_backup_keeps_all_messages_and_their_keys(tmp_path):
             assert drain(channel) == "a1 a3 b1"
 
 
-def test_remembered_keys_give_way_to_a_memory_alarm(tmp_path):
-    with WarrenCluster(tmp_path) as cluster:
-        node = cluster[0]
+@pytest.mark.parametrize("size", [1, 3])
+def test_the_keys_of_the_largest_queue_give_way_to_a_memory_alarm(tmp_path, size):
+    """In a cluster, the node with the alarm only follows the queues."""
+    with WarrenCluster(tmp_path, size) as cluster:
+        node, alarmed = cluster[0], cluster[-1]
         await_deduplication(node)
-        with node.channel() as channel:
-            declare(channel, {**UNIQUE, "x-cache-ttl": HOUR}, "day")
-            channel.tx_select()
-            for key in range(4000):
-                channel.basic_publish("", "day", b"", pika.BasicProperties(headers={KEY: key}))
-            channel.tx_commit()
-        node.take("day", 4000)
-        wait_for(lambda: node.get("queues/%2F/day").get("deduplication_keys") == 4000)
-        node.kill()
-        node.command += ["--set", "vm_memory_high_watermark.absolute=1MiB"]
-        node.start()
-        wait_for(lambda: 0 < node.get("queues/%2F/day").get("deduplication_keys", 0) < 2700)
+
+        def keys(queue):
+            return node.get(f"queues/%2F/{queue}").get("deduplication_keys", 0)
+
+        for queue, jobs in ("payments", 200), ("bulk", 4000):
+            with node.channel() as channel:
+                declare(channel, {**UNIQUE, "x-cache-ttl": HOUR, "x-queue-leader-locator": "client-local"}, queue)
+                channel.tx_select()
+                for key in range(jobs):
+                    channel.basic_publish("", queue, b"", pika.BasicProperties(headers={KEY: key}))
+                channel.tx_commit()
+            node.take(queue, jobs)
+            wait_for(lambda queue=queue, jobs=jobs: keys(queue) == jobs)
+        alarmed.kill()
+        alarmed.command += ["--set", "vm_memory_high_watermark.absolute=1MiB"]
+        alarmed.start()
+        wait_for(lambda: 0 < keys("bulk") < 2700)
+        assert wait_for(lambda: keys("payments")) == 200
         assert "forgetting deduplication keys" in node.log()
 
 

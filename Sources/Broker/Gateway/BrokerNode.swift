@@ -62,8 +62,10 @@ package protocol BrokerNode: AnyObject {
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool)
     /// Reports which nodes of the cluster have an alarm.
     func setAlarmedNodes(_ nodes: [NodeID])
-    /// Called about once a second while any node has a memory alarm, with this node's limit in bytes.
-    func relieveMemory(limit: UInt64, logger: Logger)
+    /// Counts the deduplication keys of delivered messages in each of this node's replicas that has any.
+    func countKeys(_ done: @escaping ([Int]) -> Void)
+    /// Makes each queue that this node leads, and that has a replica on `node`, keep at most `ceiling` of those keys.
+    func forgetKeys(above ceiling: Int, for node: NodeID, logger: Logger)
     /// The current monotonic time. `GatewayLoop.now` is the time of the last tick.
     var instant: Instant { get }
     /// This machine's wall clock, read now.

@@ -15,6 +15,8 @@ package enum GatewayMessage: Sendable {
     case rpc(NodeRPC)
     /// Tells a queue's leader that a message is traced. It is sent after the commands that contain the message.
     case trace(String, in: GroupID)
+    /// The deduplication keys that the sender can keep for each of its replicas. Requires the feature `key_ceilings`.
+    case keyCeiling(Int)
 }
 
 extension GatewayMessage {
@@ -52,6 +54,9 @@ extension GatewayMessage {
             writer.write(UInt8(19))
             writer.writeVarint(group.rawValue)
             writer.writeLengthPrefixed(trace)
+        case .keyCeiling(let count):
+            writer.write(UInt8(20))
+            writer.writeVarint(UInt64(count))
         }
     }
 
@@ -66,6 +71,7 @@ extension GatewayMessage {
         case 19:
             let group = GroupID(try reader.readVarint())
             self = .trace(try reader.name(), in: group)
+        case 20: self = .keyCeiling(Int(clamping: try reader.readVarint()))
         default: throw .invalid("gateway message kind")
         }
     }

@@ -83,6 +83,7 @@ package final class GatewayMessaging {
         case .usage(let counts): broker.usage.learn(counts, of: sender)
         case .rpc(let rpc): requests.receive(rpc, from: sender)
         case .trace(let trace, let group): node.trace(trace, in: group)
+        case .keyCeiling(let count): node.forgetKeys(above: count, for: sender, logger: broker.logger)
         }
     }
 

@@ -30,7 +30,16 @@ extension WiredNode {
     package func flushed() { wiring.flushed() }
 
     package func setAlarmedNodes(_ nodes: [NodeID]) { shard.healer.alarmedNodes = nodes }
-    package func relieveMemory(limit: UInt64, logger: Logger) { KeyRelief(limit: limit, logger: logger).run(on: self) }
+    package func countKeys(_ done: @escaping ([Int]) -> Void) { KeyCensus().run(on: self, done) }
+
+    package func forgetKeys(above ceiling: Int, for node: NodeID, logger: Logger) {
+        onEachShard { shard in
+            guard case let count = shard.forgetKeys(above: ceiling, for: node), count > 0 else { return }
+            logger.warning(
+                "forgetting deduplication keys early because of a memory alarm; duplicates may pass",
+                metadata: ["keys": "\(count)"])
+        }
+    }
 
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
         shard.note(alarm, isRaised: isRaised)

@@ -232,7 +232,8 @@ extension CostNode: BrokerNode {
     func trace(_ trace: String, in group: GroupID) {}
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
     func setAlarmedNodes(_ nodes: [NodeID]) {}
-    func relieveMemory(limit: UInt64, logger: Logger) {}
+    func countKeys(_ done: @escaping ([Int]) -> Void) {}
+    func forgetKeys(above ceiling: Int, for node: NodeID, logger: Logger) {}
 
     func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
     func isLinked(_ node: NodeID) -> Bool { shard.isUp(node) }

@@ -191,7 +191,8 @@ extension ClientLoop: BrokerNode {
     func setBackedUp(loop: UInt16, _ isBackedUp: Bool) {}
     func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
     func setAlarmedNodes(_ nodes: [NodeID]) {}
-    func relieveMemory(limit: UInt64, logger: Logger) {}
+    func countKeys(_ done: @escaping ([Int]) -> Void) {}
+    func forgetKeys(above ceiling: Int, for node: NodeID, logger: Logger) {}
 
     func setNeedsFlush() {
         guard !isFlushScheduled else { return }

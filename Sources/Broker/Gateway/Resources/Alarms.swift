@@ -112,9 +112,9 @@ package final class Alarms {
         var all = peerResources.mapValues(\.alarms)
         all[node.nodeID] = monitor.state.alarms
         node.setAlarmedNodes(alarmedNodes)
-        if all.values.contains(where: { $0.contains(.memory) }) {
-            node.relieveMemory(limit: broker.configuration.resourceLimits.memory, logger: broker.logger)
-        }
+        // An older node sends no ceiling, so this one's stands in for it.
+        let alarms = node.topology.isEnabled(.keyCeilings) ? [monitor.state.alarms] : Array(all.values)
+        if alarms.contains(where: { $0.contains(.memory) }) { KeyRelief.run(on: broker) }
         setActive(ClusterAlarms(all, on: node.nodeID, clusterSize: node.topology.nodes.count))
     }
 

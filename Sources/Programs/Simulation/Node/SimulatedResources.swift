@@ -8,15 +8,10 @@ import Replication
 /// What a process measures of its memory and its disk. Of the memory, only the remembered job keys are modelled.
 struct SimulatedResources {
     private static let keySize: UInt64 = 100
-    /// More than the few rounds in which a leader forgets keys.
-    private static let reliefTime = Interval.seconds(3)
 
     var isDiskLow = false
     /// Until this time, something else uses as much memory as the limit allows.
     var pressureUntil = Instant.zero
-    /// Since when the keys alone have kept the alarm on.
-    private var keysSince: Instant?
-    private var countsKeys = true
     private var largestRead = 0
 
     /// A server reads at most 256 KiB at once.
@@ -32,24 +27,13 @@ struct SimulatedResources {
         checkBudget(of: process)
         var used: UInt64 = 0
         if simulation.hasFaults && process.now < pressureUntil {
-            (used, keysSince) = (limit, nil)
-        } else if limit < .max && countsKeys {
+            used = limit
+        } else if limit < .max {
             used = Self.keySize * UInt64(process.shards.reduce(0) { $0 + $1.queues.rememberedKeyCount })
-            keysSince = used >= limit ? keysSince ?? process.now : nil
-            exemptFollowedKeys(of: process, limit: limit)
         }
         if used >= limit && !loop.isShortOfMemory { simulation.coverage.add(.memoryAlarm) }
         let isLow = isDiskLow || simulation.cluster.alarmed == process.node
         return ResourceReading(memoryUsed: used, diskFree: isLow ? 0 : 1 << 40)
-    }
-
-    /// Only a leader forgets keys, and by its own limit.
-    private mutating func exemptFollowedKeys(of process: SimulatedProcess, limit: UInt64) {
-        guard let keysSince, process.now - keysSince > Self.reliefTime else { return }
-        let followed = process.replicaGroups.filter { process.shard(of: $0).replicaState(of: $0)?.isServing == false }
-        let keys = followed.compactMap { process.shard(of: $0).queues.machine(of: $0)?.rememberedKeyCount }
-        countsKeys = Self.keySize * UInt64(keys.reduce(0, +)) < limit
-        if !countsKeys { process.simulation.coverage.add(.exemptFollowerAlarm) }
     }
 
     /// Beyond the budget, each connection may hold one message, a socket's buffer, and its deferred input including the

@@ -1,0 +1,35 @@
+import Primitives
+import Topology
+
+/// Limits the deduplication keys that a node remembers during a memory alarm. Consumers cannot free that memory, so it
+/// could keep the alarm on with empty queues.
+package enum KeyRelief {
+    /// The memory of one key, in bytes.
+    private static let keySize: UInt64 = 100
+
+    /// Returns the most keys that each queue may keep, so that all together take a quarter of the memory limit. Only
+    /// the largest queues exceed it.
+    package static func ceiling(of counts: [Int], memoryLimit: UInt64) -> Int {
+        var free = Int(clamping: memoryLimit / 4 / keySize)
+        for (index, count) in counts.sorted().enumerated() {
+            let share = free / (counts.count - index)
+            guard count <= share else { return share }
+            free -= count
+        }
+        return .max
+    }
+
+    /// Runs one round. Only a leader can forget keys, so the other nodes are sent the ceiling too.
+    static func run(on broker: GatewayLoop) {
+        broker.node.countKeys { [weak broker] counts in
+            guard let broker, !counts.isEmpty else { return }
+            let node = broker.node
+            let ceiling = ceiling(of: counts, memoryLimit: broker.configuration.resourceLimits.memory)
+            node.forgetKeys(above: ceiling, for: node.nodeID, logger: broker.logger)
+            guard node.topology.isEnabled(.keyCeilings), !broker.planted(.keepsKeyCeilingToItself) else { return }
+            for other in node.topology.nodes.map(\.id).sorted() where other != node.nodeID {
+                broker.messaging.post(.keyCeiling(ceiling), to: GatewayID(node: other, loop: 0))
+            }
+        }
+    }
+}
