@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from channels import confirming, numbered, publish_in_transaction
 from cluster_state import leader as leader_of
-from local_cluster import NODES, connect, ensure_up, run
+from local_cluster import NODES, connect, ensure_up, run, warren
 
 
 def work(connection, queue):
@@ -59,3 +59,21 @@ def test_a_change_of_leader_repeats_nothing_for_a_connected_worker(queue, fault)
         assert done + take(jobs, 2_700) == fresh(3_000)
         failure.result()
     ensure_up()
+
+
+@pytest.mark.parametrize("by", ["argument", "policy"])
+def test_without_delivering_ahead_the_loss_of_a_worker_leaves_one_job_in_doubt(queue, by):
+    name = f"{queue}-strict"
+    if by == "policy":
+        warren("policy", "set", name, f"^{name}$", '{"deliver-ahead": false}')
+    arguments = {"x-queue-leader-locator": "client-local"} | ({"x-deliver-ahead": False} if by == "argument" else {})
+    lost = connect(1)
+    lost.channel().queue_declare(name, durable=True, arguments=arguments)
+    publish_in_transaction(lost, name, numbered(0, 400))
+    assert take(work(lost, name), 300) == fresh(300)
+    run("Cluster/node", 1, "kill")
+    with connect(2) as connection:
+        assert sorted(take(work(connection, name), 101)) == [(299, True), *fresh(300, 400)]
+        connection.channel().queue_delete(name)
+    if by == "policy":
+        warren("policy", "delete", name)

@@ -1,3 +1,4 @@
+import Primitives
 import QueueClient
 import QuorumQueue
 import Topology
@@ -7,7 +8,10 @@ import Topology
 /// If the leader's node fails together with the consumer's, so many messages come again as redeliveries. A consumer
 /// therefore asks for only as much as its speed needs, and a slow one for nothing.
 struct LookaheadRequest {
+    /// What the consumer's speed needs.
     fileprivate(set) var limit: UInt32 = 0
+    /// What the queue was last told: the same, or 0 if it must not send ahead.
+    fileprivate var requested: UInt32 = 0
     /// The acknowledgements since the last review, which comes about twice a second.
     fileprivate var recent = 0
 }
@@ -26,11 +30,11 @@ extension Subscription {
         if needed > pace.lookahead.limit { request(lookahead: needed) }
     }
 
-    /// Lowers the limit once the consumer has fallen to half of the speed that earned it.
+    /// Lowers the limit once the consumer has fallen to half of the speed that earned it, and follows the policies.
     func reviewLookahead() {
         let needed = neededLookahead(for: 2 &* pace.lookahead.recent)
         pace.lookahead.recent = 0
-        if needed < pace.lookahead.limit { request(lookahead: needed) }
+        if pace.lookahead.limit > 0 { request(lookahead: min(needed, pace.lookahead.limit)) }
     }
 
     private func request(lookahead limit: UInt32) {
@@ -38,7 +42,13 @@ extension Subscription {
         guard state == .active, !options.usesCredit, options.link == 0, let session, !session.handle.isTransient,
             channel.access.topology.isEnabled(.numberedDeadLetters)
         else { return }
-        session.handle.client.lookAhead(session.id, consumer: consumer, limit)
+        let isAllowed =
+            queueRecord.map(channel.access.topology.deliversAhead) == true
+            || channel.broker.planted(.alwaysDeliversAhead)
+        let allowed = isAllowed ? limit : 0
+        guard allowed != pace.lookahead.requested else { return }
+        pace.lookahead.requested = allowed
+        session.handle.client.lookAhead(session.id, consumer: consumer, allowed)
         session.handle.markDirty()
     }
 }

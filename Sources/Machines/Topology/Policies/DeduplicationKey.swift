@@ -32,9 +32,7 @@ package enum DeduplicationKey: String, Sendable, CaseIterable {
     /// The value in its standard type; nil if it is invalid. Like the plugin, this accepts numbers as text.
     func normalized(_ value: TopologyValue) -> TopologyValue? {
         switch (self, value) {
-        case (.enabled, .bool): value
-        case (.enabled, .string(let text)): Bool(text.lowercased()).map { .bool($0) }
-        case (.enabled, .int(let number)) where number == 0 || number == 1: .bool(number == 1)
+        case (.enabled, _): value.flag.map { .bool($0) }
         case (.header, .string(let name)) where (1...TopologyLimit.name).contains(name.utf8.count): value
         case (.action, .string("drop")), (.action, .string("replace")): value
         case (.cacheTTL, .int(let number)), (.cacheSize, .int(let number)): number > 0 ? value : nil

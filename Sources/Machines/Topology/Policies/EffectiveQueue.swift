@@ -37,6 +37,11 @@ extension Topology {
         queue.arguments[argument] != nil || policyCount(vhost: queue.vhost) > 0
     }
 
+    /// Whether the queue may send a fast worker messages before its acknowledgements are committed.
+    package func deliversAhead(_ queue: QueueRecord) -> Bool {
+        !maySet("x-deliver-ahead", of: queue) || effectiveArguments(of: queue)["deliver-ahead"]?.flag != false
+    }
+
     /// The effective arguments that a queue would have once it is declared. Its placement is not considered.
     package func effectiveArguments(ofNew declaration: QueueDeclaration) -> TopologyArguments {
         effectiveArguments(of: QueueRecord(id: 0, declaration: declaration, createdAt: .zero))

@@ -8,6 +8,7 @@ struct PolicySetting: Sendable {
         case integers(ClosedRange<Int64>)
         case words([String])
         case text
+        case flag
         /// A `StreamAge`.
         case age
         /// A `WorkQueueKey` or a `DeduplicationKey`, whose values are checked and merged separately.
@@ -44,6 +45,7 @@ struct PolicySetting: Sendable {
             case (.name, .string(let name)): name.utf8.count <= TopologyLimit.name
             case (.integers(let range), .int(let number)): range.contains(number)
             case (.text, .string), (.workQueue, _): true
+            case (.flag, _): value.flag != nil
             case (.age, .string(let age)): StreamAge.milliseconds(age) != nil
             case (.words(let words), .string(let word)): words.contains { $0.hasSameBytes(as: word) }
             default: false
@@ -106,6 +108,7 @@ extension PolicySetting {
             name: "delayed-retry-type", values: .words(["all", "failed", "returned", "disabled"]),
             noun: "delayed retry type. Must be one of: all, failed, returned, disabled", withArgument: .second,
             withOperators: .second),
+        PolicySetting(name: "deliver-ahead", values: .flag, noun: "deliver-ahead value. Must be true or false"),
         PolicySetting(
             name: "delivery-limit", values: .integers(Int64.min...Int64.max), noun: "delivery limit",
             withArgument: .tighter, withOperators: .tighter),
@@ -201,6 +204,16 @@ extension PolicySetting {
 }
 
 extension TopologyValue {
+    /// A boolean, also as text or as 0 or 1; nil for any other value.
+    package var flag: Bool? {
+        switch self {
+        case .bool(let flag): flag
+        case .string(let text): Bool(text.lowercased())
+        case .int(let number) where number == 0 || number == 1: number == 1
+        default: nil
+        }
+    }
+
     /// The value as an Erlang term, as RabbitMQ shows it in error texts.
     package var term: String {
         switch self {
