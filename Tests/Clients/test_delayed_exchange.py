@@ -3,6 +3,7 @@ import subprocess
 
 import pika
 import pytest
+from broker import Management
 from channels import bodies, confirming
 from peers import WarrenCluster
 from single import BINARY
@@ -132,6 +133,54 @@ def test_an_alternate_exchange_neither_prevents_nor_repeats_a_delivery(site, cha
     assert wait_for(lambda: bodies(channel, "unrouted")) == [b"away"]
 
 
+@pytest.mark.parametrize("keeps, copies", [(None, 4), (False, 1), ("false", 1)])
+def test_an_argument_decides_whether_returned_messages_are_kept(site, channel, keeps, copies):
+    arguments = {"x-delayed-type": "direct"} | ({} if keeps is None else {"x-delayed-keep-returned": keeps})
+    channel.exchange_declare("jobs", "x-delayed-message", durable=True, arguments=arguments)
+    schedule(channel, "not mandatory", "jobs")
+    for _ in range(3):
+        with pytest.raises(pika.exceptions.UnroutableError):
+            schedule(channel, "job", "jobs", mandatory=True)
+    bind(channel, "q", "jobs")
+    schedule(channel, "job", "jobs", delay=1, mandatory=True)
+    await_forwarding(site.cluster[0], site.vhost)
+    assert sorted(bodies(channel, "q")) == [b"job"] * copies + [b"not mandatory"]
+    lines = [line for line in site.cluster[0].log().splitlines() if "x-delayed-keep-returned" in line]
+    assert sum(site.vhost in line and "jobs" in line for line in lines) == (keeps is None)
+
+
+def test_a_stream_gets_a_message_only_when_it_is_due(site, channel):
+    bind(channel, "log", durable=True, arguments={"x-queue-type": "stream"})
+    bind(channel, "q")
+    for body, delay in ("next hour", HOUR), ("soon", 500), ("now", 0):
+        schedule(channel, body, delay=delay)
+    channel.basic_qos(prefetch_count=10)
+    records = channel.consume("log", arguments={"x-stream-offset": "first"}, inactivity_timeout=30)
+    assert {next(records)[2], next(records)[2]} == {b"now", b"soon"}
+    assert wait_for(lambda: channel.queue_declare("q", passive=True).method.message_count == 2)
+
+
+def test_a_queue_that_is_declared_again_gets_the_copy(site, channel):
+    bind(channel, "mail")
+    bind(channel, "monitor", exclusive=True)
+    schedule(channel, "m")
+    channel.queue_delete("mail")
+    bind(channel, "mail")
+    await_forwarding(site.cluster[0], site.vhost)
+    assert bodies(channel, "mail") == [b"m"]
+
+
+@pytest.mark.parametrize("tag, is_listed", [("management", False), ("policymaker", False), ("monitoring", True)])
+def test_only_monitoring_users_see_the_delay_queue(site, channel, tag, is_listed):
+    schedule(channel, "m", delay=HOUR)
+    site.add_user(tag)
+    site.put(f"users/{tag}", {"password": "guest", "tags": tag})
+    api = Management(f"127.0.0.1:{site.cluster[0].http}", tag)
+    for path in "queues", f"queues/{site.vhost}":
+        assert ((site.vhost, DELAY_QUEUE) in [(one["vhost"], one["name"]) for one in api.get(path)]) == is_listed
+    assert api.get(f"bindings/{site.vhost}") == []
+
+
 def test_durable_queues_need_no_copy(site, channel):
     bind(channel, "q")
     schedule(channel, "m", delay=HOUR)
@@ -160,6 +209,7 @@ def test_scheduled_messages_survive_a_kill_and_a_restore(tmp_path):
             channel = confirming(connection)
             declare(channel, "later")
             bind(channel, "durable", durable=True, arguments={"x-expires": HOUR})
+            bind(channel, "lasting")
             bind(channel, "gone", exclusive=True)
             schedule(channel, "m", delay=15_000)
         for verb, node in ("backup", old[0]), ("restore", new[0]):
@@ -171,3 +221,4 @@ def test_scheduled_messages_survive_a_kill_and_a_restore(tmp_path):
             for channel, node in (first, old[1]), (second, new[0]):
                 await_forwarding(node, "%2F")
                 assert bodies(channel, "new") == wait_for(lambda channel=channel: bodies(channel, "durable")) == [b"m"]
+                assert wait_for(lambda channel=channel: bodies(channel, "lasting")) == [b"m"]

@@ -7,9 +7,8 @@ package import Topology
 /// What a copy in the delay queue needs to be routed again when it is due. It is stored in a header of that copy.
 ///
 /// The queues that are bound at the publish get the message at once, and delay it themselves, so that it can be listed,
-/// replaced and purged there. The copy is for the others.
+/// replaced and purged there. The copy is for the others, and for streams.
 package struct DelayedRoute {
-
     private static let header: StaticString = "x-warren-delayed-route"
     /// Stands for MQTT's subscribers among the `receivers`.
     private static let bridge: UInt64 = 0
@@ -25,38 +24,51 @@ package struct DelayedRoute {
     /// Lets a later target recognize the message if its publisher has sent it there again.
     private(set) var publishingID: PublishingID?
 
+    /// The streams that get only the copy, because they cannot delay a message. This is not stored.
+    private(set) var streams: [GroupID] = []
+
     /// Nil if every delayed-message exchange on the route leads to queues that will stay, and to no others.
     ///
-    /// - Parameter route: routes the message from an exchange.
-    init?(_ routing: Routing, id: PublishingID?, in topology: Topology, route: (String) -> Routing?) {
+    /// - Parameter route: routes the message from an exchange, with the decisions made so far.
+    init?(
+        _ routing: Routing, id: PublishingID?, on broker: GatewayLoop, route: (String, [RouteDecision]) -> Routing?
+    ) {
+        let topology = broker.node.topology
         guard topology.isEnabled(.numberedDeadLetters) else { return nil }
         exchanges = routing.delayedExchanges
         publishingID = id
-        for queue in routing.queues.compactMap({ topology.queue(group: $0) }) {
+        let queues = routing.queues.compactMap { topology.queue(group: $0) }
+        if queues.contains(where: { $0.type == .stream }) && !broker.planted(.delaysNothingForStreams) {
+            let behind = Set(exchanges.flatMap { route($0, routing.decisions)?.queues ?? [] })
+            streams = queues.filter { $0.type == .stream && behind.contains($0.group) }.map(\.group)
+        }
+        // An older node that takes a backup converts only the marks of temporary queues.
+        let marksAll = topology.isEnabled(.letterFloors) && !broker.planted(.marksQueuesByName)
+        for queue in queues where !streams.contains(queue.group) {
             let isTemporary =
                 queue.isTransient
                 || topology.maySet("x-expires", of: queue) && topology.effectiveArguments(of: queue)["expires"] != nil
-            receivers.insert(DelayedRoute.mark(of: queue, isTemporary: isTemporary))
+            receivers.insert(DelayedRoute.mark(of: queue, byIdentity: isTemporary || marksAll))
             if isTemporary { temporary.insert(queue.id) }
         }
         if routing.bridgeSubscribers == .present { receivers.insert(DelayedRoute.bridge) }
         let onward = exchanges.filter { !$0.hasSameBytes(as: routing.exchangeName) }
         guard
-            receivers.isEmpty || !temporary.isEmpty
-                || routing.hasUsedAlternate || onward.contains(where: { route($0)?.queues.isEmpty == true })
+            receivers.isEmpty || !temporary.isEmpty || !streams.isEmpty || routing.hasUsedAlternate
+                || onward.contains(where: { route($0, [])?.queues.isEmpty == true })
         else { return nil }
         decisions = routing.decisions
     }
 
-    /// A lasting queue is known by its name, which a restore keeps. The successor of a temporary one has another mark.
-    private static func mark(of queue: QueueRecord, isTemporary: Bool) -> UInt64 {
-        let seed = isTemporary ? queue.createdAt.milliseconds << 20 ^ queue.id : 0
+    /// By its identity, a queue differs from a successor with its name. A backup needs the name alone.
+    private static func mark(of queue: QueueRecord, byIdentity: Bool) -> UInt64 {
+        let seed = byIdentity ? queue.createdAt.milliseconds << 20 ^ queue.id : 0
         return Bytes(queue.name).withUnsafeBytes { JobKey(hashing: $0, seed: seed).low }
     }
 
     private func hasReceived(_ group: GroupID, in topology: Topology) -> Bool {
         guard let queue = topology.queue(group: group) else { return false }
-        return [false, true].contains { receivers.contains(DelayedRoute.mark(of: queue, isTemporary: $0)) }
+        return [false, true].contains { receivers.contains(DelayedRoute.mark(of: queue, byIdentity: $0)) }
     }
 
     /// The targets that the exchanges have now, and that lack the message.
@@ -79,19 +91,22 @@ package struct DelayedRoute {
         return rest
     }
 
-    /// Converts a copy for a backup. The queues with `x-expires` that have the message are restored with it, and can
-    /// then be recognized only by their names.
-    package static func saved(_ copy: Bytes, in topology: Topology) -> Bytes {
-        copy.withUnsafeBytes { buffer in
-            guard let view = try? MessageView(buffer), let scan = try? PropertyScan(view.properties),
-                var route = view.decodedProperties.flatMap(DelayedRoute.init(in:))
-            else { return copy }
-            for queue in route.temporary.compactMap({ topology.queue(group: GroupID($0)) })
-            where !queue.isTransient && route.hasReceived(queue.group, in: topology) {
-                route.receivers.insert(mark(of: queue, isTemporary: false))
-                route.temporary.remove(queue.id)
+    /// Converts copies for a backup. The durable queues that have a message are restored with it, and can then be
+    /// recognized only by their names.
+    package static func saved(_ copies: [Bytes], of vhost: String, in topology: Topology) -> [Bytes] {
+        let durable = topology.queues(vhost: vhost).filter { !$0.isTransient }
+        let byMark = Dictionary(durable.map { (mark(of: $0, byIdentity: true), $0) }) { first, _ in first }
+        return copies.map { copy in
+            copy.withUnsafeBytes { buffer in
+                guard let view = try? MessageView(buffer), let scan = try? PropertyScan(view.properties),
+                    var route = view.decodedProperties.flatMap(DelayedRoute.init(in:))
+                else { return copy }
+                for queue in route.receivers.compactMap({ byMark[$0] }) {
+                    route.receivers.insert(mark(of: queue, byIdentity: false))
+                    route.temporary.remove(queue.id)
+                }
+                return head(of: view, scan, with: route.encoded()).message(body: view.body)
             }
-            return head(of: view, scan, with: route.encoded()).message(body: view.body)
         }
     }
 }

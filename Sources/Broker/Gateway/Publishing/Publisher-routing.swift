@@ -56,9 +56,12 @@ extension Publisher {
         if !routing.delayedExchanges.isEmpty, let route = delayedRoute(routing, extraKeys, properties) {
             isCacheable = false
             if publish.options.delay != nil {
-                guard addDelayQueue(for: route, to: &queues, isLast: isLast) else { return nil }
-                publish.isReturnedEarly =
-                    publish.mandatory && queues.count == 1 && routing.bridgeSubscribers != .present
+                let isReturned = publish.mandatory && queues.isEmpty && routing.bridgeSubscribers != .present
+                if !isReturned || keepsReturned(by: route.exchanges) {
+                    guard addDelayQueue(for: route, to: &queues, isLast: isLast) else { return nil }
+                    publish.isReturnedEarly = isReturned
+                    if isReturned { broker.reportKeptReturn(by: route.exchanges[0], in: vhost) }
+                }
             }
         }
         publish.awaitsMajority = mustAwaitMajority(for: queues)
@@ -99,13 +102,21 @@ extension Publisher {
         -> DelayedRoute?
     {
         let id = publish.options.isLinked ? nil : publish.options.publishingID
-        return DelayedRoute(routing, id: id, in: broker.node.topology) { exchange in
+        return DelayedRoute(routing, id: id, on: broker) { exchange, decisions in
             let key = head.withParts { _, key, _ in Bytes(copying: key) }
             return broker.routeInternally(
-                to: exchange, in: connection.vhost, key: key, otherKeys: extraKeys
+                to: exchange, in: connection.vhost, key: key, otherKeys: extraKeys, keeping: decisions
             ) {
                 properties() ?? BasicProperties()
             }
+        }
+    }
+
+    /// Whether one of the delayed exchanges keeps a copy of a message that is returned to its publisher.
+    private func keepsReturned(by exchanges: [String]) -> Bool {
+        exchanges.contains {
+            broker.node.topology.exchange($0, vhost: connection.vhost)?.arguments["x-delayed-keep-returned"]?.flag
+                != false
         }
     }
 
@@ -117,7 +128,7 @@ extension Publisher {
         publish.awaitsDelayQueue = queue == nil
         guard let queue else { return false }
         publish.delayedCopy = DelayedCopy(for: queue.group, route)
-        queues.append(queue.group)
+        queues = queues.filter { !route.streams.contains($0) } + [queue.group]
         return true
     }
 

@@ -81,4 +81,5 @@ export const queueArguments = {
 export const exchangeArguments = {
   ...ofExchanges,
   "x-delayed-type": ["Routing type of an x-delayed-message exchange", ["direct", "fanout", "topic", "headers"]],
+  "x-delayed-keep-returned": ["Keep a returned message for queues that are bound later; true by default", "boolean"],
 }

@@ -143,7 +143,8 @@ struct Backups {
         messages.messages = part.messages.map { ($0.body, $0.due) }
         if queue.isDelayQueue {
             let topology = try await view.read { $0.topology }
-            messages.messages = part.messages.map { (DelayedRoute.saved($0.body, in: topology), $0.due) }
+            let copies = DelayedRoute.saved(part.messages.map(\.body), of: queue.vhost, in: topology)
+            messages.messages = zip(copies, part.messages).map { ($0, $1.due) }
         }
         var writer = ByteWriter()
         writer.write(UInt64(part.next ?? 0))

@@ -9,7 +9,17 @@ import Topology
 struct QueueScope {
     /// The user who declared them; nil for any.
     let user: String?
+    /// Only administrators can change the delay queue, so it is hidden from users who do not monitor the cluster.
+    let includesDelayQueue: Bool
     let includesVirtualHost: (String, Topology) -> Bool
+
+    init(for principal: Principal, user: String? = nil, vhost: String? = nil) {
+        self.user = user
+        includesDelayQueue = principal.seesEverything
+        includesVirtualHost = { name, topology in
+            vhost.map(name.hasSameBytes) ?? principal.sees(vhost: name, in: topology)
+        }
+    }
 }
 
 /// The queues that a list query selects, in its order. It reads only what the order depends on.
@@ -31,6 +41,7 @@ struct QueueSelection {
         var all = await view.queueIndex.value(for: topology).items(by: order) {
             scope.includesVirtualHost($0, topology)
         }
+        if !scope.includesDelayQueue { all.removeAll { $0.name == QueueRecord.delayQueueName } }
         if let user = scope.user {
             all.removeAll { topology.queue(group: $0.group)?.declaration.user.hasSameBytes(as: user) != true }
         }

@@ -16,19 +16,16 @@ struct Queues {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         for path in ["queues", "queues/detailed"] {
             group.get(RouterPath(path)) { request, context in
-                let principal = context.principal
-                return try await respond(
-                    to: request, context, QueueScope(user: nil) { principal.sees(vhost: $0, in: $1) })
+                try await respond(to: request, context, QueueScope(for: context.principal))
             }
         }
         group.get("users/:user/queues") { request, context in
-            let scope = QueueScope(user: try context.part("user")) { context.principal.sees(vhost: $0, in: $1) }
+            let scope = QueueScope(for: context.principal, user: try context.part("user"))
             return try await respond(to: request, context, scope)
         }
         group.get("queues/:vhost") { request, context in
             let vhost = try await view.virtualHost(context).name
-            return try await respond(
-                to: request, context, QueueScope(user: nil) { name, _ in name.hasSameBytes(as: vhost) })
+            return try await respond(to: request, context, QueueScope(for: context.principal, vhost: vhost))
         }
         group.get("queues/:vhost/:name") { request, context in
             let principal = context.principal

@@ -36,7 +36,7 @@ struct Bindings {
             let (vhost, topology) = try await view.virtualHostFilter(context)
             let name = Exchanges.name(try context.part("name"))
             return name.isEmpty
-                ? topology.queues(vhost: vhost).map { BindingView(implicit: $0) }
+                ? Bindings.implicit(in: vhost, topology)
                 : topology.bindings(source: name, vhost: vhost).map { BindingView($0) }
         }
         group.get("exchanges/:vhost/:name/bindings/destination") { _, context in
@@ -48,8 +48,13 @@ struct Bindings {
 
     /// The bindings of a virtual host, starting with the default exchange's implicit ones.
     private static func all(in vhost: String, _ topology: Topology, for request: Request) -> [BindingView] {
-        let queues = request.query["implicit"] == "false" ? [] : topology.queues(vhost: vhost)
-        return queues.map { BindingView(implicit: $0) } + topology.bindings(vhost: vhost).map { BindingView($0) }
+        let first = request.query["implicit"] == "false" ? [] : implicit(in: vhost, topology)
+        return first + topology.bindings(vhost: vhost).map { BindingView($0) }
+    }
+
+    /// The default exchange leads to every queue but the delay queue.
+    private static func implicit(in vhost: String, _ topology: Topology) -> [BindingView] {
+        topology.queues(vhost: vhost).filter { !$0.isDelayQueue }.map { BindingView(implicit: $0) }
     }
 }
 
