@@ -115,6 +115,19 @@ def test_a_dead_letter_keeps_the_counters_of_its_source(channel, queue, letters,
     assert (headers["x-acquired-count"], headers["x-delivery-count"]) == (2, 2)
 
 
+@pytest.mark.quorum
+def test_the_counters_add_up_across_a_retry_loop(channel, publish, fresh):
+    work, wait = fresh("queue"), fresh("queue")
+    for name, target, more in ((work, wait, {}), (wait, work, {"message_ttl": 10})):
+        channel.queue_declare(name, durable=True, arguments=x(
+            queue_type="quorum", dead_letter_exchange="", dead_letter_routing_key=target, **more))
+    publish(work, b"x")
+    for failures, requeue in enumerate([False, False, True, False, True]):
+        message = get(channel, work)
+        assert [message.headers.get(name, 0) for name in ("x-acquired-count", "x-delivery-count")] == [failures] * 2
+        channel.basic_reject(message.tag, requeue=requeue)
+
+
 def test_a_dead_letter_loses_its_expiration(channel, queue, letters, publish):
     name = queue(dead_letter_exchange="", dead_letter_routing_key=letters)
     publish(name, b"x", expiration="100")

@@ -37,16 +37,26 @@ package enum PropertyTrimmer {
 }
 
 extension MessageView {
+    /// The count headers that this queue raises. Those of a dead letter go on from the counts of its earlier queues.
+    func countHeaders(_ history: MessageHistory, adding last: Int64 = 0) -> [(name: StaticString, value: Int64)] {
+        let counts: [(name: StaticString, own: Int64)] = [
+            ("x-acquired-count", Int64(history.acquiredCount) + last),
+            ("x-delivery-count", Int64(history.deliveryCount) + last),
+        ]
+        return counts.filter { $0.own > 0 }.map { name, own in
+            let earlier = deaths > 0 ? header(name)?.decoded?.integer ?? 0 : 0
+            return (name, own + Int64(UInt32(clamping: earlier)))
+        }
+    }
+
     /// Returns the properties for a consumer. Like RabbitMQ's quorum queues, it adds `x-acquired-count` after a requeue
     /// and `x-delivery-count` after a failed delivery. The counts are omitted if they do not fit.
     ///
     /// - Returns: nil if the properties cannot be shortened to `maxSize` bytes.
     package func properties(_ history: MessageHistory, maxSize: Int) -> Bytes? {
         if history.acquiredCount > 0, let scan = try? PropertyScan(properties) {
-            var headers: [(name: StaticString, value: Int64)] = [("x-acquired-count", Int64(history.acquiredCount))]
-            if history.deliveryCount > 0 { headers.append(("x-delivery-count", Int64(history.deliveryCount))) }
             var writer = ByteWriter(capacity: properties.count + 64)
-            scan.write(properties, settingHeaders: headers, into: &writer)
+            scan.write(properties, settingHeaders: countHeaders(history), into: &writer)
             if writer.count <= maxSize { return writer.take() }
         }
         return properties.count <= maxSize

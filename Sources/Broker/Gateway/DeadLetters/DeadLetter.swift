@@ -48,11 +48,8 @@ struct DeadLetter {
         record(exchange: String(decoding: envelope.exchange, as: UTF8.self))
         guard let history else { return }
         // The history does not include the delivery that ended in the rejection.
-        let last = reason == .rejected ? 1 : 0
-        for (name, count) in [
-            ("x-acquired-count", Int(history.acquiredCount) + last),
-            ("x-delivery-count", Int(history.deliveryCount) + last),
-        ] where count > 0 { set(name, .int64(Int64(count))) }
+        let last: Int64 = reason == .rejected ? 1 : 0
+        for (name, count) in envelope.countHeaders(history, adding: last) { set(name.description, .int64(count)) }
     }
 
     /// Encodes the property flags and list. Properties that the broker does not change keep the publisher's encoding.
