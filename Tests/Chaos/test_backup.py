@@ -4,8 +4,9 @@ import re
 import subprocess
 
 import pika
+import pytest
 
-from channels import PERSISTENT
+from channels import PERSISTENT, numbered
 from cluster_state import await_metadata_leader
 from local_cluster import NODES, OFFSET, ask, connect, exchange, run, wait_for, warren
 from machine import needs_root
@@ -172,16 +173,17 @@ def test_a_backup_has_queues_that_its_node_has_not_heard_of(alone, tmp_path):
         run("Chaos/heal")
 
 
-def test_a_restore_says_what_a_length_limit_has_no_room_for(alone, tmp_path):
+@pytest.mark.parametrize("overflow, kept", [("drop-head", [b"2", b"3", b"4"]), ("reject-publish", numbered(0, 5))])
+def test_a_restore_of_a_full_queue_keeps_the_newest_messages(alone, tmp_path, overflow, kept):
     with connect(1) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        channel.queue_declare("short", durable=True, arguments={"x-max-length": 3})
+        channel.queue_declare("short", durable=True, arguments={"x-max-length": 3, "x-overflow": overflow})
         for number in range(5):
             channel.basic_publish("", "short", b"%d" % number)
             if number < 2:
                 channel.basic_get("short")
         warren("backup", tmp_path / "backup")
         channel.queue_delete("short")
-    assert "2 messages" in run_restore(tmp_path / "backup", code=1).stderr
-    assert drain("short") == [b"0", b"1", b"2"]
+    run_restore(tmp_path / "backup")
+    assert drain("short") == kept

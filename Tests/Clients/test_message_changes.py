@@ -151,13 +151,14 @@ def test_a_requeue_stops_at_the_length_limit(channel, declare, route, body):
     assert [message["payload"] for message in listed(queue) + listed(queue, "parked")] == list("01234")
 
 
-def test_moved_delayed_messages_must_fit_when_they_are_due(channel, declare):
-    source, target = declare(), declare(max_length=2)
+def test_moved_and_imported_delayed_messages_need_no_room(channel, declare):
+    source, moved, imported = declare(), declare(2, max_length=2), declare(max_length=2)
     publish(channel, source, *numbered(0, 5), **DELAYED)
+    assert do("import", imported, messages=listed(source, "delayed"))["messages"] == 5
     status, answer = GUEST.ask(
-        "POST", f"queues/%2F/{source}/messages/move", {"destination": target, "state": "delayed", "all": True})
-    assert status == 400 and "is full" in answer["reason"], answer
-    assert [len(listed(queue, "delayed")) for queue in (target, source)] == [2, 3]
+        "POST", f"queues/%2F/{source}/messages/move", {"destination": moved, "state": "delayed", "all": True})
+    assert status == 200, answer
+    assert [len(listed(queue, "delayed")) for queue in (moved, imported, source)] == [5, 5, 0]
 
 
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])

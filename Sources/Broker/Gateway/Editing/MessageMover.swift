@@ -96,7 +96,8 @@ package struct MessageMover {
         for message in messages {
             var options = message.content.options
             options.isKept = true
-            options.mustFit = order.mustFit && !isStream && broker.node.topology.isEnabled(.fittingInsertions)
+            options.mustFit =
+                order.mustFit && !isStream && options.delay == nil && broker.node.topology.isEnabled(.fittingInsertions)
             // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
             options.isDeadLetter = true
             message.content.message.withUnsafeBytes { bytes in

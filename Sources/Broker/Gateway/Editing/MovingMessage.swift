@@ -6,7 +6,7 @@ package import Topology
 /// A message for a ``MessageMover``, converted for its destination.
 package struct MovingMessage: Sendable {
     package let id: MessageID
-    private(set) var content: RestoredMessage
+    package private(set) var content: RestoredMessage
     /// A dead letter has given up its job key.
     let isDeadLetter: Bool
     /// The number that the source has given the move; 0 for none.

@@ -13,6 +13,8 @@ package struct RestoredMessage: Sendable {
     fileprivate var unknownFormat: UInt8?
 
     var bodyLength: Int { message.count - Int(options.headLength) }
+    /// What the message needs of a queue's length limits: nil if it is delayed, and otherwise its body's length.
+    package var readyLength: Int? { options.delay == nil ? bodyLength : nil }
 
     /// Prepares a stored message for another queue. Its TTL starts again, and its delivery count is not kept.
     ///
@@ -70,10 +72,10 @@ extension RestoredMessage {
 }
 
 extension [RestoredMessage] {
-    /// A backup's messages, which a `group-max-length` must not refuse. That limit counts only ready messages, so the
-    /// backup of a full group exceeds it by those that were unacknowledged, and a gap would break the key's order.
-    package func admitted(to queue: QueueRecord, in topology: Topology) -> [RestoredMessage] {
-        guard topology.effectiveArguments(of: queue)[WorkQueueKey.groupMaxLength.rawValue] != nil else { return self }
+    /// A backup's messages, which no length limit may refuse. Limits count only ready messages, so the backup of a full
+    /// queue or group exceeds them by those that were unacknowledged or parked.
+    package func admitted(in topology: Topology) -> [RestoredMessage] {
+        guard topology.isEnabled(.orderedRetries) else { return self }
         var messages = self
         for index in indices { messages[index].options.admit() }
         return messages
@@ -93,14 +95,6 @@ package enum RestorationOutcome: Hashable, Sendable {
     case unknownFormat(UInt8)
 }
 
-/// The messages that a `drop-head` queue must refuse instead of dropping others for them.
-package enum RestorationFit: Sendable {
-    case none
-    /// A backup may have more delayed messages than the limit, as its queue had.
-    case ready
-    case all
-}
-
 /// A session that publishes messages from a backup to a queue.
 private final class Restoration: QueueSessionDelegate {
     private let handle: QueueHandle
@@ -116,13 +110,13 @@ private final class Restoration: QueueSessionDelegate {
         self.answer = answer
     }
 
-    func publish(_ messages: [RestoredMessage], adoptsKeys: Bool, fit: RestorationFit) {
+    func publish(_ messages: [RestoredMessage], adoptsKeys: Bool, mustFit: Bool) {
         let rule = adoptsKeys ? handle.workQueue?.jobs : nil
         for message in messages {
             last = message.message.withUnsafeBytes { bytes in
                 var options = message.options
                 options.group = handle.messageGroup(of: bytes)
-                options.mustFit = fit == .all || fit == .ready && options.delay == nil
+                options.mustFit = mustFit && options.delay == nil
                 if let job = rule?.header(copying: bytes, .adopt) {
                     return handle.client.publish(session, options, job: job, length: bytes.count) {
                         $0.copyMemory(from: bytes)
@@ -147,9 +141,11 @@ private final class Restoration: QueueSessionDelegate {
 extension GatewayLoop {
     /// Appends messages from a backup to a queue.
     ///
-    /// - Parameter adoptsKeys: whether they take their deduplication keys. None is discarded in either case.
+    /// - Parameters:
+    ///   - adoptsKeys: whether they take their deduplication keys. None is discarded in either case.
+    ///   - mustFit: whether a `drop-head` queue refuses the ready ones instead of dropping others for them.
     package func restore(
-        _ messages: [RestoredMessage], into group: GroupID, adoptsKeys: Bool = false, fit: RestorationFit = .none,
+        _ messages: [RestoredMessage], into group: GroupID, adoptsKeys: Bool = false, mustFit: Bool = false,
         _ answer: @escaping (RestorationOutcome) -> Void
     ) {
         if let alarm = queueAlarms.reason(for: group) { return answer(.alarm(alarm)) }
@@ -164,7 +160,7 @@ extension GatewayLoop {
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }
         guard let handle = existing(group) else { return answer(.unknown) }
         guard !messages.isEmpty else { return answer(.stored(refused: 0)) }
-        let fit = node.topology.isEnabled(.fittingInsertions) ? fit : .none
-        handle.open { Restoration(handle, $0, answer) }.publish(messages, adoptsKeys: adoptsKeys, fit: fit)
+        let mustFit = mustFit && node.topology.isEnabled(.fittingInsertions)
+        handle.open { Restoration(handle, $0, answer) }.publish(messages, adoptsKeys: adoptsKeys, mustFit: mustFit)
     }
 }

@@ -18,8 +18,8 @@ public struct PublishingID: Hashable, Sendable {
 public struct PublishOptions: Hashable, Sendable {
     /// Messages of higher priority are delivered first; nil if the publisher set no priority.
     public var priority: UInt8?
-    /// Whether a `drop-head` queue must refuse the message instead of dropping another for it, now or when its delay
-    /// ends. It is for messages with an ID or a job header. Requires the feature `fitting_insertions`.
+    /// Whether a `drop-head` queue must refuse the message instead of dropping another for it. It is for
+    /// messages with an ID or a job header. Requires the feature `fitting_insertions`.
     public var mustFit = false
     /// Whether the message belongs to the session's last ``TransactionShare``.
     public var isInShare = false

@@ -29,7 +29,8 @@ struct RestoreCommand: NodeCommand {
         discussion: """
             Delayed messages keep their due time. All others become ready in their original order, including those \
             that were unacknowledged, parked or waiting to be dead-lettered. Message TTLs start again. Shovels \
-            and federation upstreams are restored paused. Exits with 1 if a queue is full and rejects messages.
+            and federation upstreams are restored paused. A drop-head queue that is over its length limit drops its \
+            oldest messages.
             """)
 
     @Argument(help: "The file written by 'warren backup'.")

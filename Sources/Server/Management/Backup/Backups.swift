@@ -168,8 +168,8 @@ struct Backups {
         }
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
-            let admitted = messages.admitted(to: queue, in: broker.topology)
-            loop.restore(admitted, into: queue.group, adoptsKeys: true, fit: .ready) { done(.success($0)) }
+            let admitted = messages.admitted(in: broker.topology)
+            loop.restore(admitted, into: queue.group, adoptsKeys: true) { done(.success($0)) }
         }
         switch outcome {
         case .stored(let refused): return Restored(messages: messages.count, refused: refused)

@@ -140,7 +140,7 @@ struct MessageImports {
             let patience = Instant.now + Interval.seconds(10)
             while stored < messages.count {
                 let rest = messages[stored...]
-                let lengths = rest.lazy.map { $0.bodyLength }
+                let lengths = rest.lazy.map { $0.content.readyLength }
                 let count = try await target.batchSize(of: lengths, mayDrop: false, patience: patience, view)
                 guard count > 0 else { break }
                 let refused = try await publish(rest.prefix(count).map(\.content), to: queue)
@@ -167,7 +167,7 @@ struct MessageImports {
             // A publish cannot be withdrawn, so repeated requests must not pile up at a queue without a leader.
             loop.counts(of: queue) { answer in
                 guard answer != .timeout else { return done(.success(.unknown)) }
-                loop.restore(messages, into: queue.group, adoptsKeys: true, fit: .all) { done(.success($0)) }
+                loop.restore(messages, into: queue.group, adoptsKeys: true, mustFit: true) { done(.success($0)) }
             }
         }
         switch outcome {

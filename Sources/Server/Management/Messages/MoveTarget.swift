@@ -38,18 +38,20 @@ struct MoveTarget: Sendable {
     }
 
     /// How many of the messages with these body lengths can be sent at once; 0 if the queue would drop messages.
+    /// A delayed message takes no room, and has the length nil.
     ///
     /// - Parameter patience: until then, the consumers of a full queue get a second to make room.
-    func batchSize(of lengths: some Collection<Int>, mayDrop: Bool, patience: Instant, _ view: NodeView) async throws
+    func batchSize(of lengths: some Collection<Int?>, mayDrop: Bool, patience: Instant, _ view: NodeView) async throws
         -> Int
     {
         guard isLimited else { return lengths.count }
+        if case let delayed = lengths.prefix(while: { $0 == nil }).count, delayed > 0 { return delayed }
         let deadline = min(patience, Instant.now + Interval.seconds(1))
         while let numbers = try await leaderNumbers(areRequired: drops && !mayDrop, view) {
             var bytes = maxBytes - (numbers.message_bytes_ready ?? numbers.message_bytes)
             var count = 0
             for length in lengths.prefix(max(maxLength - numbers.messages_ready, 0)) {
-                guard length <= bytes else { break }
+                guard let length, length <= bytes else { break }
                 bytes -= length
                 count += 1
             }

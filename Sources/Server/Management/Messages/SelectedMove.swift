@@ -157,7 +157,7 @@ struct SelectedMove {
     private func send(_ messages: [Letter], to target: MoveTarget, _ report: inout ChangeReport) async throws {
         var rest = messages[...]
         while !rest.isEmpty {
-            let lengths = rest.lazy.map { $0.moving.bodyLength }
+            let lengths = rest.lazy.map { $0.moving.content.readyLength }
             var count = try await target.batchSize(of: lengths, mayDrop: mayDrop, patience: change.roomDeadline, view)
             if count == 0 {
                 guard mayDrop else { throw failure(.full, at: target.queue.name, moved: report.messages) }
