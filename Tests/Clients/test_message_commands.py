@@ -100,6 +100,23 @@ def test_a_redrive_summarizes_and_then_returns_one_group(channel, declare):
     assert (bodies(first), bodies(second), bodies(dead)) == (["a", "b"], [], ["c"])
 
 
+def test_a_redrive_falls_back_on_the_first_death(channel, declare):
+    def into(queue):
+        return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
+
+    failed = declare()
+    slow = declare(arguments=into(failed))
+    orders = declare("a", "b", arguments=into(slow))
+    for queue in orders, orders, slow, slow:
+        channel.basic_reject(wait_for(lambda queue=queue: channel.basic_get(queue)[0]).delivery_tag, requeue=False)
+    wait_for(lambda: len(bodies(failed)) == 2, what="the dead letters")
+    assert result("redrive", failed, "--origin", orders, "--no-first-death")["messages"] == 0
+    assert result("redrive", failed, "--origin", slow, "--count", "1")["messages"] == 1
+    code, _, remark = warren("queue", "redrive", failed, "--origin", orders)
+    assert code == 0 and "--first-death" in remark
+    assert (bodies(orders), bodies(slow), bodies(failed)) == (["b"], ["a"], [])
+
+
 def test_a_job_is_cancelled_by_its_key(declare):
     queue = declare("job", arguments={"x-message-deduplication": True}, headers={"x-deduplication-header": "a&b"})
     assert fine("queue", "cancel", queue, "--key", "a&b", "--dry-run") == "Would cancel the job 'a&b'.\n"

@@ -33,7 +33,8 @@ package struct MessageQuery: Sendable {
 
     /// The command line options that select the rest.
     package var continuation: String {
-        [after.map { "--after \($0)" }, end.map { "--end \($0)" }].compactMap { $0 }.joined(separator: " ")
+        [members["first_death"].map { _ in "--first-death" }, after.map { "--after \($0)" }, end.map { "--end \($0)" }]
+            .compactMap { $0 }.joined(separator: " ")
     }
 
     /// Moves past the part that a response covers.

@@ -127,7 +127,7 @@ package struct MessageScan: Sendable {
         guard search.matches(view, publishedAt: message.publishedAt, deliveryCount: failures, now: now) else {
             return false
         }
-        let origin = view.origin
+        let origin = selection.usesFirstDeath ? view.firstDeath : view.origin
         message.origin = origin.queue
         message.reason = message.history.death?.name ?? origin.reason
         func holds(_ wanted: String?, _ actual: String?) -> Bool {

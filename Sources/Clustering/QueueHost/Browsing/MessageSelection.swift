@@ -14,6 +14,8 @@ package struct MessageSelection: Sendable {
     /// See `BrowsedMessage`. An empty text selects the messages that have no origin, or no reason.
     package var origin: String?
     package var reason: String?
+    /// Whether a message's origin and reason are those of its first death, instead of its last failure.
+    package var usesFirstDeath = false
     /// The most messages. A scan ignores it, because its caller counts across pages.
     package var count: Int?
     /// Only higher IDs are selected.

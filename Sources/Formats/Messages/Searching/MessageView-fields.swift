@@ -7,14 +7,17 @@ extension MessageView {
     /// Where a dead letter has failed, and why: its newest death that a consumer caused, or else its newest. Earlier
     /// ones may be those of a delay queue, whose exchange has also reached queues that handled the message.
     package var origin: (queue: String?, reason: String?) {
-        guard case .array(let entries)? = header("x-death")?.decoded else {
-            return (name(inHeader: "x-first-death-queue"), name(inHeader: "x-first-death-reason"))
-        }
+        guard case .array(let entries)? = header("x-death")?.decoded else { return firstDeath }
         // A publisher may have written the entries behind the broker's own.
         let known = entries.prefix(deaths > 0 ? deaths : entries.count).compactMap(\.table)
         let death = known.first { ["rejected", "delivery_limit"].contains($0["reason"]?.text) } ?? known.first
         func text(_ field: String) -> String? { death?[field]?.text.flatMap { 1...255 ~= $0.utf8.count ? $0 : nil } }
         return (text("queue"), text("reason"))
+    }
+
+    /// Where the message first became a dead letter, and why.
+    package var firstDeath: (queue: String?, reason: String?) {
+        (name(inHeader: "x-first-death-queue"), name(inHeader: "x-first-death-reason"))
     }
 
     var priorityValue: AMQP10Value? { (try? PropertyFields(properties))?.priority.map { .ubyte($0) } }

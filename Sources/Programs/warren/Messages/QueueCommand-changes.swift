@@ -52,7 +52,9 @@ extension QueueCommand {
             commandName: "redrive", abstract: "Summarizes dead letters, or returns selected ones to their queues.",
             discussion: """
                 Without a selection, the command only counts the messages by source queue and reason. A returned \
-                message has its original exchange and routing key, and reaches no other queue. \(changeHelp)
+                message has its original exchange and routing key, and reaches no other queue. If --origin or \
+                --reason matches nothing, the command tries --first-death, unless you pass --no-first-death. \
+                \(changeHelp)
                 """)
 
         @OptionGroup var options: ChangeOptions
@@ -69,7 +71,7 @@ extension QueueCommand {
         func validate() throws { if selection.isExplicit { try selection.validateChange() } }
 
         func run(on messages: QueueMessages) async throws -> Bool {
-            guard !selection.isExplicit else { return try await change(messages) }
+            guard !selection.isExplicit else { return try await withMatchingDeath(messages).change(messages) }
             var query = selection.query()
             var summary = OriginSummary()
             var progress = ProgressLines()
@@ -88,6 +90,30 @@ extension QueueCommand {
             }
             if summary.origins.isEmpty { await explainEmpty(selection, messages) }
             return true
+        }
+
+        /// Falls back on `--first-death`, which scripts for release 0.3.0 mean, if the selection is empty without it.
+        private func withMatchingDeath(_ messages: QueueMessages) async throws -> Redrive {
+            // A resumed command may find nothing because it has finished.
+            guard selection.namesDeath, selection.firstDeath == nil, selection.after == nil, selection.end == nil,
+                try await !selectsAny(messages)
+            else { return self }
+            var other = self
+            other.options.selection.firstDeath = true
+            guard try await other.selectsAny(messages) else { return self }
+            complain("no message's last failure matches; using the messages' first deaths instead (--first-death)")
+            return other
+        }
+
+        private func selectsAny(_ messages: QueueMessages) async throws -> Bool {
+            var plan = MessageChange(action, of: selection.query(), isDryRun: true)
+            do {
+                while !plan.query.isFinished && plan.changed + plan.skipped == 0 { try await plan.step(messages) }
+            } catch {
+                // A cluster with a node of an older release refuses `first_death`.
+                guard selection.firstDeath == true, case .refused(status: 400, _) = error else { throw error }
+            }
+            return plan.changed + plan.skipped > 0
         }
     }
 

@@ -39,6 +39,11 @@ struct SelectionOptions: ParsableArguments {
     @Option(help: "Dead letters with this reason: rejected, expired, maxlen or delivery_limit.")
     private var reason: [String] = []
 
+    @Flag(
+        inversion: .prefixedNo,
+        help: "Take the origin and the reason from a dead letter's first death, not from its last failure.")
+    var firstDeath: Bool?
+
     @Option(name: .customLong("count"), help: "At most this many messages, oldest first.")
     private var counts: [Int64] = []
 
@@ -59,6 +64,8 @@ struct SelectionOptions: ParsableArguments {
 
     /// Whether the user has said which messages are meant. A state or a range alone does not say so.
     var isExplicit: Bool { all || count != nil || !id.isEmpty || !conditions.isEmpty }
+
+    var namesDeath: Bool { origin != nil || !reason.isEmpty }
 
     private var conditions: [String: String] {
         ["filter": filter, "text": text.first, "origin": origin, "reason": reason.first].compactMapValues { $0 }
@@ -105,6 +112,7 @@ struct SelectionOptions: ParsableArguments {
     func query(defaultCount: Int64? = nil) -> MessageQuery {
         var members = conditions.mapValues(JSON.string)
         members["state"] = .string(effectiveState.rawValue)
+        if firstDeath == true { members["first_death"] = true }
         if !id.isEmpty { members["ids"] = .array(ids.map { .string(String($0)) }) }
         return MessageQuery(
             members, count: count ?? (all || !id.isEmpty ? nil : defaultCount), after: after?.description,

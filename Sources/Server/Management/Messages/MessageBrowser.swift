@@ -32,6 +32,9 @@ struct MessageBrowser {
         guard queue.type != .stream else {
             throw HTTPError(.badRequest, message: "'\(queue.name)' is a stream, whose messages are read by offset")
         }
+        if selection.usesFirstDeath, try await view.read({ !$0.topology.isEnabled(.firstDeaths) }) {
+            throw HTTPError(.badRequest, message: ClusterFeature.firstDeaths.upgradeAdvice)
+        }
         var scan = LeaderScan(queue: queue.group, selection: selection, goal: goal, limit: limit)
         var page = try await run(scan, retryingUntil: .now + NodeView.changeTimeout)
         scan.selection.end = page.end

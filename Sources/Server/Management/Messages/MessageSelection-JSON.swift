@@ -9,7 +9,7 @@ import Topology
 
 extension MessageSelection {
     /// The members of a request that describe a selection.
-    static let members = ["state", "ids", "filter", "text", "origin", "reason", "count", "after", "end"]
+    static let members = ["state", "ids", "filter", "text", "origin", "reason", "first_death", "count", "after", "end"]
     private static let idLimit = 10_000
     /// Marks a cursor that is a place, so that a request which continues another one keeps its order.
     private static let placeMark: UInt64 = 1 << 62
@@ -31,6 +31,7 @@ extension MessageSelection {
         text = try string("text").flatMap { $0.isEmpty ? nil : $0 }
         origin = try string("origin").map { _ in try json.name(of: "origin") }
         reason = try string("reason").map { _ in try json.name(of: "reason") }
+        usesFirstDeath = try json.flag("first_death") ?? false
         count = try json.wholeNumber("count").map { Int(clamping: $0) }
         let cursor = try json.wholeNumber("after") ?? 0
         isByPlace = cursor >> 62 == 1 && ids == nil
@@ -61,6 +62,7 @@ extension MessageSelection {
         let all: [String: String?] = [
             "state": state.name, "ids": ids?.map(\.text).joined(separator: ","), "filter": filter, "text": text,
             "origin": origin, "reason": reason, "after": cursor(after, isPlace: isByPlace), "end": end?.text,
+            "first_death": usesFirstDeath ? "true" : nil,
         ]
         return all.compactMapValues { $0 }
     }
