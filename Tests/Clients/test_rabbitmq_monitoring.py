@@ -38,7 +38,8 @@ def test_the_key_selects_series_per_object(node):
 
 
 @pytest.mark.parametrize("value, names", [
-    ("%5Eorders", {"orders.eu", "orders-eu"}), ("orders.eu", {"orders.eu"}), ("(", set())])
+    ("%5Eorders", {"orders.eu", "orders-eu"}), ("orders.eu", {"orders.eu"}), ("(", set()), ("orders", set()),
+    ("ders.e", {"orders.eu", "orders-eu"}), ("s%5C.eu", {"orders.eu"})])
 def test_a_queue_is_selected_by_name_or_pattern(node, value, names):
     samples = detailed(node, f"family=queue_coarse_metrics&queue={value}")
     assert {dict(labels).get("queue") for _, labels in samples} - {None} == names
@@ -77,10 +78,8 @@ def test_a_family_has_its_series(node, family):
     assert is_served(*FAMILIES, "queue_metrics", "queue_consumer_count")
 
 
-def test_a_missing_family_is_refused_or_logged(node):
-    with pytest.raises(urllib.error.HTTPError) as refusal:
-        detailed(node, "family=exchange_metrics")
-    assert refusal.value.code == 400 and b"queue_metrics" in refusal.value.read()
+def test_a_missing_family_is_logged_once(node):
+    assert not any(name.startswith("rabbitmq_detailed") for name, _ in detailed(node, "family=exchange_metrics"))
     assert detailed(node, "family=exchange_metrics&family=other_metrics&family=node_metrics")
     wait_for(lambda: "other_metrics" in node.text())
     assert node.text().count("exchange_metrics") == 1
@@ -97,6 +96,7 @@ def test_only_the_command_changes_a_protected_user(node):
     assert node.ask("DELETE", "users/monitor")[0] == 400
     node.ask("POST", "users/bulk-delete", {"users": ["monitor"]})
     assert "protected" in node.get("users/monitor")[1]["tags"]
+    wait_for(lambda: "bulk-delete has skipped" in node.text())
     subprocess.run([BINARY, "user", "delete", "monitor", f"--node=http://127.0.0.1:{node.http}"], check=True)
     assert node.get("users/monitor")[0] == 404
 

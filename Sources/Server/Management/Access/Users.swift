@@ -2,6 +2,7 @@ import Authentication
 import Gateway
 import GatewayHost
 import Hummingbird
+import Logging
 package import ManagementFormat
 import NodeRuntime
 package import Topology
@@ -29,10 +30,14 @@ struct Users {
             guard let names = try await request.json(context)["users"]?.array?.compactMap(\.string) else {
                 throw HTTPError(.badRequest, message: "'users' is missing")
             }
-            let unprotected = try await view.read { broker in
-                names.filter { !Users.isProtected($0, in: broker.topology) }
+            for name in names {
+                guard try await view.read({ Users.isProtected(name, in: $0.topology) }) else {
+                    try await view.propose { _ in .deleteUser(name) }.check()
+                    continue
+                }
+                context.logger.warning(
+                    "bulk-delete has skipped a user with the tag 'protected'", metadata: ["user": "\(name)"])
             }
-            for name in unprotected { try await view.propose { _ in .deleteUser(name) }.check() }
             return Response(status: .noContent)
         }
         group.get("auth/hash_password/:password") { _, context in

@@ -80,15 +80,15 @@ struct DetailedMetrics {
         }
     }
 
-    /// A value of `queue` that is the name of a queue selects no other.
+    /// A value of `queue` is a pattern if it has one of a pattern's characters, and is not the name of a queue.
     ///
     /// - Throws: 400 if the patterns take too long.
     private func selectedNames(in topology: Topology) throws -> Set<String> {
         let hosts = topology.virtualHosts.map(\.name).filter(isWanted)
         guard queues.count <= DetailedMetrics.patternLimit else { return queues }
-        let patterns = queues.filter { name in !hosts.contains { topology.queue(name, vhost: $0) != nil } }.map {
-            PermissionPattern($0)
-        }
+        let patterns = queues.filter { name in
+            name.contains(where: #"^$*+?[(|.\"#.contains) && !hosts.contains { topology.queue(name, vhost: $0) != nil }
+        }.map { PermissionPattern($0) }
         let names = patterns.isEmpty ? [] : hosts.flatMap { topology.queues(vhost: $0) }.map(\.name)
         let deadline = ContinuousClock.now + .milliseconds(500) + .microseconds(20) * names.count
         return try queues.union(
@@ -161,16 +161,10 @@ actor MissingFamilies {
     private static let logLimit = 100
     private var logged: Set<String> = []
 
-    /// - Throws: 400 if none of the families is served.
-    func check(_ families: Set<String>, logger: Logger) throws {
+    func report(_ families: Set<String>, logger: Logger) {
         let missing = families.subtracting(DetailedMetrics.served).sorted().map { $0.clipped(toBytes: 100) }
         for name in missing where logged.count < MissingFamilies.logLimit && logged.insert(name).inserted {
             logger.warning("a request for metrics names a family that Warren lacks", metadata: ["family": "\(name)"])
         }
-        guard let first = missing.first, missing.count == families.count else { return }
-        throw HTTPError(
-            .badRequest,
-            message:
-                "Warren lacks the family '\(first)'; it has \(DetailedMetrics.served.sorted().joined(separator: ", "))")
     }
 }

@@ -30,7 +30,7 @@ struct Metrics {
             let page = DetailedMetrics(
                 view: view, families: Set(query.getAll("family")), vhosts: Set(query.getAll("vhost")),
                 queues: Set(query.getAll("queue")))
-            try await missing.check(page.families, logger: context.logger)
+            await missing.report(page.families, logger: context.logger)
             // Patterns and clients are work even with few queues, and must not delay the other pages.
             return try await view.lanes.detailedMetrics.run {
                 Metrics.answer(try await page.collect(try await node()))
