@@ -82,6 +82,19 @@ def test_a_released_cluster_shrinks_only_on_request(api, released):
     assert replicas(api, "broker") == 4
 
 
+def test_a_cluster_that_runs_the_tag_latest_keeps_it(api, released):
+    def image():
+        return api.request("GET", f"{SETS}/tagged")["spec"]["template"]["spec"]["containers"][0]["image"]
+
+    apply(api, "tagged", released)
+    for _ in range(2):
+        apply(api, "tagged", CHART)
+        assert image() == "warren:latest"
+    for options in ["--set=image.tag="], []:
+        apply(api, "tagged", CHART, "--reset-values", *options)
+        assert image() == Manifest().container["image"]
+
+
 def test_a_released_dependency_keeps_its_names(api, released, tmp_path):
     apply(api, "shop", make_parent(tmp_path / "old", released), "--set=warren.replicas=5")
     before, parent = identities(api), make_parent(tmp_path / "new")

@@ -10,8 +10,8 @@ fullnameOverride: ""
 # Build the image from Cluster/packaging/Dockerfile.
 image:
   repository: warren
-  # By default, the appVersion of Chart.yaml.
-  tag: ""
+  # "" is the appVersion of Chart.yaml. So is no value, except that a cluster which runs `latest` keeps that.
+  tag:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 

@@ -120,8 +120,25 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{/*
+Chart 0.1.0 had the default `latest`, and its users may push no other tag. The headless Service remembers that tag,
+because a change of TLS deletes the StatefulSet.
+*/}}
+{{- define "warren.tag" -}}
+{{- $tag := .Values.image.tag }}
+{{- if kindIs "invalid" $tag }}
+  {{- $name := include "warren.fullname" . }}
+  {{- $service := lookup "v1" "Service" .Release.Namespace (print $name "-nodes") }}
+  {{- $tag = dig "metadata" "annotations" "warren/tag" "" $service }}
+  {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+    {{- if hasSuffix (print $.Values.image.repository ":latest") .image }}{{ $tag = "latest" }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- $tag | default .Chart.AppVersion }}
+{{- end }}
+
 {{- define "warren.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+image: {{ printf "%s:%s" .Values.image.repository (include "warren.tag" .) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

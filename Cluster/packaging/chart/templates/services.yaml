@@ -12,7 +12,8 @@ metadata:
   name: {{ include "warren.fullname" . }}-nodes
   labels: {{ include "warren.labels" . }}
   {{- /* Tells the clusters of one release apart (see warren.chooseName). */}}
-  annotations: {warren/values: {{ print "." (include "warren.valuesPrefix" .) | quote }}}
+  {{- $tag := eq (include "warren.tag" .) "latest" | ternary ", warren/tag: latest" "" }}
+  annotations: {warren/values: {{ print "." (include "warren.valuesPrefix" .) | quote }}{{ $tag }}}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
