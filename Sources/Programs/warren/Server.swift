@@ -31,7 +31,11 @@ struct Server: Service {
     /// The maximum number of management API connections.
     private let managementLimit: Int
 
-    init(_ configuration: ServerConfiguration, logger: Logger) {
+    /// Replaces `configuration` if the data directory turns out to be a lone node's.
+    private let alone: ServerConfiguration?
+
+    init(_ configuration: ServerConfiguration, alone: ServerConfiguration? = nil, logger: Logger) {
+        self.alone = alone
         var configuration = configuration
         let memory = SystemMemory.available(readText) ?? Server.unknownMemory
         let processors = ControlGroup.processors(online: System.coreCount, readText)
@@ -60,7 +64,9 @@ struct Server: Service {
         try await run(configuration, discovery: discovery)
     }
 
-    private func run(_ configuration: ServerConfiguration, discovery: PeerDiscovery?) async throws {
+    private func run(
+        _ configuration: ServerConfiguration, discovery: PeerDiscovery?, reusing earlier: OpenedStore? = nil
+    ) async throws {
         let managementLogins = try configuration.managementLogins()
         let own = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
@@ -68,7 +74,18 @@ struct Server: Service {
             try configuration.definitions.path.isEmpty ? nil : BootDefinitions(configuration.definitions.path)
         var nodeConfiguration = try nodeConfiguration(own, among: configuration.nodes)
         nodeConfiguration.encryption = certificates.peers?.peerEncryption
-        let store = try OpenedStore(configuration: nodeConfiguration, logger: logger)
+        let store =
+            if let earlier { OpenedStore(earlier, configuration: nodeConfiguration) } else {
+                try OpenedStore(configuration: nodeConfiguration, logger: logger)
+            }
+        if let alone, store.loneFounder == (try alone.ownNode().id) {
+            for warning in alone.warnings where !configuration.warnings.contains(warning) {
+                logger.warning("\(warning)")
+            }
+            let server = Server(alone, logger: logger)
+            return try await server.run(
+                server.configuration.withLoginBackends(logger: logger), discovery: nil, reusing: store)
+        }
         let limits = configuration.broker.resourceLimits
         logger.info(
             "memory and disk alarm thresholds",

@@ -115,6 +115,24 @@ package final class OpenedStore: Sendable {
             "data directory opened", metadata: OpenedStore.metadata(opening, directory: configuration.directory))
     }
 
+    /// Takes the contents of a store that has no node yet, for another configuration of the same directory.
+    package init(_ other: OpenedStore, configuration: NodeConfiguration) {
+        self.configuration = configuration
+        (opening, directory) = (other.opening, other.directory)
+        contents = Mutex(other.takeContents())
+    }
+
+    /// The node that founded a cluster of one on this directory; nil if none did.
+    package var loneFounder: NodeID? {
+        contents.withLock { contents in
+            guard let (_, store) = contents,
+                let created = store.groups.first(where: { $0.group == .topology })?.created,
+                let members = try? GroupDescriptor(decoding: created).members, members.map(\.store) == [store.storeID]
+            else { return nil }
+            return members[0].node
+        }
+    }
+
     /// Continues a recovery that `warren recover --older-copy` of an earlier release has ordered.
     private static func orderRecovery(on disk: FileDisk) throws(LogStoreFailure) {
         var randomness = SystemRandomNumberGenerator()

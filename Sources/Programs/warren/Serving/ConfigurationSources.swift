@@ -37,6 +37,19 @@ struct ConfigurationSources: ParsableArguments {
     func checked(
         readsDefinitions: Bool
     ) -> (settings: [Setting], configuration: ServerConfiguration, problems: [ConfigurationError]) {
+        let found = read(readsDefinitions: readsDefinitions)
+        return (found.settings, found.configuration, found.problems)
+    }
+
+    private struct Reading {
+        let settings: [Setting]
+        let configuration: ServerConfiguration
+        var problems: [ConfigurationError] = []
+        /// See `UpgradeFallback.alone`.
+        var alone: (settings: [Setting], configuration: ServerConfiguration)?
+    }
+
+    private func read(readsDefinitions: Bool) -> Reading {
         let variables = ProcessInfo.processInfo.environment
         // A file may be a pipe, which can be read only once.
         var contents: [String: [UInt8]] = [:]
@@ -82,27 +95,32 @@ struct ConfigurationSources: ParsableArguments {
         }
         let checked = check(merged.settings)
         let problems = merged.problems + argumentProblems + checked.problems
-        if !problems.isEmpty, argumentProblems.isEmpty, checked.configuration.hasData {
-            let ownFiles = SettingsLoader.loadOwnFiles(config: config, reader: reader)
-            if let fallback = UpgradeFallback(all: merged, own: ownFiles).resolve(check: check) {
-                return (fallback.settings, fallback.configuration, [])
-            }
+        var found = Reading(settings: checked.settings, configuration: checked.configuration, problems: problems)
+        guard argumentProblems.isEmpty, checked.configuration.hasData else { return found }
+        let fallback = UpgradeFallback(all: merged, own: SettingsLoader.loadOwnFiles(config: config, reader: reader))
+        if problems.isEmpty {
+            found.alone = fallback.alone(insteadOf: checked.configuration, check: check)
+        } else if let resolved = fallback.resolve(check: check) {
+            found = Reading(settings: resolved.settings, configuration: resolved.configuration)
         }
-        return (checked.settings, checked.configuration, problems)
+        return found
     }
 
-    /// Returns the configuration with which the server runs.
+    /// Returns the configuration with which the server runs, and the one for data of a lone node, if that differs.
     ///
     /// - Throws: an error that lists all problems, one per line.
-    func load() throws(ConfigurationError) -> ServerConfiguration {
-        let (settings, loaded, problems) = checked(readsDefinitions: false)
-        guard problems.isEmpty else {
-            // The argument parser prints "Error: " before the first line.
-            throw ConfigurationError(problems.map(\.description).joined(separator: "\nError: "))
+    func load() throws(ConfigurationError) -> (ServerConfiguration, alone: ServerConfiguration?) {
+        func listing(_ settings: [Setting], _ loaded: ServerConfiguration) -> ServerConfiguration {
+            var configuration = loaded
+            configuration.managementOptions.settings = ServerConfiguration.effective(settings).map(ReportedSetting.init)
+            return configuration
         }
-        var configuration = loaded
-        configuration.managementOptions.settings = ServerConfiguration.effective(settings).map(ReportedSetting.init)
-        return configuration
+        let found = read(readsDefinitions: false)
+        guard found.problems.isEmpty else {
+            // The argument parser prints "Error: " before the first line.
+            throw ConfigurationError(found.problems.map(\.description).joined(separator: "\nError: "))
+        }
+        return (listing(found.settings, found.configuration), found.alone.map(listing))
     }
 }
 

@@ -1,4 +1,5 @@
 package import Gateway
+import Primitives
 
 /// Starts a node that has data although RabbitMQ's files or variables have errors, because released versions run
 /// without reading those sources.
@@ -56,6 +57,24 @@ package struct UpgradeFallback {
             report(problem, of: all.problemKeys[problem].flatMap(UpgradeFallback.group), in: &configuration)
         }
         return (accepted.settings, configuration)
+    }
+
+    /// The configuration without RabbitMQ's list of nodes, for data that a lone node has written under the number 1.
+    /// Nil if the list is not RabbitMQ's, or gives this node that number.
+    package func alone(
+        insteadOf listed: ServerConfiguration, check: ([Setting]) -> CheckedConfiguration
+    ) -> (settings: [Setting], configuration: ServerConfiguration)? {
+        let list = all.settings.filter { $0.key.hasPrefix(ServerConfiguration.nodePrefix) }
+        guard let line = list.first, !list.contains(where: all.isOwn), let number = listed.hasNumber,
+            number.rawValue != 1
+        else { return nil }
+        let checked = check(settings(omitting: ["cluster"]))
+        guard checked.problems.isEmpty else { return nil }
+        var configuration = checked.configuration
+        configuration.report(
+            ignored: "\(line.origin): the list of nodes has no effect, because it makes this node number "
+                + "\(number.rawValue), and its data is that of a single node; the node runs alone")
+        return (checked.settings, configuration)
     }
 
     /// Returns the addresses from RabbitMQ's sources that a start would fail to bind.
