@@ -268,9 +268,7 @@ final class HostedQueue: HostedMachine {
 
     private func sendAhead(_ leadership: QueueLeadership) {
         var isAhead = false
-        if isBacklogged, var forecast = readMachine({ DeliveryForecast(&$0) }), replica.isServing,
-            hasCommittedLately || service.planted(.sendsAheadAfterPause)
-        {
+        if isBacklogged, var forecast = readMachine({ DeliveryForecast(&$0) }), replica.isServing {
             isAhead = replica.scanUnapplied { forecast.add($0) } && forecast.hasSlack
             leadership.port.sendAhead(forecast)
         }
@@ -278,9 +276,6 @@ final class HostedQueue: HostedMachine {
         if leadership.isAheadOfSettlements && !isAhead { replica.setNeedsFlush() }
         leadership.isAheadOfSettlements = isAhead
     }
-
-    /// False for a leader that wakes from a pause, whose successor may have given its consumer's messages to another.
-    private var hasCommittedLately: Bool { replica.time.milliseconds < machine.time.milliseconds + 1_000 }
 
     /// Settlements can wait as long as no message needs the consumer capacity that they free. An entry that
     /// is on its way may bring one.

@@ -11,8 +11,6 @@ package enum QueueHostBug: Sendable {
     case dropsOrphanedSpools
     /// In a memory alarm, a small queue loses keys like a large one.
     case cutsAllKeysAlike
-    /// A leader sends ahead although it has committed nothing for long.
-    case sendsAheadAfterPause
 }
 
 #if TEST_HOOKS
