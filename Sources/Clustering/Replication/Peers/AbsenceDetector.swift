@@ -62,9 +62,14 @@ package final class AbsenceDetector {
     /// On the metadata leader, records that a client has redeclared a node-local queue of an unreachable node.
     func noteClaim(_ outcome: TopologyOutcome) {
         guard let queue = shard.topology.existingQueue(foundBy: outcome),
-            case .transient(let owner, _, _) = queue.placement, let state = shard.peers[owner], !state.isUp,
+            case .transient(let owner, let process, _) = queue.placement, let state = shard.peers[owner],
             incarnationWithQueues(owner) != nil
         else { return }
+        guard !state.isUp else {
+            // A restarted node may send heartbeats for long before it can commit the start that deletes its old queues.
+            if state.incarnation ?? process > process { _ = shard.propose(.nodeLost(owner, process), now: shard.now) }
+            return
+        }
         if claims[owner]?.lostAt != state.lostAt { claims[owner] = (state.lostAt, []) }
         claims[owner]?.queues.insert(queue.id)
         schedule(owner, at: shard.now)

@@ -10,6 +10,9 @@ extension Shard {
     /// Whether a node's heartbeats arrive and its data connection is open. Always true for this node.
     func reaches(_ other: NodeID) -> Bool { other == node || isUp(other) && isLinked(other) }
 
+    /// The process at the other end of a peer's data connection; nil if there is no connection.
+    package func linkedProcess(of peer: NodeID) -> Incarnation? { isLinked(peer) ? peers[peer]?.process : nil }
+
     package var failureTimeout: Interval { configuration.failureTimeout }
 
     /// Whether the release of a connected peer knows a feature, so that it can be sent the feature's messages.
