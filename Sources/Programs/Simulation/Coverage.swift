@@ -170,12 +170,13 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case lateBinding = "delayed messages whose queue was bound after the publish"
     case directReply = "direct replies"
     case deletedLetter = "dead letters deleted while others were blocked"
+    case overtakenReservation = "messages overtaken while they were reserved for a fast worker"
+    case workerWithoutLookahead = "fast workers that were lost in a queue that does not deliver ahead"
+    case abandonedCommit = "commits that completed after their client had left"
     // Known faults, which the checks let pass. The module's documentation describes them.
     case exemptUnrelatedRoute = "exempted: refusals because of a route that the message does not take"
     case exemptSilentWait = "exempted: ready nodes that leave a publisher waiting for a leader that they cannot reach"
     case exemptVotelessMember = "exempted: queues shown as running because of a member that cannot vote"
-    case exemptOvertakenReservation = "exempted: messages overtaken while they were reserved for a fast worker"
-    case exemptFollowerAlarm = "exempted: memory alarms that the job keys of followed queues keep on"
 }
 
 /// How often rare paths were reached.

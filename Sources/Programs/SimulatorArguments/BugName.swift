@@ -38,6 +38,9 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "term-reused", "unsynced-vote-counts", "first-entry-synced-alone", "slow-commits-ignored", "lease-kept-at-stop",
         "feature-gate-removed", "compaction-before-staging", "late-answer-trusted", "delayed-message-dropped",
         "spool-dropped", "alarms-kept-on-main-loop", "leader-guessed", "close-confirmed-early",
+        "all-letters-recalled", "floor-not-sent", "floor-passes-blocked", "keys-cut-alike", "key-ceiling-not-sent",
+        "spooled-for-each-queue", "commit-abandoned", "deliver-ahead-ignored",
+        "stream-not-delayed", "queue-marked-by-name",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

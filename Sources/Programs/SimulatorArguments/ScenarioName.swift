@@ -8,7 +8,8 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "interrupted-transfer", "survivor-in-transfer", "survivor-ahead-of-metadata", "uncommitted-promotion",
         "unreadable-segment", "trimmed-stream", "shared-log", "stalled-replica", "mqtt-cut-link", "mqtt-isolated-node",
         "mqtt-slow-commit", "lost-zone", "lost-node", "growth", "forgotten-candidacy", "bounded-waits", "slow-syncs",
-        "slow-followers", "fast-worker", "cut-off-member", "closed-channels",
+        "slow-followers", "fast-worker", "cut-off-member", "closed-channels", "replaced-worker", "strict-worker",
+        "blocked-letters", "delayed-targets", "follower-keys", "silent-subscribers", "abandoned-commit",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -13,7 +13,7 @@ final class SpoolRounds {
         var table: [Bytes] = []
 
         var writers: [SpoolWriter] { handles.compactMap { $0.ownerWatch?.spool } }
-        var isShared: Bool { broker.node.topology.isEnabled(.sharedSpools) }
+        var isShared: Bool { broker.node.topology.isEnabled(.sharedSpools) && !broker.planted(.spoolsEachCopy) }
     }
 
     private var due: [QueueHandle] = []
@@ -37,7 +37,7 @@ final class SpoolRounds {
         due = []
         for handle in handles {
             guard let writer = handle.ownerWatch?.spool, let (pieces, offset) = writer.beginRound() else { continue }
-            let isShared = round.isShared && !broker.planted(.spoolsEachCopy)
+            let isShared = round.isShared
             let new = isShared ? Set(pieces.filter { numbers[$0] == nil }).map(\.count) : pieces.map(\.count)
             let needed = new.reduce(0, +) + (isShared ? new.count * Spools.pieceOverhead : 0)
             guard broker.node.topology.spools.hasRoom(for: size + needed) else {

@@ -16,12 +16,15 @@ final class Applications {
     private var publishers: [NodeID: ApplicationPublisher] = [:]
     private var publisherCount: UInt64 = 0
     private var simulation: Simulation { tenant.simulation }
+    /// A scenario uses the tenant in place of the applications.
+    private var isIdle: Bool { simulation.options.scenario?.usesTenant == true }
 
     /// Nil if the run has no applications. They cannot tell which messages a lost majority of the disks excuses.
     init?(_ simulation: Simulation) {
         let options = simulation.options
         var random = SeededRandom(seed: options.seed ^ 0xA99_5EED)
-        guard random.oneIn(3) && options.isPlain || options.hasApplications, !simulation.plan.disks.losesEntries
+        guard random.oneIn(3) && options.isPlain || options.hasApplications || options.scenario?.usesTenant == true,
+            !simulation.plan.disks.losesEntries
         else { return nil }
         let (tenant, ledger) = (Tenant(simulation), DeliveryLedger(simulation))
         (self.tenant, self.ledger) = (tenant, ledger)
@@ -45,6 +48,7 @@ final class Applications {
     }
 
     func start() {
+        guard !isIdle else { return }
         simulation.scheduler.after(.milliseconds(1 + random.next(below: 80))) { [unowned self] in
             start()
             guard let process = random.element(of: simulation.processes) else { return }
@@ -55,6 +59,7 @@ final class Applications {
     func beginFaults() { simulation.chain(.seconds(10)) { [unowned self] in silenceSubscriber() } }
 
     func finish() {
+        guard !isIdle else { return }
         simulation.reach("the applications are served", within: .seconds(30)) {
             if !tenant.isDeclared { return "their queues are not declared" }
             return subscribers.first { !$0.isSubscribed }.map { "\($0.name) has no queue" }

@@ -62,6 +62,7 @@ final class Tenant {
     func observe(_ changes: [TopologyChange], in topology: Topology) {
         for case .queueCreated(let queue) in changes where queue.vhost == Self.vhost {
             machines[queue.group] = QueueMachine()
+            machines[queue.group]?.planted.activeBug = simulation.plant?.letterBug
         }
         for group in topology.spools.queues where !topology.spools.orphans(of: group).isEmpty {
             if replayedQueues.insert(group).inserted { simulation.coverage.add(.orphanedSpool) }
@@ -95,6 +96,9 @@ final class Tenant {
         machines[group]?.forEachWait { found.append(($0, messages[group]?[$0] ?? 0, $1)) }
         return found.sorted { $0.position < $1.position }
     }
+
+    /// How many messages a queue was sent, including those that it has dropped as duplicates.
+    func loggedCount(of name: String) -> Int { queue(name).flatMap { messages[$0.group]?.count } ?? 0 }
 
     /// Whether the delay queue has a copy of the message, which is not due yet.
     func isDelayed(_ message: UInt64) -> Bool {

@@ -178,18 +178,20 @@ extension Checker {
         consumer.newest[line] = stamp.number
     }
 
-    /// A message that is marked as redelivered, but that no client has had, may come late only if it was sent before.
+    /// A message that is marked as redelivered, but that no client has had, may come late only if it was sent before,
+    /// or, as the guarantee of order says, if a queue that delivers ahead has reserved it.
     private func checkOvertaken(
         _ message: UInt64, _ stamp: MessageStamp, in group: GroupID, _ consumer: SimulatedConsumer
     ) {
         guard let line = published[Int(message) - 1].line, consumer.newest[line] ?? 0 > stamp.number,
             let records = models[group]?.records, records.assignments[message, default: 0] < 2
         else { return }
-        guard records.reserved.contains(message) else {
+        guard records.reserved.contains(message), topology.queue(group: group).map(topology.deliversAhead) != false
+        else {
             return fail(
                 "FIFO", "\(consumer.tag) got message \(message) after a later one, although it was not sent before")
         }
-        simulation.coverage.add(.exemptOvertakenReservation)
+        simulation.coverage.add(.overtakenReservation)
     }
 
     /// Whether a message has left its queue in any way, or waits there as a dead letter.

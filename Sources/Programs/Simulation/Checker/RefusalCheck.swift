@@ -57,7 +57,7 @@ final class RefusalCheck {
         // A node in a minority holds the messages back, and refuses them if their client leaves.
         if isLeaving && attempts.contains(where: { mayHaveMetMinority($0, process) }) { return }
         if messages.contains(where: isRefusedByTarget) || attempts.contains(where: hasChangedRoute) { return }
-        if attempts.contains(where: { missesSubscriber($0, process) }) { return }
+        if attempts.contains(where: missesSubscriber) { return }
         // A node checks its metadata before it calls a message unroutable.
         if attempts.contains(where: { $0.message.mayBeUnroutable && wasDisturbed($0) }) { return }
         guard attempts.contains(where: { passesForStale($0, process, isCommit: isCommit) }) else {
@@ -112,17 +112,15 @@ final class RefusalCheck {
         }
     }
 
-    /// Whether the message was for the subscribers of the `Applications`, and one of their queues is gone or silent.
-    private func missesSubscriber(_ attempt: Attempt, _ process: SimulatedProcess) -> Bool {
+    /// Whether the message was for the subscribers of the `Applications`, and one of their queues is gone.
+    private func missesSubscriber(_ attempt: Attempt) -> Bool {
         guard attempt.vhost == Tenant.vhost,
             [Subscriber.exchange, DelayedMessages.exchange].contains(attempt.message.exchange)
         else { return false }
         for case .queueDeleted(let queue) in changes(after: attempt) where queue.vhost == Tenant.vhost { return true }
         return checker.topology.queues(vhost: Tenant.vhost).contains { queue in
             guard case .transient(let node, let incarnation, _) = queue.placement else { return false }
-            guard let owner = simulation.process(node), owner.shard.incarnation == incarnation else { return true }
-            return !simulation.isCalm(owner, since: attempt.time)
-                || owner !== process && !simulation.network.isCalm(node, process.node, since: attempt.time)
+            return simulation.process(node)?.shard.incarnation != incarnation
         }
     }
 

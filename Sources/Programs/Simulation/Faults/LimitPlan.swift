@@ -7,7 +7,7 @@ struct LimitPlan {
     private(set) var relocationRate = 32 << 20
     /// The mean time between two memory alarms that other programs cause; nil for never.
     private(set) var memoryPressure: Interval?
-    private var memory: [NodeID: UInt64] = [:]
+    var memory: [NodeID: UInt64] = [:]
     private var configuration = BrokerConfiguration()
 
     init() { configuration.backlogLimit = 2_048 }

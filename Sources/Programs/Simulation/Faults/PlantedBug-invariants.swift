@@ -92,6 +92,16 @@ extension PlantedBug {
         case .alarmedNodeChosen, .alarmsKeptOnMainLoop: OperatorChecks.placement
         case .leaderGuessed: LastingCuts.invariant
         case .closeConfirmedEarly: LoopScenarios.closeInvariant
+        case .allLettersRecalled: LetterScenarios.recallInvariant
+        case .floorNotSent: "dead letters arrive once"
+        case .floorPassesBlocked: "no loss"
+        case .keysCutAlike: ClientScenarios.keyInvariant
+        case .keyCeilingNotSent: "memory"
+        case .spooledForEachQueue: ClientScenarios.spoolInvariant
+        case .commitAbandoned: ClientScenarios.commitInvariant
+        case .deliverAheadIgnored: "FIFO"
+        case .streamNotDelayed: LetterScenarios.delayInvariant
+        case .queueMarkedByName: DeliveryLedger.invariant
         case .featureGateRemoved: Releases.invariant
         case .compactionBeforeStaging, .lateAnswerTrusted: SimulatedLogWriter.invariant
         case .delayedMessageDropped, .spoolDropped: DeliveryLedger.invariant

@@ -76,6 +76,7 @@ extension PlantedBug {
         switch self {
         case .leaseNotSealed: .endsLeasesUnsealed
         case .spoolDropped: .dropsOrphanedSpools
+        case .keysCutAlike: .cutsAllKeysAlike
         default: nil
         }
     }
@@ -160,6 +161,13 @@ extension PlantedBug {
         case .committedAfterTimeout: .commitsRevokedDeliveries
         case .featureGateRemoved: .ignoresFeatureLevel
         case .delayedMessageDropped: .dropsDueMessages
+        case .floorNotSent: .sendsNoFloor
+        case .keyCeilingNotSent: .keepsKeyCeilingToItself
+        case .spooledForEachQueue: .spoolsEachCopy
+        case .commitAbandoned: .abandonsCommits
+        case .deliverAheadIgnored: .alwaysDeliversAhead
+        case .streamNotDelayed: .delaysNothingForStreams
+        case .queueMarkedByName: .marksQueuesByName
         default: nil
         }
     }
@@ -185,7 +193,15 @@ extension PlantedBug {
         case .refusedMessageOvertaken: .letsLinksOvertake
         case .oldShovelConsumerKept: .keepsOldLinkConsumers
         case .lookaheadForgotten: .forgetsLookahead
-        default: workQueueBug
+        default: workQueueBug ?? letterBug
+        }
+    }
+
+    var letterBug: QueueBug? {
+        switch self {
+        case .allLettersRecalled: .recallsAllLetters
+        case .floorPassesBlocked: .floorPassesBlockedLetters
+        default: nil
         }
     }
 

@@ -253,4 +253,24 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case leaderGuessed = "leader-guessed"
     /// A channel's close is confirmed before it has taken effect in the queues.
     case closeConfirmedEarly = "close-confirmed-early"
+    /// An edit of one blocked dead letter makes the forwarder send all of them again.
+    case allLettersRecalled = "all-letters-recalled"
+    /// A target forgets the numbers of blocked dead letters, because their source sends no floor.
+    case floorNotSent = "floor-not-sent"
+    /// A source's floor rises above its blocked dead letters.
+    case floorPassesBlocked = "floor-passes-blocked"
+    /// A memory alarm takes keys from a small queue as from a large one.
+    case keysCutAlike = "keys-cut-alike"
+    /// A follower's memory alarm makes no leader forget keys.
+    case keyCeilingNotSent = "key-ceiling-not-sent"
+    /// A message needs room in the spools for each of a silent node's queues.
+    case spooledForEachQueue = "spooled-for-each-queue"
+    /// A commit ends with its client's connection.
+    case commitAbandoned = "commit-abandoned"
+    /// A queue delivers ahead although `x-deliver-ahead` is false.
+    case deliverAheadIgnored = "deliver-ahead-ignored"
+    /// A stream gets the messages of a delayed exchange at once.
+    case streamNotDelayed = "stream-not-delayed"
+    /// A queue that was declared again gets no copy of a delayed message.
+    case queueMarkedByName = "queue-marked-by-name"
 }

@@ -26,6 +26,8 @@ final class SimulatedProcess {
     private var backlogs: [Ring<() -> Void>] = [Ring(), Ring()]
     /// Nothing of the process runs before this moment.
     var pausedUntil = Instant.zero
+    /// How much later than the event loop the other threads continue after a pause.
+    var threadLag = Interval.zero
     var loopTime = LoopTime()
     /// The selection of replicas to check, for each shard.
     var activeGroups: [Int: ActiveGroups] = [:]
@@ -149,7 +151,7 @@ final class SimulatedProcess {
         case threads
     }
 
-    private func free(_ strand: Strand) -> Instant { strand == .loop ? busyUntil : pausedUntil }
+    private func free(_ strand: Strand) -> Instant { strand == .loop ? busyUntil : pausedUntil + threadLag }
 
     /// Runs an action now, or queues it while its thread is paused.
     func enter(_ strand: Strand, _ action: @escaping () -> Void) {

@@ -48,7 +48,7 @@ struct Format: CustomStringConvertible {
         case .configuration(_, let bytes): self.init("replica metadata", versionOf: bytes, levels: [5: 11, 6: 13])
         case .snapshotChunk(let chunk) where chunk.group == .topology:
             guard let state = try? LZ4Frame.decompress(chunk.bytes, limit: 1 << 30) else { return nil }
-            self.init("metadata snapshot", versionOf: state, levels: [6: 2, 7: 5, 8: 9, 9: 12, 10: 13])
+            self.init("metadata snapshot", versionOf: state, levels: [6: 2, 7: 5, 8: 9, 9: 12, 10: 13, 11: 14])
         default: return nil
         }
     }
@@ -67,6 +67,7 @@ struct Format: CustomStringConvertible {
     private static func level(of command: TopologyCommand) -> UInt8 {
         switch command {
         case .raiseFeatureLevel(let level): level.rawValue
+        case .appendToSpools: 14
         case .appendToSpool, .endSpool, .releaseLeavingMembers: 13
         case .setZone: 12
         case .declareQueue(let queue): [QueueRecord.delayQueueName: 13, QueueRecord.mqttStoreName: 11][queue.name] ?? 1
@@ -113,11 +114,11 @@ struct Format: CustomStringConvertible {
         case .seal(let conditions):
             return conditions.contains(.ignoringHeld) ? 11 : conditions.contains(.ifDeadLettersForwarded) ? 10 : 6
         case .upgrade(let version): return [2: 6, 3: 7, 4: 10, 5: 11, 6: 12, 7: 13, 8: 14][version] ?? .max
+        case .configure(let rules, _): return rules.hasChosenDefaultLimit ? 14 : 1
         case .sealUnused: return 7
         case .serve, .peek: return 6
         case .session, .open, .close, .detach, .setPrefetch, .settle, .return, .discard, .get, .purge,
-            .purgeDeadLetters, .reviveDeadLetters, .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick,
-            .configure:
+            .purgeDeadLetters, .reviveDeadLetters, .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick:
             return 1
         }
     }

@@ -34,6 +34,17 @@ package enum Scenario: String, CaseIterable, Sendable {
     case fastWorker = "fast-worker"
     case cutOffMember = "cut-off-member"
     case closedChannels = "closed-channels"
+    case replacedWorker = "replaced-worker"
+    case strictWorker = "strict-worker"
+    case blockedLetters = "blocked-letters"
+    case delayedTargets = "delayed-targets"
+    case followerKeys = "follower-keys"
+    case silentSubscribers = "silent-subscribers"
+    case abandonedCommit = "abandoned-commit"
+
+    var usesTenant: Bool {
+        [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit].contains(self)
+    }
 
     var needsLoops: Bool { self == .cutOffMember || self == .closedChannels }
 
@@ -60,7 +71,13 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .lostZone: .suspendedHealing
         case .lostNode: .replacedVoter
         case .growth: .joinedNode
-        case .fastWorker: .deliveryAhead
+        case .fastWorker, .replacedWorker: .deliveryAhead
+        case .strictWorker: .workerWithoutLookahead
+        case .blockedLetters: .deletedLetter
+        case .delayedTargets: .lateBinding
+        case .followerKeys: .memoryAlarm
+        case .silentSubscribers: .spooledMessage
+        case .abandonedCommit: .abandonedCommit
         case .cutOffMember: .publishPastCutMember
         case .closedChannels: .requestAfterClose
         case .forgottenCandidacy: .forgottenCandidacy
@@ -80,6 +97,13 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .slowSyncs: try WaitScenarios(script: script).countSyncsOfFailover()
         case .slowFollowers: try WaitScenarios(script: script).timeQuietQueueBesideBusyOnes()
         case .fastWorker: try WorkerScenarios(script: script).failLeadersOfFastWorkers()
+        case .replacedWorker: try WorkerScenarios(script: script).replacePausedWorker()
+        case .strictWorker: try WorkerScenarios(script: script).killWorkerWithoutLookahead()
+        case .blockedLetters: try LetterScenarios(script: script).deleteBlockedLetter()
+        case .delayedTargets: try LetterScenarios(script: script).delayForStreamAndSuccessor()
+        case .followerKeys: try ClientScenarios(script: script).fillFollowerWithKeys()
+        case .silentSubscribers: try ClientScenarios(script: script).pauseManySubscribers()
+        case .abandonedCommit: try ClientScenarios(script: script).leaveDuringCommit()
         case .cutOffMember: try LoopScenarios(script: script).publishPastCutMember()
         case .closedChannels: try LoopScenarios(script: script).followCloses()
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
@@ -115,6 +139,12 @@ extension PlantedBug {
         case .closeConfirmedEarly: .closedChannels
         case .termReused: .forgottenCandidacy
         case .lookaheadForgotten: .fastWorker
+        case .deliverAheadIgnored: .strictWorker
+        case .allLettersRecalled, .floorNotSent, .floorPassesBlocked: .blockedLetters
+        case .streamNotDelayed, .queueMarkedByName: .delayedTargets
+        case .keysCutAlike, .keyCeilingNotSent: .followerKeys
+        case .spooledForEachQueue: .silentSubscribers
+        case .commitAbandoned: .abandonedCommit
         case .leaseKeptAtStop: .boundedWaits
         case .firstEntrySyncedAlone: .slowSyncs
         case .slowCommitsIgnored: .slowFollowers
@@ -162,7 +192,11 @@ extension FaultPlan {
             layout.joiners = 6
             shard.voterReplacementDelay = .seconds(1)
         case .boundedWaits: prepareForTiming(sync: .milliseconds(1))
-        case .fastWorker: prepareForTiming(sync: .milliseconds(5))
+        case .fastWorker, .replacedWorker, .strictWorker: prepareForTiming(sync: .milliseconds(5))
+        case .blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit:
+            prepareForTiming(sync: .milliseconds(1))
+            shard = ShardConfiguration()
+            if scenario == .followerKeys { load.limits.memory[NodeID(3)] = ClientScenarios.followerMemory }
         case .slowSyncs:
             prepareForTiming(sync: WaitScenarios.slowSync)
             load.clientsRest = true

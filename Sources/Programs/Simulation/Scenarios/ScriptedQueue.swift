@@ -14,9 +14,12 @@ struct ScriptedQueue {
     var group: GroupID { record.group }
 
     /// Declares the queue. The first member is its preferred leader.
-    init(_ script: Script, members: [NodeID] = [NodeID(1), NodeID(2), NodeID(3)], name: String = name) throws {
+    init(
+        _ script: Script, members: [NodeID] = [NodeID(1), NodeID(2), NodeID(3)], name: String = name,
+        arguments: [(String, TopologyValue)] = []
+    ) throws {
         let placement = QueuePlacement.quorum(members: members.sorted(), preferredLeader: members[0])
-        try self.init(script, placement, through: members[0], name: name)
+        try self.init(script, placement, through: members[0], name: name, arguments: arguments)
     }
 
     /// Declares the queue with the three members that a client of `node` would get.
@@ -25,12 +28,15 @@ struct ScriptedQueue {
         try self.init(script, placement, through: node, name: Self.name)
     }
 
-    private init(_ script: Script, _ placement: QueuePlacement, through node: NodeID, name: String) throws {
+    private init(
+        _ script: Script, _ placement: QueuePlacement, through node: NodeID, name: String,
+        arguments: [(String, TopologyValue)] = []
+    ) throws {
         self.script = script
         let simulation = script.simulation
         let declaration = QueueDeclaration(
             vhost: "/", name: name, durable: true, autoDelete: false,
-            arguments: ["x-delivery-limit": .int(-1)], placement: placement)
+            arguments: TopologyArguments([("x-delivery-limit", .int(-1))] + arguments), placement: placement)
         _ = try script.process(node).propose(.declareQueue(declaration))
         try script.wait("all nodes know the queue") {
             simulation.processes.allSatisfy { $0.broker.oldestTopology.queue(name, vhost: "/") != nil }

@@ -5,11 +5,21 @@ import Topology
 
 /// Changes a queue's leader while its only consumer is sent messages ahead of its committed acknowledgements.
 struct WorkerScenarios {
-    /// Acknowledges each message at once.
+    /// Acknowledges each message at once, unless it is busy.
     private final class Worker {
+        let process: SimulatedProcess
         var client: SimulatedAMQPClient?
         var received: [UInt64] = []
         var redelivered = 0
+        var isBusy = false
+        var unacknowledged: [UInt64] = []
+
+        init(on process: SimulatedProcess) { self.process = process }
+
+        func acknowledgeAll() {
+            for tag in unacknowledged { _ = client?.settle(tag, as: .acknowledge, isCumulative: false) }
+            unacknowledged = []
+        }
     }
 
     private static let backlog = 400
@@ -39,31 +49,88 @@ struct WorkerScenarios {
             try script.require(
                 losesWorker || worker.received.count == Self.backlog && worker.redelivered == 0, invariant: "dedup",
                 "a connected worker got \(worker.received.count) messages, \(worker.redelivered) of them redelivered")
-            try script.process(losesWorker ? others[1] : node).loop(after: .zero) { [worker] in
-                worker.client.take()?.close {}
-            }
             if round < 2 { simulation.start(leader) }
-            try script.wait("the worker has left") {
-                simulation.checker.models[queue.group]?.machine.consumerCount == 0
-            }
+            try dismiss([worker], from: queue)
         }
     }
 
+    /// The node of a single active worker pauses for so long that a standby takes over. Its lease has expired by
+    /// then, so the deposed leader gets no acknowledgement for which it would send ahead.
+    func replacePausedWorker() throws {
+        let queue = try ScriptedQueue(script, arguments: [("x-single-active-consumer", .bool(true))])
+        for _ in 0..<4 {
+            try script.settle()
+            let (leader, others) = try script.roles(in: queue.group)
+            try queue.publish(Self.backlog, through: leader)
+            let worker = try start(on: leader, queue, prefetch: 4)
+            try script.wait("the worker is active", step: .microseconds(100)) { !worker.received.isEmpty }
+            let standby = try start(on: others[0], queue, prefetch: 1)
+            try script.wait("the worker is fast", step: .microseconds(100)) { worker.received.count >= 200 }
+            worker.isBusy = true
+            try script.sleep(.milliseconds(20))
+            // The node handles the acknowledgements before its heartbeat thread notices the pause.
+            worker.process.threadLag = .milliseconds(5)
+            worker.process.loop(after: .zero) {
+                worker.isBusy = false
+                worker.acknowledgeAll()
+                worker.process.pause(for: .seconds(9))
+            }
+            try script.wait("the standby takes over", invariant: "liveness") { !standby.received.isEmpty }
+            let before = worker.received.count
+            try script.wait("the queue is drained", invariant: "liveness") {
+                simulation.checker.models[queue.group]?.live.isEmpty == true
+            }
+            try script.settle()
+            // Later messages may be assigned to the worker anew.
+            let repeated = Set(worker.received.dropFirst(before)).intersection(standby.received).count
+            try script.require(
+                repeated == 0, invariant: "replaced consumers get nothing ahead",
+                "the worker got \(repeated) of its successor's messages")
+            try dismiss([worker, standby], from: queue)
+        }
+    }
+
+    /// The node of a fast worker dies, in a queue that does not deliver ahead.
+    func killWorkerWithoutLookahead() throws {
+        let queue = try ScriptedQueue(script, arguments: [("x-deliver-ahead", .bool(false))])
+        let (leader, others) = try script.roles(in: queue.group)
+        try queue.publish(Self.backlog, through: leader)
+        let lost = try start(on: leader, queue, prefetch: 1)
+        try script.wait("the worker is fast", step: .microseconds(100)) { lost.received.count >= 200 }
+        script.kill(leader)
+        let next = try start(on: others[0], queue, prefetch: 1)
+        try script.wait("the queue is drained", invariant: "liveness") {
+            simulation.checker.models[queue.group]?.live.isEmpty == true
+        }
+        try script.require(
+            next.redelivered <= 1, invariant: "one message in doubt", "\(next.redelivered) messages were redelivered")
+        simulation.coverage.add(.workerWithoutLookahead)
+        simulation.start(leader)
+        try dismiss([next], from: queue)
+    }
+
+    private func dismiss(_ workers: [Worker], from queue: ScriptedQueue) throws {
+        for worker in workers { worker.process.loop(after: .zero) { worker.client.take()?.close {} } }
+        try script.wait("the workers have left") { simulation.checker.models[queue.group]?.machine.consumerCount == 0 }
+    }
+
     private func start(on node: NodeID, _ queue: ScriptedQueue, prefetch: Int) throws -> Worker {
-        let (worker, process) = (Worker(), try script.process(node))
+        let process = try script.process(node)
+        let worker = Worker(on: process)
         let consumer = SimulatedConsumer("worker", prefetch: prefetch)
         try script.wait("a worker connects", step: .microseconds(200)) {
             process.loop(after: .zero) { [unowned process] in
                 guard worker.client == nil, let channel = process.clients.openChannel() else { return }
                 let client = SimulatedAMQPClient(channel)
-                client.onEvent = { [unowned client, weak worker] event in
+                client.onEvent = { [weak worker] event in
                     guard case .delivered(let delivery, _) = event,
                         let message = simulation.checker.delivered(
                             queue.group, by: process, consumer, isRedelivered: delivery.isRedelivered, delivery.body)
                     else { return }
                     worker?.received.append(message)
                     worker?.redelivered += delivery.isRedelivered ? 1 : 0
-                    _ = client.settle(delivery.tag, as: .acknowledge, isCumulative: false)
+                    worker?.unacknowledged.append(delivery.tag)
+                    if worker?.isBusy == false { worker?.acknowledgeAll() }
                 }
                 client.subscribe(consumer, to: queue.record.name)
                 worker.client = client

@@ -53,6 +53,21 @@ final class MoveChecker {
         for result in move.results { checker.confirmed(result) }
     }
 
+    /// A commit that has stored its results settles its jobs without its client, unless there is a fault.
+    func abandoned(_ move: Move, on process: SimulatedProcess) {
+        let since = Instant(nanoseconds: simulation.now.nanoseconds - min(simulation.now.nanoseconds, 1_000_000_000))
+        simulation.scheduler.after(.seconds(1)) { [unowned self, weak process] in
+            guard process?.isAlive == true, simulation.isUndisturbed, simulation.areLiveNodesCalm(since: since),
+                move.results.allSatisfy(isStored)
+            else { return }
+            simulation.coverage.add(.abandonedCommit)
+            guard let job = move.jobs.first(where: { job in moves.last { $0.jobs.contains(job) } !== move }) else {
+                return
+            }
+            fail(ClientScenarios.commitInvariant, "job \(job) came again, although its results are stored")
+        }
+    }
+
     /// Whatever the movers were told, a job is gone only if all results of one of its transactions are stored.
     func account() {
         let complete = moves.filter { $0.isCommitRequested && $0.outcome != .rolledBack }

@@ -3,7 +3,7 @@ import Primitives
 import Topology
 
 /// A worker that takes jobs, and replaces them with results in transactions. While there are faults, it sometimes
-/// sends a result that must be refused, outlasts the consumer timeout, or rolls back.
+/// sends a result that must be refused, outlasts the consumer timeout, rolls back, or leaves during a commit.
 final class TransactionalMover {
     static let prefetch = 3
 
@@ -110,7 +110,14 @@ final class TransactionalMover {
             if acceptsFirst { mover.sendResults(of: move) } else { mover.accept(move) }
             move.isCommitRequested = !mover.misbehaves(oneIn: 8)
             mover.connection.end(commits: move.isCommitRequested)
+            guard move.isCommitRequested, mover.misbehaves(oneIn: 12) else { return }
+            mover.after(.microseconds(mover.random.next(below: 5_000))) { $0.abandon(move) }
         }
+    }
+
+    private func abandon(_ move: MoveChecker.Move) {
+        leave()
+        workload.checker.abandoned(move, on: process)
     }
 
     /// In reverse order, a cumulative acknowledgement covers those that follow it.
