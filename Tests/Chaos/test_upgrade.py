@@ -1,9 +1,13 @@
 """A cluster of an older release gets this one, node by node under load: nothing is lost, and what the older nodes do not
 know waits for the last of them."""
+import contextlib
+import http.client
+import itertools
 import json
 import os
 import signal
 import subprocess
+import threading
 import time
 import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
@@ -12,6 +16,7 @@ import pika
 import pytest
 
 from channels import confirming
+from cluster_state import leader
 from local_cluster import amqp_port, ask, connect, exchange, is_healthy, run, wait_for, warren
 from many_queues import PacedLoad, assert_delivered, declare_all
 from placement import (
@@ -77,6 +82,56 @@ def test_nodes_are_upgraded_one_after_another(older):
     wait_for(lambda: run("Cluster/leader", queues[0], check=False).stdout.startswith("2 "), what="the new leader")
     for queue in queues:
         judge(there[queue], drain(queue))
+
+
+def test_dead_letters_and_moves_in_transit_arrive_once(older):
+    """Each node stops while letters flow to one target, wait for another, and are moved on from the first."""
+    arguments = {
+        "source": {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.fanout"}, "audit": {}, "archive": {}, "full": {}}
+    wait_for(lambda: not features(1, "disabled"), what="the features of the older release")
+    if "queue_rules_7" not in features(1):
+        pytest.skip("this release does not number its dead letters")
+    warren("policy", "set", "full", "^full$", '{"max-length": 1, "overflow": "reject-publish"}')
+    with connect(1) as connection:
+        channel = connection.channel()
+        for name, each in arguments.items():
+            channel.queue_declare(name, durable=True, arguments=each)
+        for name in "audit", "full":
+            channel.queue_bind(name, "amq.fanout")
+    done, confirmed = threading.Event(), []
+
+    def move():
+        request = json.dumps({"destination": "archive", "count": 50}).encode()
+        for node in itertools.takewhile(lambda _: not done.is_set(), itertools.cycle((1, 2, 3))):
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                exchange(node, "queues/%2F/audit/messages/move", request)
+
+    with ThreadPoolExecutor() as pool:
+        mover = pool.submit(move)
+        try:
+            for upgraded, verb in (1, "stop"), (2, "kill"), (3, "stop"):
+                load = Load(upgraded % 3 + 1, ["source"], b"p%d" % upgraded)
+                wait_for(lambda load=load: len(load.gaps) > 200, what="load")
+                run("Cluster/node", upgraded, verb)
+                run("Cluster/node", upgraded, "start")
+                wait_for(is_healthy, seconds=60, what="a healthy cluster")
+                if upgraded == 3:
+                    wait_for(lambda: not features(1, "disabled"), what="the new features")
+                goal = len(load.gaps) + 400
+                wait_for(lambda load=load, goal=goal: len(load.gaps) > goal, what="confirms after it")
+                confirmed += load.stop()["source"]
+            run("Cluster/node", leader("source"), "kill")
+            run("Cluster/up")
+        finally:
+            done.set()
+        mover.result()
+    warren("policy", "delete", "full")
+    wait_for(lambda: ask("queues/%2F/source/messages?state=parked")["total"] == 0, seconds=60, what="the letters")
+    assert ask("queues/%2F/archive/messages")["total"] > 0
+    warren("queue", "move", "audit", "--to", "archive", "--all")
+    wait_for(lambda: ask("queues/%2F/audit/messages")["total"] == 0, what="the last move")
+    judge(confirmed, drain("full"))
+    assert sorted(drain("archive")) == sorted(confirmed)
 
 
 @pytest.mark.long

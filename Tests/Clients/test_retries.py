@@ -4,7 +4,7 @@ import socket
 import pika
 import pytest
 from broker import x
-from channels import confirming
+from channels import confirming, count
 from conftest import process_until, take
 
 
@@ -74,6 +74,62 @@ def test_an_operator_can_delete_blocked_dead_letters(channel, declare, delay, ma
     late = declare("late")
     delay(late, [600])
     assert numbers(channel, late, 1) == [600]
+
+
+@pytest.mark.parametrize("moves", [False, True])
+def test_taking_one_blocked_dead_letter_repeats_no_other(connect, channel, declare, management, name, moves):
+    api, orders = management(1), 2_500
+    source = declare("source", message_ttl=0, dead_letter_exchange="amq.direct")
+    targets = {declare("audit"): "order", declare("full", max_length=1, overflow="reject-publish"): "order"}
+    channel.exchange_declare(name, "fanout", auto_delete=True)
+    channel.queue_bind(source, name)
+    for queue, key in {**targets, declare("mails"): "mail"}.items():
+        channel.queue_bind(queue, "amq.direct", f"{name}-{key}")
+    publisher, path = connect(2).channel(), f"queues/%2F/{source}/messages"
+    for number in range(2 * orders):
+        publisher.basic_publish(name, f"{name}-{'mail' if number % 2 else 'order'}", b"%d" % number)
+    api.wait(lambda: count(channel, f"{name}-audit") == count(channel, f"{name}-mails") == orders)
+    api.wait(lambda: api.get(f"queues/%2F/{source}/why")["sentence"].startswith("2"))
+    action, route, members = ("POST", "/move", {"destination": declare("other")}) if moves else ("DELETE", "", {})
+    assert api.ask(action, path + route, {"state": "parked", "count": 1, **members})[1]["messages"] == 1
+    channel.queue_delete(f"{name}-full")
+    api.wait(lambda: api.get(f"{path}?state=parked")["total"] == 0)
+    assert count(channel, f"{name}-audit") == orders
+
+
+@pytest.mark.parametrize("limit", [
+    {"max_length": 1, "overflow": "reject-publish"}, {"group_by": "routing-key", "group_max_length": 1}])
+def test_a_full_queue_refuses_a_delayed_message_only_if_its_publisher_is_told(connect, channel, declare, limit):
+    queue, later = declare("jobs", **limit), pika.BasicProperties(headers={"x-delay": 3_000})
+    channel.basic_publish("", queue, b"0")
+    with pytest.raises(pika.exceptions.NackError):
+        channel.basic_publish("", queue, b"1", later)
+    unconfirmed = connect(2).channel()
+    unconfirmed.basic_publish("", queue, b"2", later)
+    assert count(unconfirmed, queue) == 1
+    assert numbers(unconfirmed, queue, 2) == [0, 2]
+
+
+@pytest.mark.long
+def test_an_outage_parks_no_job_unless_the_user_has_set_a_limit(connect, channel, declare, management):
+    queues = {declare("default"): 0, declare("chosen", delivery_limit=20): 1}
+    attempts = {queue: [] for queue in queues}
+
+    def fail(worker, method, _properties, body):
+        attempts[method.routing_key].append(body)
+        worker.basic_nack(method.delivery_tag)
+
+    connection = connect(2)
+    for queue in queues:
+        for body in b"first", b"second":
+            channel.basic_publish("", queue, body)
+        worker = connection.channel()
+        worker.basic_qos(prefetch_count=1)
+        worker.basic_consume(queue, fail)
+    process_until(connection, lambda: all(b"second" in seen for seen in attempts.values()), seconds=60)
+    for queue, parked in queues.items():
+        assert attempts[queue].index(b"second") == 21
+        assert management(1).get(f"queues/%2F/{queue}/messages?state=parked")["total"] == parked
 
 
 @pytest.mark.parametrize("is_single", [True, False])

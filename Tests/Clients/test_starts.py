@@ -60,8 +60,7 @@ def test_a_libcrypto_without_sha256_ends_the_start(tmp_path):
     assert done.returncode == 1 and "libcrypto cannot compute SHA-256" in done.stderr
 
 
-@pytest.mark.parametrize("numbers", [(0, 1), (1, 0)])
-def test_a_lone_node_with_data_starts_despite_a_list_that_begins_at_0(tmp_path, monkeypatch, numbers):
+def test_a_lone_node_with_data_starts_despite_a_list_that_begins_at_0(tmp_path, monkeypatch):
     monkeypatch.setenv("WARREN_RABBITMQ_DIR", str(tmp_path))
     with WarrenCluster(tmp_path, 1, "cluster.allow_unencrypted=true") as cluster:
         node = cluster[0]
@@ -70,10 +69,9 @@ def test_a_lone_node_with_data_starts_despite_a_list_that_begins_at_0(tmp_path, 
         node.kill()
         listed = next(index for index, part in enumerate(node.command) if "classic_config" in str(part))
         node.command[listed] = f"distribution.listener.port_range.min={node.peer}"
-        members = [f"{node.name}:{node.peer}", f"other@127.0.0.1:{free_port()}"]
+        members = [f"other@127.0.0.1:{free_port()}", f"{node.name}:{node.peer}"]
         (tmp_path / "rabbitmq.conf").write_text("".join(
-            f"cluster_formation.classic_config.nodes.{number} = {member}\n"
-            for number, member in zip(numbers, members, strict=True)))
+            f"cluster_formation.classic_config.nodes.{number} = {member}\n" for number, member in enumerate(members)))
         node.start()
         assert node.depth("kept") == 1
-        assert "rabbitmq.conf" in node.log()
+        assert "the list of nodes has no effect" in node.log()

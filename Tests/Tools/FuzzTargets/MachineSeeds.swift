@@ -88,6 +88,14 @@ enum MachineSeeds {
             $0.perform(.reviveDeadLetters)
             $0.pause(until: .zero)
         },
+        batch { encoder in
+            var source = QueueMachine()
+            encoder.upgrade(to: QueueMachine.versions.upperBound)
+            encoder.session(worker, firstSequence: 16, lowWater: 15)
+            encoder.readFloor()
+            let options = PublishOptions(publishingID: PublishingID(publisher: 1, number: 9))
+            encoder.enqueue(options, job: nil, floor: LetterFloor(of: &source), length: 0) { _ in }
+        },
     ]
 
     static func queue(_ count: Int) -> QueueMachine {

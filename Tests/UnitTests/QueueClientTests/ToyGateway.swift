@@ -172,7 +172,8 @@ final class ToyGateway {
         case .delivered(let id, let consumer, let first, let history, let bodies):
             delivered(id, consumer, first, history.redelivered, bodies, &ledger)
         case .sessionLost(let id, let loss): ledger.faults.append("\(id) lost: \(loss)")
-        case .status, .queueGone, .consumerGone, .positions, .creditStatus: ledger.faults.append("unexpected \(event)")
+        case .status, .queueGone, .consumerGone, .positions, .creditStatus, .recalled:
+            ledger.faults.append("unexpected \(event)")
         }
     }
 

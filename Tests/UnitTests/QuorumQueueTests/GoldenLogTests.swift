@@ -56,6 +56,19 @@ import Testing
         return commands.enumerated().map { [.session(session(1, node: 9), UInt64($0 + 1)), $1] }
     }
 
+    /// Two letters with a gap between them, which carry a floor. The queue stands in for their source.
+    private static func letters(_ round: UInt64, floor: LetterFloor) -> CommandBatch {
+        var encoder = CommandEncoder()
+        encoder.session(session(2, node: 9), firstSequence: 3 * round + 1, lowWater: 0)
+        if round == 0 { encoder.open() } else { encoder.readFloor() }
+        for number in [round, (1 << 60) + 2 * round] {
+            var options = PublishOptions(publishingID: PublishingID(publisher: 77, number: number))
+            options.isDeadLetter = true
+            encoder.enqueue(options, job: nil, floor: floor, length: 0) { _ in }
+        }
+        return encoder.take()
+    }
+
     private static func write(_ version: UInt32) -> String {
         var machine = QueueMachine(settings: QueueSettings(version: version))
         var effects: [QueueEffect] = []
@@ -63,7 +76,12 @@ import Testing
         var text = ""
         let opening = version >= 6 ? retries : []
         for index in 1...length {
-            let entry = entry(UInt64(index), index <= opening.count ? opening[index - 1] : stream.next())
+            let entry =
+                if version >= 8, index > 150, index % 2 == 1 {
+                    entry(UInt64(index), letters(UInt64(index - 151) / 2, floor: LetterFloor(of: &machine)))
+                } else {
+                    entry(UInt64(index), index <= opening.count ? opening[index - 1] : stream.next())
+                }
             machine.apply(entry, into: &effects)
             text += "\(machine.stateHash()) \(Data(entry.bytes.toArray()).base64EncodedString())\n"
         }

@@ -35,13 +35,7 @@ import Testing
         let survivor = try source()
         let issued = try [1, 1_000_000_001].map { (term: UInt64) in
             var queue = survivor
-            var effects: [QueueEffect] = []
-            queue.index += 1
-            let none = UnsafeRawBufferPointer(start: nil, count: 0)
-            queue.machine.apply(
-                Entry(
-                    kind: .noop, group: GroupID(7), index: LogIndex(queue.index), term: Term(term), timestamp: .zero,
-                    headers: none, bodies: none), into: &effects)
+            queue.begin(term: term)
             try queue.send(forward)
             try queue.publish("a")
             return try #require(numbers(queue).first)
@@ -62,5 +56,93 @@ import Testing
         queue.machine.encodeSnapshot(into: &writer)
         let size = writer.count
         #expect(queue.machine.messagesReady == 3_000 && size < 2_000)
+    }
+
+    private func floor(of queue: inout LimitedQueue) throws -> LetterFloor {
+        try queue.send(.readFloor)
+        guard case .floor(let floor)? = queue.outcomes.first else { throw DecodingFailure.invalid("no floor") }
+        return floor
+    }
+
+    private func letter(_ number: UInt64) -> Command {
+        var options = PublishOptions(publishingID: PublishingID(publisher: 1, number: number))
+        options.isDeadLetter = true
+        return .enqueue(1, options)
+    }
+
+    @Test(arguments: [false, true]) func aTargetForgetsOnlyWhatItsSourceHasSettled(isBlocked: Bool) throws {
+        var (queue, target) = (try source(), try LimitedQueue { _ in })
+        try queue.send(forward)
+        _ = try queue.apply([.enqueue(400)])
+        let all = numbers(queue)
+        _ = try target.apply(stride(from: 1, to: 398, by: 2).map { letter(all[$0]) }, floor: try floor(of: &queue))
+        let size = target.snapshotSize
+        try queue.send(.settle(consumer: 2, (isBlocked ? 2 : 1)...399))
+        let later = try floor(of: &queue)
+        _ = try target.apply([letter(all[399]), letter(all[1]), letter(all[0])], floor: later)
+        #expect(target.machine.messagesReady == (isBlocked ? 201 : 200))
+        #expect((target.snapshotSize < size / 2) == !isBlocked)
+    }
+
+    @Test func aFloorStopsAtAMoveInTransit() throws {
+        var (queue, target) = (try LimitedQueue { _ in }, try LimitedQueue { _ in })
+        try queue.publish("a")
+        try queue.edit(.beginMove(MoveOrder(destination: 9)), .ready, "a")
+        guard case .moving(let number)? = queue.outcomes.last else { throw DecodingFailure.invalid("no number") }
+        try queue.configure { ($0.hasDeadLetterExchange, $0.messageTTL) = (true, 0) }
+        try queue.send(forward)
+        try queue.publish("b", "c")
+        let letters = numbers(queue)
+        try queue.send(.settle(consumer: 2, 1...1))
+        _ = try target.apply([letter(letters[1]), letter(number)], floor: try floor(of: &queue))
+        #expect(target.machine.messagesReady == 2)
+    }
+
+    /// The floor of the lost log is above the numbers that the survivor still has to send.
+    @Test func aFloorOfAnEarlierEpochDropsNothing() throws {
+        var (survivor, target) = (try source(), try LimitedQueue { _ in })
+        try survivor.send(forward)
+        try survivor.publish("a", "b")
+        let all = numbers(survivor)
+        var lost = survivor
+        try lost.send(.settle(consumer: 2, 1...1))
+        let stale = try floor(of: &lost)
+        _ = try target.apply([letter(all[1])], floor: stale)
+        survivor.begin(term: 1_000_000_001)
+        _ = try target.apply([letter(all[0]), letter(all[1])], floor: try floor(of: &survivor))
+        #expect(target.machine.messagesReady == 2)
+    }
+
+    @Test func theGapsAboveAFloorAreBounded() throws {
+        var queue = try source()
+        let floor = try floor(of: &queue)
+        var target = Dialogue(settings: QueueSettings(version: 8))
+        _ = target.say(.session(session(1), 1), .open)
+        var effects: [QueueEffect] = []
+        for first in stride(from: 0 as UInt64, to: 600_000, by: 2_000) {
+            var encoder = CommandEncoder()
+            encoder.session(session(1), firstSequence: first + 2, lowWater: 0)
+            for offset in first..<first + 2_000 {
+                guard case .enqueue(let run) = letter((1 << 60) + 2 * offset) else { return }
+                encoder.enqueue(run.options, job: nil, floor: floor, length: 0) { _ in }
+            }
+            target.index += 1
+            target.machine.apply(entry(target.index, encoder.take()), into: &effects)
+        }
+        var writer = ByteWriter()
+        target.machine.encodeSnapshot(into: &writer)
+        let size = writer.count
+        #expect(target.machine.messagesReady == 600_000 && (2_000_000..<2_700_000).contains(size))
+    }
+
+    @Test func anEditRecallsOnlyTheChosenLetter() throws {
+        var queue = try source()
+        try queue.send(forward)
+        try queue.publish("a", "b", "c")
+        try queue.send(.blocked(consumer: 2, BlockedLetters(count: 3, bytes: 9, queue: "q", routingKey: nil)))
+        #expect(try queue.edit(.delete, .parked, "b") == 1)
+        #expect(queue.list(.parked) == ["a", "c"] && queue.deliveries.isEmpty)
+        let forwarder = ConsumerID(session: session(1), number: 2)
+        #expect(LetterRecall.recalled(from: forwarder, through: 3, in: queue.machine) == [2...2])
     }
 }

@@ -53,6 +53,23 @@ struct LimitedQueue {
         return if case .edited(let mask)? = outcomes.first { mask } else { nil }
     }
 
+    var snapshotSize: Int {
+        var writer = ByteWriter()
+        machine.encodeSnapshot(into: &writer)
+        return writer.count
+    }
+
+    /// Applies a leader's first entry, without advancing the clock.
+    mutating func begin(term: UInt64) {
+        var effects: [QueueEffect] = []
+        index += 1
+        let none = UnsafeRawBufferPointer(start: nil, count: 0)
+        machine.apply(
+            Entry(
+                kind: .noop, group: GroupID(7), index: LogIndex(index), term: Term(term), timestamp: .zero,
+                headers: none, bodies: none), into: &effects)
+    }
+
     func list(_ status: MessageStatus) -> [String] {
         machine.messages(status, after: MessageID(rawValue: 0), limit: .max).ids.map { names[$0] ?? "?" }
     }
@@ -79,15 +96,15 @@ struct LimitedQueue {
     }
 
     /// Returns the names of the delivered messages.
-    mutating func apply(_ commands: [Command], job: JobHeader? = nil) throws -> [String] {
+    mutating func apply(_ commands: [Command], job: JobHeader? = nil, floor: LetterFloor? = nil) throws -> [String] {
         var writer = ByteWriter()
         machine.encodeSnapshot(into: &writer)
         var twin = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())
         index += 1
         var encoder = CommandEncoder()
         for command in [.session(session(1), sequence)] + commands {
-            if let job, case .enqueue(let run) = command {
-                encoder.enqueue(run.options, job: job, length: run.length) { _ in }
+            if job != nil || floor != nil, case .enqueue(let run) = command {
+                encoder.enqueue(run.options, job: job, floor: floor, length: run.length) { _ in }
             } else {
                 encoder.add(command)
             }

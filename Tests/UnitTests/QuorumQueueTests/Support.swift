@@ -63,6 +63,7 @@ extension CommandEncoder {
         case .cancelJob(let key): cancelJob(key)
         case .share(let announced): share(announced)
         case .lookAhead(let consumer, let limit): lookAhead(consumer: consumer, limit)
+        case .readFloor: readFloor()
         case .take: takeMessage()
         case .pause(let time): pause(until: time)
         case .serve: serve()
