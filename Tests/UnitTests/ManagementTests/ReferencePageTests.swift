@@ -22,7 +22,9 @@ import Topology
         "GET /metrics/detailed", "GET /metrics/per-object",
     ]
     /// The arguments that the gateway checks individually.
-    private static let argumentsWithoutRule: Set = ["x-dead-letter-exchange", "x-member-placement-tag"]
+    private static let argumentsWithoutRule: Set = [
+        "x-dead-letter-exchange", "x-deliver-ahead", "x-member-placement-tag",
+    ]
 
     @Test func everyRouteIsListed() async throws {
         var listed = Self.otherRoutes
