@@ -23,6 +23,9 @@ protocol ShardContext: AnyObject {
     var requests: [WorkerRequest] { get set }
 
     func hosts(_ group: GroupID) -> Bool
+    var trust: DirectoryTrust { get }
+
+    func report(_ evidence: DirectoryTrust.Evidence)
     func isUp(_ other: NodeID) -> Bool
     func isLinked(_ other: NodeID) -> Bool
     /// Schedules the replica to propose its commands and apply its committed entries at the end of the tick.

@@ -54,7 +54,10 @@ package final class CopyVerifier {
         guard !isCopy else { return begin() }
         guard !isTrusted, let metadata = shard.replicas[.topology], metadata.raft.lastIndex > .zero else { return }
         guard !shard.configuration.verifiesEveryStart else { return begin() }
-        if !metadata.peers.isEmpty { silenceLimit = shard.now + Self.silentVoterDelay }
+        if !metadata.peers.isEmpty {
+            silenceLimit = shard.now + Self.silentVoterDelay
+            shard.report(.restarted)
+        }
     }
 
     /// Ends the wait for silent voters, unless one that has not confirmed yet accepts connections.
@@ -69,12 +72,14 @@ package final class CopyVerifier {
 
     private func endSilence() {
         silenceLimit = nil
+        shard.report(.votersHeard)
         shard.histories.rejoin()
     }
 
     /// Isolates the node. It rejoins, and emits `ShardEvent.copyVerified`, once no peer is `missing`.
     package func begin() {
         isPending = true
+        shard.report(.mayBeCopy)
         (confirmed, forgetful) = ([], [shard.node])
         nextDeadline = shard.now
         confirm(by: shard.node)
@@ -145,6 +150,7 @@ package final class CopyVerifier {
     private func finish() {
         guard missing.isEmpty, !shard.histories.isContradicted, hasWitnesses || reviews > 1 else { return }
         isPending = false
+        shard.report(.copyVerified)
         nextDeadline = .distantFuture
         shard.output.events.append(.copyVerified)
         shard.histories.rejoin()

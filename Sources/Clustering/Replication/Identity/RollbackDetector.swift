@@ -235,6 +235,7 @@ package final class RollbackDetector {
     package func suspendVoting(now: Instant) {
         shard.now = now
         isVotingSuspended = true
+        shard.report(.refusedByPeer)
         shard.workers.enqueue(.suspendVoting)
         for replica in shard.allReplicas { suspendVoting(replica) }
     }

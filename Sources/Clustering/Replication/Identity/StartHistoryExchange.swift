@@ -135,11 +135,26 @@ package final class StartHistoryExchange {
     }
 
     #if TEST_HOOKS
+        private var agreesWithTrust: Bool {
+            let (trust, verifier, isSuspended) = (shard.trust, shard.copyVerifier, shard.rollbacks.isVotingSuspended)
+            // A contradicted node also stops voting, and counts as rolled back instead of unverified.
+            if isContradicted { return trust.state == .rolledBack }
+            // A refused copy is never verified.
+            if isSuspended && trust.state == .rolledBack { return true }
+            // Neither a refused node nor a recovered one waits for silent voters.
+            let isListening = verifier.isIsolating && !verifier.isPending
+            let skipsListening = isListening && !awaitsEpoch && (isSuspended || found == nil)
+            return trust.mayVote == !isSuspended && trust.awaitsEpoch == awaitsEpoch
+                && trust.awaitsVerification == verifier.isPending
+                && trust.mayReplicate == (!isIsolated || skipsListening)
+        }
+
         /// Returns the first broken invariant of the lists; nil if all hold.
         package func checkInvariants() -> String? {
             guard let own = known[shard.store].last, own.incarnation >= shard.incarnation else {
                 return "the list has this start"
             }
+            if !agreesWithTrust { return "the flags agree with the state \(shard.trust.state)" }
             if own.isFollowed && awaitsEpoch { return "a recovered node appends nothing before its epoch" }
             let isOffered = offered.keys.allSatisfy { shard.peers[$0]?.historyCheck == .compatible }
             return isOffered ? nil : "only compatible peers have offered their starts"
@@ -358,7 +373,10 @@ package final class StartHistoryExchange {
             return shard.epochs.note(message, from: peer)
         }
         let merged = message.suspectsReceiver ? nil : known.merged(with: theirs.followed)
-        if merged == nil { isContradicted = true }
+        if merged == nil {
+            isContradicted = true
+            shard.report(.contradictedByPeer)
+        }
         if shard.rollbacks.suspects(process) || known.followed.merged(with: theirs) == nil {
             if merged != nil { shard.copyVerifier.confirm(byRolledBack: peer) }
             return refuseRollback(of: peer)

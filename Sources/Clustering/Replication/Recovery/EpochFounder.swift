@@ -38,6 +38,7 @@ package final class EpochFounder {
 
     func enter(_ epoch: ClusterEpoch, awaitingNext: Bool = false) {
         (current, isAwaited, reports, seen) = (epoch, awaitingNext, [:], [])
+        shard.report(awaitingNext ? .recoveryOrdered : .epochEntered)
         nextDeadline = awaitingNext ? shard.now : .distantFuture
         shard.lossRecovery.enter(epoch)
     }

@@ -120,6 +120,7 @@ struct MainShardState: Equatable, Sendable {
 
     var founders: [GroupDescriptor.Member] = []
     var peers: [Peer] = []
+    var trust = DirectoryTrust()
     var isIsolated = false
     var epoch = ClusterEpoch.first
     var awaitsEpoch = false
@@ -131,6 +132,7 @@ struct MainShardState: Equatable, Sendable {
     init(of main: Shard) {
         founders = main.founders
         peers = main.peerNodes.compactMap { node in main.peers[node].map { Peer(node, $0) } }
+        trust = main.trust
         isIsolated = main.histories.isIsolated
         (epoch, awaitsEpoch) = (main.epochs.current, main.epochs.isAwaited)
         hasUnrecordedStarts = main.histories.hasUnrecordedStarts
