@@ -1,5 +1,6 @@
 import Gateway
 import Logging
+import NodeTypes
 import Primitives
 import Replication
 import Topology
@@ -136,14 +137,16 @@ final class LeaseKeeper {
         if shard.topologyApplied != lease.applied { followMetadata(now: now) }
         hasWork = false
         lease.setChangePending(mayOutgrowGrantors && shard.hasUnappliedVoterChange)
-        for (peer, grant) in lease.advance(now: now, isServing: shard.metadataQueries.mayServeClients) {
+        for (peer, grant) in lease.advance(now: now, isServing: { shard.states[$0] == .serving }) {
             send(grant, to: peer)
         }
         setTimer(now: now)
         var next = LeaseStatus(
             fencedThrough: lease.applied, isInMinority: timeWithoutMajority >= LeaseKeeper.minorityDelay)
         next.voters = shard.chosenVoters
-        next.unreachedNodes = shard.peerNodes.filter { !shard.isUp($0) && !shard.balancer.isReachedByPeer($0) }
+        for peer in shard.peerNodes {
+            if case let state = shard.states[peer], state != .serving { next.nodeStates[peer] = state }
+        }
         if shard.topology.isEnabled(.fencedDeletions) {
             renewIfDue(now: now)
             next.expiry = lease.expiry

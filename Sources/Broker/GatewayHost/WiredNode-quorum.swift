@@ -1,5 +1,7 @@
 import Gateway
+import NodeTypes
 package import Primitives
+import Replication
 package import Topology
 
 /// The `state` of a queue in the HTTP API.
@@ -16,21 +18,21 @@ extension WiredNode {
         return knownLeader(of: queue) == nil ? .down : .running
     }
 
-    /// Returns nil instead of a guess at the leader if this node has seen no term of a replicated queue.
+    /// Nil without a quorum, because an idle leader may not have noticed that. It is never a guess.
     package func knownLeader(of queue: QueueRecord) -> NodeID? {
-        knownLeader(of: queue.group, isTransient: queue.isTransient)
-    }
-
-    package func knownLeader(of group: GroupID, isTransient: Bool) -> NodeID? {
-        let known = leader(of: group)
+        let known = leader(of: queue.group)
         // An idle replica may not have been told yet that its leader has failed.
-        guard let node = known.node, isUp(node) else { return nil }
-        return isTransient || known.term > .zero ? node : nil
+        guard let node = known.node, isServing(node) else { return nil }
+        return queue.isTransient || known.term > .zero && hasQuorum(queue) ? node : nil
     }
 
-    /// Whether a node is reachable, and has the data of its replica of the queue.
+    package func knownLeader(of group: GroupID) -> NodeID? { topology.queue(group: group).flatMap(knownLeader(of:)) }
+
+    private func isServing(_ node: NodeID) -> Bool { shard.states[node] == .serving }
+
+    /// Whether a node is serving, and has the data of its replica of the queue.
     package func isOnline(_ node: NodeID, for queue: QueueRecord) -> Bool {
-        isUp(node) && !topology.isReplicaLost(ofQueue: queue.id, on: node)
+        isServing(node) && !topology.isReplicaLost(ofQueue: queue.id, on: node)
             && queue.membership?.replicas.contains { $0.node == node && $0.isJoining } != true
     }
 
@@ -41,7 +43,8 @@ extension WiredNode {
     }
 
     /// Whether this node knows a leader of the queue's group, and that leader is online.
-    package func hasOnlineLeader(_ group: GroupID) -> Bool {
-        leader(of: group).node.map { isUp($0) && !topology.isReplicaLost(ofQueue: group.rawValue, on: $0) } ?? false
+    private func hasOnlineLeader(_ group: GroupID) -> Bool {
+        leader(of: group).node.map { isServing($0) && !topology.isReplicaLost(ofQueue: group.rawValue, on: $0) }
+            ?? false
     }
 }

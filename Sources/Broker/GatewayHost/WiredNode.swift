@@ -71,7 +71,7 @@ extension WiredNode {
         ofQueueFoundBy outcome: TopologyOutcome, until deadline: Instant, _ answer: @escaping () -> Void
     ) {
         guard case .transient(let owner, let process, _)? = topology.existingQueue(foundBy: outcome)?.placement,
-            owner != nodeID, isUp(owner), shard.linkedProcess(of: owner) != process, instant < deadline
+            owner != nodeID, isUp(owner), shard.states.linkedProcess(of: owner) != process, instant < deadline
         else { return answer() }
         schedule(after: .milliseconds(20)) { [weak self] in
             self?.whenOwnerIsKnown(ofQueueFoundBy: outcome, until: deadline, answer)

@@ -22,7 +22,7 @@ enum NodeState: Hashable {
         } else if node["not_linked"]?.array?.isEmpty == false {
             self = .unlinked
         } else {
-            self = node["not_ready"]?.string == nil ? .up : .unready
+            self = node["not_ready"]?.string == nil && node["state"]?.string != "starting" ? .up : .unready
         }
     }
 

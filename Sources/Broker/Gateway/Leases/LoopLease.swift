@@ -1,5 +1,5 @@
 import Logging
-import Messages
+package import NodeTypes
 package import Primitives
 package import Topology
 
@@ -12,8 +12,8 @@ package struct LeaseStatus: Equatable, Sendable {
     var isInMinority: Bool
     /// The nodes that vote on the metadata; nil if all are meant to.
     package var voters: [NodeID]?
-    /// The nodes that neither this node reaches, nor any peer that it reaches.
-    package var unreachedNodes: [NodeID] = []
+    /// The peers that are not serving.
+    package var nodeStates: [NodeID: NodeState] = [:]
 
     package init(
         expiry: Instant = .distantFuture, fencedThrough: LogIndex = LogIndex(.max), isInMinority: Bool = false
@@ -77,12 +77,33 @@ package final class LoopLease {
         return broker.planted(.ignoresLease)
     }
 
-    /// Call this when the publisher's present message goes to a node-local queue or the bridge; see `HeldConfirms`.
-    func holdConfirmIfNeeded(_ tag: UInt64, of publisher: Publisher) {
-        let followsBindings = publisher.head.withParts { exchange, _, _ in !exchange.isEmpty }
-        // A link's message may be stored with another exchange than the one that routed it.
-        let isLinked = publisher.linkRound != nil && !publisher.usedExchanges.names.isEmpty
-        if (followsBindings || isLinked) && !isHeld { heldConfirms.hold(tag, of: publisher) }
+    func state(of node: NodeID) -> NodeState { status.nodeStates[node] ?? .serving }
+
+    /// Call this before a client's input is handled. Without a lease, each message needs an `UnleasedRoute`.
+    func noteInput() {
+        guard status.expiry != droppedRoutesOf, !isHeld else { return }
+        droppedRoutesOf = status.expiry
+        broker.invalidateRoutes()
+    }
+
+    func holdConfirm(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
+        missedRoutes.hold(tag, of: publisher, route)
+        // A message for many queues is numbered in a later turn than it is routed.
+        if isHeld { broker.node.schedule(after: .zero) { [broker] in broker.lease.resumeIfHeld() } }
+    }
+
+    /// Calls `action` once the loop has a lease, unless the channel ends first.
+    func whenHeld(for channel: GatewayChannel, _ action: @escaping () -> Void) {
+        if isHeld { action() } else { commits[channel.serial] = action }
+    }
+
+    private func resumeIfHeld() {
+        guard isHeld else { return }
+        // A confirm can complete a commit, and the client's next publish then follows at once.
+        let (routes, waiting) = (missedRoutes, commits)
+        (missedRoutes, commits) = (MissedRoutes(), [:])
+        routes.release(on: broker)
+        for (_, action) in waiting.sorted(by: { $0.key < $1.key }) { action() }
     }
 
     /// Answers true when no node can use an earlier queue of this name any more, or false after a timeout.

@@ -1,3 +1,4 @@
+import NodeTypes
 package import Primitives
 import QueueClient
 package import Topology
@@ -117,7 +118,8 @@ extension GatewayLoop {
         let isBlind = planted(.placesOnAlarmedNodes) || !isMainLoop && planted(.keepsAlarmsOnMainLoop)
         let alarmed = isBlind ? [] : alarms.active.scoped.keys.sorted()
         return EligibleNodes(
-            members, isUp: { $0 == node.nodeID || node.isUp($0) }, alarmed: alarmed, in: node.topology,
+            members, isUp: { $0 == node.nodeID || node.isUp($0) && lease.state(of: $0) == .serving }, alarmed: alarmed,
+            in: node.topology,
             at: node.wallTime)
     }
 }

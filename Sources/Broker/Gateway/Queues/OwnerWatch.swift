@@ -1,4 +1,5 @@
 import Logging
+import NodeTypes
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -43,7 +44,7 @@ final class OwnerWatch {
         // If only this node is cut off, the queue is healthy and must not miss messages.
         let isDue =
             broker.now - since >= OwnerWatch.silenceLimit && broker.lease.isHeld
-            && broker.lease.status.unreachedNodes.contains(owner)
+            && broker.lease.state(of: owner) == .down
         let wasSilent = isSilent
         isSilent = isDue && !mustAnswerItself
         if isSilent { countKeptBytes() }

@@ -189,6 +189,7 @@ extension Shard {
 
     private func stoppedLeading(_ replica: Replica) {
         reports.note(.steppedDown(replica.election.term), of: replica, at: now)
+        leaders.withdraw(replica)
         replica.machine?.didStepDown()
         membership.end(replica)
         repair.stopLeadingDamaged(replica)

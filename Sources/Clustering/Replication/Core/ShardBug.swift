@@ -37,6 +37,10 @@ package enum ShardBug: Sendable {
     case skipsMissedEvents
     /// The proposal window does not shrink when commits are slow.
     case ignoresSlowCommits
+    /// A node that waits for the verification of its data directory counts as serving.
+    case countsWaitingNodes
+    /// The nodes without a replica are not told that its leader has stepped down.
+    case keepsAnnouncements
 }
 
 #if TEST_HOOKS

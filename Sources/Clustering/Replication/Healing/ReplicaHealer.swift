@@ -1,7 +1,9 @@
+import NodeTypes
 package import Primitives
 import Topology
 
 protocol ReplicaHealerHost: ShardContext {
+    var states: NodeStates { get }
     var clusterMembers: [NodeID] { get }
     var balancer: LeadershipBalancer { get }
     var clock: EntryClock { get }
@@ -61,7 +63,7 @@ package final class ReplicaHealer {
         guard shard.isMain, let delay = shard.configuration.healing.after else { return nextDeadline = .distantFuture }
         defer { nextDeadline = shard.now + (pass == nil ? Self.idleInterval : Self.busyInterval) }
         // Only this node's link to a peer may be down.
-        let absent = shard.clusterMembers.filter { !shard.isUp($0) && !shard.balancer.isReachedByPeer($0) }
+        let absent = shard.clusterMembers.filter { shard.states[$0] == .down }
         // A node whose replicas have been rebuilt says nothing about the network any more.
         let healed = absences.nodes(awayFor: delay, now: shard.now).filter { shard.topology.replicaCount(on: $0) == 0 }
         let total = shard.planted(.healsDuringPartition) ? .max : shard.clusterMembers.count

@@ -5,6 +5,7 @@ import Topology
 protocol LeaderDirectoryHost: ShardContext {
     var balancer: LeadershipBalancer { get }
     var campaigns: CampaignScheduler { get }
+    var planted: BugSwitch<ShardBug> { get }
 
     func follows(_ peer: NodeID, _ replica: Replica) -> Bool
     func retransmit(_ replica: Replica, to node: NodeID)
@@ -39,6 +40,26 @@ package final class LeaderDirectory {
     func announce(_ replica: Replica) {
         guard !replica.isVolatile, replica.machine?.servesOtherNodes == true else { return }
         for peer in shard.peerNodes where replica.descriptor.member(peer) == nil { notify(peer, of: [replica]) }
+    }
+
+    /// Tells them that it has stepped down. Older releases ignore a denial for a group that they have no replica of.
+    func withdraw(_ replica: Replica) {
+        guard !replica.isVolatile, replica.machine?.servesOtherNodes == true, !shard.planted(.keepsAnnouncements) else {
+            return
+        }
+        for peer in shard.peerNodes where replica.descriptor.member(peer) == nil && shard.isLinked(peer) {
+            send(.leadershipDenial, leaderships: [(replica.group, replica.raft.term)], to: peer)
+        }
+    }
+
+    /// The peer may step down or restart unnoticed. It announces its groups again over the next link.
+    func peerLinkDown(_ peer: NodeID) {
+        for group in announced.filter({ $0.value.node == peer }).keys.sorted() { forgetLeader(of: group) }
+    }
+
+    private func forgetLeader(of group: GroupID) {
+        guard let last = announced.removeValue(forKey: group), shard.replicas[group] == nil else { return }
+        shard.output.leaderChanges.append((group, nil, last.term))
     }
 
     /// Tells a peer of all queues that this node leads and the peer has no replica of.
@@ -189,6 +210,7 @@ package final class LeaderDirectory {
     /// A peer has denied that it leads these groups in these terms.
     func receive(denial content: Bytes, from node: NodeID) throws(DecodingFailure) {
         for (group, term) in try Self.decodeLeaderships(content) {
+            if let known = announced[group], known.node == node, known.term <= term { forgetLeader(of: group) }
             guard let replica = shard.replicas[group], replica.knownLeader == node, replica.election.term == term else {
                 continue
             }

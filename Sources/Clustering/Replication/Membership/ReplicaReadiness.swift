@@ -85,7 +85,9 @@ package final class ReplicaReadiness {
         guard !missing.isEmpty else { return nil }
         let whole = shard.workers.sum { $0.allReplicas.count { $0.group != .topology && $0.isVoter && !$0.isVolatile } }
         let orphans = missing.filter { queue in queue.replicas.allSatisfy { $0.node == shard.node } }
-        return RejoinProgress(queues: whole + missing.count, whole: whole, orphans: orphans.map(\.group).sorted())
+        return RejoinProgress(
+            queues: whole + missing.count, whole: whole, orphans: orphans.map(\.group).sorted(),
+            pairs: missing.filter { $0.holders.count == 2 }.map(\.group).sorted())
     }
 
     /// Whether this node's replica of a queue was lost with an earlier data directory. A replica assigned after the

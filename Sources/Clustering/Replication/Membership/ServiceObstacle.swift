@@ -46,10 +46,13 @@ package struct RejoinProgress: Hashable, Sendable {
     package var whole: Int
     /// The queues whose only replica was in the lost data directory, ascending. No peer can restore them.
     package var orphans: [GroupID]
+    /// The queues with two replicas, ascending. The other one is no majority, and cannot restore this one.
+    package var pairs: [GroupID]
 
-    package init(queues: Int, whole: Int, orphans: [GroupID] = []) {
+    package init(queues: Int, whole: Int, orphans: [GroupID] = [], pairs: [GroupID] = []) {
         self.queues = queues
         self.whole = whole
         self.orphans = orphans
+        self.pairs = pairs
     }
 }

@@ -3,12 +3,12 @@ package import Primitives
 import Topology
 
 protocol MetadataQueriesHost: ShardContext {
+    var states: NodeStates { get }
     var topologyApplied: LogIndex { get }
     var topologyLeader: NodeID? { get }
     var linearizableReads: LinearizableReads { get }
 
     func nextRequestID() -> UInt64
-    func reaches(_ other: NodeID) -> Bool
 }
 
 /// Finds out how current the nodes' replicas of the metadata are.
@@ -60,7 +60,7 @@ package final class MetadataQueries {
     /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
     package func awaitFollowers(now: Instant) -> UInt64 {
         shard.now = now
-        let others = Set(shard.peerNodes.filter { mayServeClients($0) && supportsQueries($0) })
+        let others = Set(shard.peerNodes.filter { shard.states[$0] == .serving && supportsQueries($0) })
         let query = MetadataQuery(
             index: shard.topologyApplied, behind: others, deadline: now + Self.followerTimeout)
         return open(query) { number in
@@ -165,21 +165,6 @@ package final class MetadataQueries {
             var reader = ByteReader(buffer)
             return (try reader.read(), LogIndex(try reader.read(UInt64.self)))
         }
-    }
-
-    // MARK: Starting nodes
-
-    /// Whether a peer can be reached, and its start is in the local metadata. Otherwise it applies all that this node
-    /// has applied before it admits clients.
-    package func mayServeClients(_ peer: NodeID) -> Bool {
-        guard shard.reaches(peer), let process = shard.peers[peer]?.process else { return false }
-        return shard.topology.incarnation(of: peer).map { $0 >= process } ?? false
-    }
-
-    /// Whether a peer has just come up, and is busy replaying its logs. One that is stuck does not count.
-    package func isStarting(_ peer: NodeID) -> Bool {
-        !mayServeClients(peer) && shard.topologyLeader != nil
-            && shard.now - (shard.peers[peer]?.upSince ?? .zero) < .seconds(5)
     }
 
     // MARK: Progress

@@ -10,8 +10,7 @@ extension Shard {
     /// Whether a node's heartbeats arrive and its data connection is open. Always true for this node.
     func reaches(_ other: NodeID) -> Bool { other == node || isUp(other) && isLinked(other) }
 
-    /// The process at the other end of a peer's data connection; nil if there is no connection.
-    package func linkedProcess(of peer: NodeID) -> Incarnation? { isLinked(peer) ? peers[peer]?.process : nil }
+    package var states: NodeStates { NodeStates(shard: self) }
 
     package var failureTimeout: Interval { configuration.failureTimeout }
 
@@ -63,6 +62,7 @@ extension Shard {
         catchUps.peerLinkDown(node)
         if isMain { histories.peerLinkDown(node) }
         balancer.peerLinkDown(node)
+        leaders.peerLinkDown(node)
         idle.broadcast(.linkDown(node))
     }
 

@@ -23,7 +23,7 @@ function condition(node) {
   }
   if (node.not_linked?.length > 3) return ["bad", `not connected to ${node.not_linked.length} nodes`]
   if (node.not_linked?.length) return ["bad", "not connected to " + node.not_linked.join(", ")]
-  return node.not_ready ? ["bad", "not ready"] : ["good", "up"]
+  return node.not_ready || node.state === "starting" ? ["bad", "not ready"] : ["good", "up"]
 }
 
 /** @param {Item} node */

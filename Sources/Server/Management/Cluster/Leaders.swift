@@ -34,7 +34,7 @@ struct Leaders {
         let parts = try await view.inSlices(queues.batches(of: NodeView.replicaBatch)) { batch, broker in
             var part = Part()
             for queue in batch {
-                let node = broker.knownLeader(of: queue.group, isTransient: queue.isTransient)
+                let node = broker.knownLeader(of: queue.group)
                 if let node { part.leaders[node, default: 0] += 1 }
                 if !queue.isTemporary, node == nil { part.leaderless.append(queue.name) }
             }

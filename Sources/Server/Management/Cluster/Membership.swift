@@ -276,13 +276,21 @@ struct Membership {
         return QueueRebalancer(records, over: nodes, zones: zones) { copies[$0.id] ?? 0 }
     }
 
-    /// Refuses to remove a node that is not online if some queue can never have a quorum without it.
+    /// Refuses to remove a node that is not online if one of its queues has no quorum.
     private func checkDepartures(of names: [String]) async throws {
+        // A node that has just been started gives its queues their quorum back in a moment.
+        let deadline = ContinuousClock.now + .seconds(1)
+        while ContinuousClock.now < deadline,
+            try await view.read({ broker in broker.shard.peerNodes.contains(where: broker.shard.states.hasJustStarted) }
+            )
+        {
+            try await Task.sleep(for: .milliseconds(50))
+        }
         for name in names {
             let (node, topology) = try await view.read { (try Membership.node(named: name, $0), $0.topology) }
             let stuck = try await view.inSlices(topology.groups) { queue, broker -> String? in
                 let voters = topology.voters(among: queue.holders)
-                guard !queue.isTransient, voters.count <= 2, voters.contains(node), !broker.isOnline(node, for: queue),
+                guard !queue.isTransient, voters.contains(node), !broker.isOnline(node, for: queue),
                     !broker.hasQuorum(queue)
                 else { return nil }
                 return TopologyResource.queue(queue.name, vhost: queue.vhost).description
@@ -293,7 +301,8 @@ struct Membership {
                 message:
                     "without node '\(name)', there is no quorum to move \(stuck.prefix(10).joined(separator: ", "))"
                     + (stuck.count > 10 ? " and \(stuck.count - 10) more" : "")
-                    + ": start the node with its data, recover with 'warren recover --lost', or delete those queues")
+                    + ": start their nodes with their data, recover with 'warren recover --lost', or delete those queues"
+            )
         }
     }
 

@@ -85,7 +85,7 @@ extension NodeView {
     ) async throws -> [Request.Answer] {
         let others = try await read { broker in
             broker.topology.nodes.map(\.id).filter {
-                $0 != broker.nodeID && broker.isUp($0) && !broker.shard.metadataQueries.isStarting($0)
+                $0 != broker.nodeID && broker.isUp($0) && !broker.shard.states.hasJustStarted($0)
             }
         }
         return try await withThrowingTaskGroup(of: (Int, Request.Answer?).self) { group in

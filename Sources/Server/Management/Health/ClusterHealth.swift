@@ -123,7 +123,7 @@ struct ClusterHealth {
     ) async throws -> QueueHealth {
         let queues = await view.queueIndex.value(for: topology).items { principal.sees(vhost: $0, in: topology) }
         let leaderless = try await view.inSlices(queues.batches(of: NodeView.replicaBatch)) { batch, broker in
-            batch.filter { !$0.isTransient && !broker.hasOnlineLeader($0.group) }.map(\.group)
+            batch.filter { !$0.isTransient && broker.knownLeader(of: $0.group) == nil }.map(\.group)
         }.flatMap { $0 }
         var health = QueueHealth(leaderlessCount: leaderless.count)
         health.leaderless = leaderless.prefix(ClusterHealth.namedQueues).compactMap { topology.queue(group: $0) }

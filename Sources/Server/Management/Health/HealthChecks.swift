@@ -157,8 +157,7 @@ struct HealthChecks {
     ) async throws -> HealthVerdict {
         var leaderless = try await view.mapQueues { queue, broker -> HealthVerdict.Component? in
             guard !queue.isTransient, isIncluded(queue, broker) else { return nil }
-            let isLed = broker.leader(of: queue.group).node.map { broker.isUp($0) } ?? false
-            return isLed ? nil : HealthVerdict.Component(queue)
+            return broker.knownLeader(of: queue) == nil ? HealthVerdict.Component(queue) : nil
         }
         // A client's pattern may be slow, so it does not run on the event loop.
         if let pattern { leaderless.removeAll { !pattern.matches($0.name) } }

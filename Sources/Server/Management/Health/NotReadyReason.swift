@@ -81,6 +81,10 @@ extension NotReadyReason: CustomStringConvertible {
                 + (progress.orphans.isEmpty
                     ? ""
                     : "; \(progress.orphans.count) had no other replica: restore the old directory, or delete them")
+                + (progress.pairs.isEmpty
+                    ? ""
+                    : "; \(progress.pairs.count) had two replicas, and cannot catch up without a majority: restore the "
+                        + "old directory, or see 'warren recover --help'")
         }
     }
 }
@@ -97,8 +101,8 @@ extension HealthVerdict {
         }
         let notReady = NotReadyReason(broker)
         self.init(notReady?.description)
-        guard case .refilling(let progress) = notReady?.obstacle, !progress.orphans.isEmpty else { return }
-        queues = progress.orphans.prefix(HealthVerdict.namedQueues).compactMap { broker.topology.queue(group: $0) }
-            .map { Component($0) }
+        guard case .refilling(let progress) = notReady?.obstacle else { return }
+        let stuck = (progress.orphans + progress.pairs).prefix(HealthVerdict.namedQueues)
+        if !stuck.isEmpty { queues = stuck.compactMap { broker.topology.queue(group: $0) }.map { Component($0) } }
     }
 }

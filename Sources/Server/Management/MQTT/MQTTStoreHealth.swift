@@ -21,7 +21,7 @@ struct MQTTStoreHealth: Encodable, Sendable {
             let replicas = ReplicaSet(store.replicas, in: topology)
             return MQTTStoreHealth(
                 vhost: host.name, members: replicas.members, joining: replicas.joining, leaving: replicas.leaving,
-                has_leader: broker.hasOnlineLeader(store.group) && broker.hasQuorum(store))
+                has_leader: broker.knownLeader(of: store) != nil)
         }
         return stores.isEmpty ? nil : stores
     }

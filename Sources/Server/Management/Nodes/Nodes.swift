@@ -3,6 +3,7 @@ package import Gateway
 import GatewayHost
 import Hummingbird
 import NodeRuntime
+import NodeTypes
 import PeerLink
 import Primitives
 import Replication
@@ -88,6 +89,7 @@ struct Nodes {
                 client_address: record?.clientAddress ?? "", management_address: record?.managementAddress ?? "",
                 peer_address: record?.peerAddress ?? "")
             status.id = id.rawValue
+            status.state = broker.shard.states[id].rawValue
             status.metadata_voter = voters.contains(id)
             status.zone = topology.zone(of: id)
             if let resources = broker.loop?.alarms.resources(of: id) { status.show(resources) }
@@ -235,6 +237,8 @@ package struct NodeListing: Encodable, Sendable {
     package var zone: String?
     package var type = "disc"
     package var running: Bool
+    /// The `NodeState` as the answering node sees it.
+    package var state: String?
     package var cluster_leader: Bool
     /// Whether the node is one of those that vote on the metadata.
     package var metadata_voter: Bool?
