@@ -58,6 +58,12 @@ package enum BrokerBug: Sendable {
     case commitsRevokedDeliveries
     /// A closing channel uses the return reason `lost` before all nodes know it.
     case ignoresFeatureLevel
+    /// A skipped node refuses messages whose routes have not changed.
+    case refusesForAnyRoute
+    /// A publisher is not told that a partition keeps its messages from their queue.
+    case hidesPartitions
+    /// Confirms wait for a second after a pause, although there are no MQTT clients.
+    case waitsAfterEveryPause
     /// A message needs room in the spools for each of its queues.
     case spoolsEachCopy
     /// A message of a delayed exchange is dropped when it is due.

@@ -180,7 +180,7 @@ package final class GatewayLoop {
         lastSweep = now
         if isMainLoop { reportUsage() }
         messaging.requests.fail()
-        lease.answerDeclarations()
+        lease.tick()
         takeSample()
         admitBodies()
         clientBudget.recount()

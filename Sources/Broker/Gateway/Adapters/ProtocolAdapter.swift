@@ -66,6 +66,7 @@ extension ProtocolAdapter {
     /// Takes input from the socket, and returns the number of bytes consumed.
     package func receive(_ buffer: UnsafeRawBufferPointer) -> Int {
         let gateway = gateway
+        gateway.broker.lease.noteInput()
         let consumed = gateway.output.isFinished ? buffer.count : consume(buffer)
         gateway.noteReceived(consumed)
         return consumed

@@ -1,3 +1,4 @@
+import Logging
 import Primitives
 import QuorumQueue
 import Topology
@@ -60,12 +61,22 @@ package final class Transaction {
     ///
     /// - Parameter answer: called at most once. If the adapter ends one channel before, it must end the others too.
     static func commit(_ parts: [Transaction], _ answer: @escaping (Refusal?) -> Void) {
-        if let refusal = obstacle(to: parts) { return answer(refusal) }
         let pending = PendingCommit(of: parts.map(\.channel), on: parts[0].channel.broker)
         let done = { (refusal: Refusal?) in
             pending.end()
             answer(refusal)
         }
+        // The acknowledgements may share an entry with the messages, and could not be taken back later.
+        guard parts.contains(where: { !$0.unleasedRoutes.isEmpty }) else { return send(parts, done) }
+        parts[0].channel.broker.lease.whenHeld(for: parts[0].channel) { [channels = parts.map(\.channel)] in
+            if channels.allSatisfy({ !$0.hasEnded }) { send(parts, done) }
+        }
+    }
+
+    private var unleasedRoutes: [UnleasedRoute] { channel.publisher.held.messages.compactMap(\.state.unleasedRoute) }
+
+    private static func send(_ parts: [Transaction], _ done: @escaping (Refusal?) -> Void) {
+        if let refusal = obstacle(to: parts) { return done(refusal) }
         let sessions = parts.flatMap(\.settlingSessions)
         let replacedConsumers = { parts.reduce(0) { $0 + $1.channel.subscriptions.revoked.replacedConsumers } }
         let replacedBefore = replacedConsumers()
@@ -92,7 +103,10 @@ package final class Transaction {
     /// Returns the reason why a commit could take effect only in part, as far as that is known before it begins.
     private static func obstacle(to parts: [Transaction]) -> Refusal? {
         if parts.contains(where: \.removesRevokedDelivery) { return revokedDelivery }
-        if parts.contains(where: \.channel.publisher.held.hasStaleRoutes) {
+        let connection = parts[0].channel.connection
+        let routes = parts.flatMap(\.unleasedRoutes)
+        if routes.contains(where: { $0.hasMissedQueue(in: connection.vhost, on: connection.broker) }) {
+            connection.log("refused a commit: \(PublishOutcome.Reason.staleRoute)", level: .warning)
             return .invalid("the transaction was not committed: \(PublishOutcome.Reason.staleRoute)")
         }
         guard parts.contains(where: { !$0.removals.isEmpty }), parts.contains(where: \.addressesDeletedQueue) else {

@@ -54,7 +54,11 @@ package final class LoopLease {
     private var snapshotIndex: LogIndex
     private var declarations: [Declaration] = []
     private var missedRoutes = MissedRoutes()
-    private var heldConfirms = HeldConfirms()
+    private var partitionNotices = PartitionNotices()
+    /// The commits that wait for a lease, by the serial number of a channel.
+    private var commits: [UInt64: () -> Void] = [:]
+    /// The end of the last lease whose cached routes have been dropped.
+    private var droppedRoutesOf = Instant.distantFuture
 
     init(_ broker: GatewayLoop) {
         self.broker = broker
@@ -115,11 +119,6 @@ package final class LoopLease {
     }
 
     func topologyChanged(_ changes: [TopologyChange]) {
-        if !isHeld && !broker.planted(.confirmsStaleRoutes) {
-            for route in changes.compactMap({ NewRoute($0, in: broker.node.topology) }) {
-                missedRoutes.noteChannels(thatMayMiss: route, on: broker)
-            }
-        }
         let index = broker.node.topology.lastApplied
         guard index > status.fencedThrough else { return }
         for change in changes {
@@ -134,20 +133,11 @@ package final class LoopLease {
     func update(_ next: LeaseStatus) {
         let previous = status
         status = next
-        if next.expiry != previous.expiry && isHeld {
-            missedRoutes.refusePublishesIfSkipped(on: broker)
-            missedRoutes = MissedRoutes()
-        }
         if hasHeldCommands && next.expiry > previous.expiry {
             hasHeldCommands = false
             broker.peerLinkDrained()
         }
-        if !heldConfirms.isEmpty && isHeld {
-            // A confirm can complete a commit, and the client's next publish then follows at once.
-            let held = heldConfirms
-            heldConfirms = HeldConfirms()
-            held.release()
-        }
+        resumeIfHeld()
         if next.fencedThrough != previous.fencedThrough {
             deletions = deletions.filter { $0.value > next.fencedThrough }
             answerDeclarations()
@@ -155,8 +145,14 @@ package final class LoopLease {
         if next.isInMinority != previous.isInMinority { announceMinority() }
     }
 
+    func tick() {
+        commits = commits.filter { broker.channels[$0.key] != nil }
+        answerDeclarations()
+        partitionNotices.review(on: broker)
+    }
+
     /// Answers the declarations that are fenced or have timed out.
-    func answerDeclarations() {
+    private func answerDeclarations() {
         let waiting = declarations
         declarations = []
         for declaration in waiting {

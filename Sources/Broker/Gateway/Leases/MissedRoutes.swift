@@ -1,83 +1,90 @@
+import AMQP
+import Logging
 import Primitives
 import Topology
 
-/// The named exchanges that a channel has published to.
-struct UsedExchanges {
-    private static let limit = 16
+/// The route of a message that arrived while its event loop had no lease. A binding may have returned before that,
+/// although the loop did not know it yet.
+final class UnleasedRoute {
+    /// The memory that the route takes, in bytes.
+    let size: Int
+    fileprivate let applied: LogIndex
+    private let routing: Routing
+    private let key: Bytes
+    private let otherKeys: [Bytes]
+    private let properties: BasicProperties
 
-    private(set) var names: [String] = []
-    /// Whether there are more than `names` lists.
-    private(set) var isIncomplete = false
-    /// Identifies the last exchange more cheaply than its name does.
-    private var last: (tally: Int, generation: UInt64) = (0, 0)
+    init(
+        _ routing: Routing, key: Bytes, otherKeys: [Bytes], properties: BasicProperties, size: Int,
+        by topology: Topology
+    ) {
+        (self.routing, self.key, self.otherKeys, self.properties) = (routing, key, otherKeys, properties)
+        (self.size, applied) = (size + 512 + 8 * routing.matches.count, topology.lastApplied)
+    }
 
-    /// - Parameter tally: the exchange's index in `ExchangeTallies` in this topology generation.
-    mutating func insert(_ name: String, tally: Int, generation: UInt64) {
-        guard tally != last.tally || generation != last.generation else { return }
-        last = (tally, generation)
-        guard !name.isEmpty, !isIncomplete, !names.contains(where: { $0.hasSameBytes(as: name) }) else { return }
-        if names.count < UsedExchanges.limit { names.append(name) } else { isIncomplete = true }
+    /// Whether the other nodes have gone on without this one, and the message now reaches a further replicated queue.
+    /// The loop must have a lease again.
+    func hasMissedQueue(in vhost: String, on broker: GatewayLoop) -> Bool {
+        guard broker.lease.status.skippedThrough > applied, !broker.planted(.confirmsStaleRoutes) else { return false }
+        let current = broker.routeInternally(
+            to: routing.exchangeName, in: vhost, key: key, otherKeys: otherKeys, keeping: routing.decisions
+        ) { properties }
+        return broker.planted(.refusesForAnyRoute)
+            || Set(current?.matches ?? []).subtracting(routing.matches).contains {
+                broker.node.topology.queue(group: $0)?.isTransient == false
+            }
     }
 }
 
-/// Refuses the messages that an event loop may have routed without a route that it learns of while it has no lease.
-///
-/// The route may have been acknowledged before those messages arrived, and the next lease tells whether that is so.
-/// They are unconfirmed until then, because no command goes to a replicated queue without a lease, and because of
-/// `HeldConfirms`.
+/// Holds the confirms of messages with an `UnleasedRoute` back until the loop has a lease again, and then refuses
+/// those that have missed a queue. The queues that the loop knew store the messages in either case.
 struct MissedRoutes {
-    private struct Origin: Hashable {
-        let vhost: Bytes
-        let exchange: Bytes
+    private static let byteLimit = 16 << 20
+    /// Further messages are stored, but refused.
+    private static let runLimit = 65_536
+
+    private struct Run {
+        weak var channel: GatewayChannel?
+        var tags: ClosedRange<UInt64>
+        /// Nil beyond the `byteLimit`. Such messages are refused if the node was skipped at all.
+        let route: UnleasedRoute?
+        let applied: LogIndex
     }
 
-    /// The exchanges that each origin reaches. They are cached because a returning node applies many changes in a row.
-    private var reached: [Origin: Set<Bytes>] = [:]
-    /// The serial numbers of the channels with such messages.
-    private var channels: Set<UInt64> = []
-    /// `LeaseStatus.skippedThrough` before the first of the routes.
-    private var skippedBefore: LogIndex?
+    private var runs: [Run] = []
+    private var bytes = 0
 
-    mutating func noteChannels(thatMayMiss route: NewRoute, on broker: GatewayLoop) {
-        let topology = broker.node.topology
-        skippedBefore = skippedBefore ?? broker.lease.status.skippedThrough
-        channels = channels.filter { broker.channels[$0] != nil }
-        for channel in broker.channels.values {
-            let publisher = channel.publisher
-            let used = publisher.usedExchanges
-            let vhost = channel.connection.vhost
-            guard !used.names.isEmpty, publisher.unconfirmed > 0 || !publisher.held.messages.isEmpty,
-                route.vhost?.hasSameBytes(as: vhost) ?? true
-            else { continue }
-            if let source = route.exchange, !used.isIncomplete,
-                !used.names.contains(where: { exchanges(from: $0, vhost: vhost, in: topology).contains(Bytes(source)) })
-            {
-                continue
-            }
-            // A commit sends its acknowledgements with its messages, and could not take them back.
-            if publisher.mode == .transactional { refuse(publisher) } else { channels.insert(channel.serial) }
-            publisher.usedExchanges = UsedExchanges()
+    mutating func hold(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
+        let hasRoom = bytes + route.size <= MissedRoutes.byteLimit
+        if !hasRoom, let last = runs.last, last.route == nil, last.channel === publisher.channel,
+            last.tags.upperBound + 1 == tag
+        {
+            runs[runs.count - 1].tags = last.tags.lowerBound...tag
+        } else if runs.count < MissedRoutes.runLimit {
+            runs.append(
+                Run(channel: publisher.channel, tags: tag...tag, route: hasRoom ? route : nil, applied: route.applied))
+            if hasRoom { bytes += route.size }
+        } else {
+            return publisher.ledger.refuse(tag, .unavailable)
         }
-        guard let source = route.exchange.map({ Bytes($0) }) else { return reached = [:] }
-        reached = reached.filter { !$0.value.contains(source) }
+        publisher.ledger.addTarget(to: tag)
     }
 
-    /// Call this when the loop has a lease again, before it sends any command.
-    func refusePublishesIfSkipped(on broker: GatewayLoop) {
-        guard let skippedBefore, broker.lease.status.skippedThrough > skippedBefore else { return }
-        for publisher in channels.compactMap({ broker.channels[$0]?.publisher }) { refuse(publisher) }
-    }
-
-    private func refuse(_ publisher: Publisher) {
-        publisher.ledger.refuseIncomplete(.staleRoute)
-        publisher.held.hasStaleRoutes = !publisher.held.messages.isEmpty
-    }
-
-    private mutating func exchanges(from name: String, vhost: String, in topology: Topology) -> Set<Bytes> {
-        let origin = Origin(vhost: Bytes(vhost), exchange: Bytes(name))
-        if let known = reached[origin] { return known }
-        let found = Set(topology.reachableExchanges(from: name, vhost: vhost).keys)
-        reached[origin] = found
-        return found
+    func release(on broker: GatewayLoop) {
+        var refusals: [UInt64: (channel: GatewayChannel, count: Int)] = [:]
+        for run in runs {
+            guard let channel = run.channel, !channel.hasEnded else { continue }
+            if run.route?.hasMissedQueue(in: channel.connection.vhost, on: broker)
+                ?? (broker.lease.status.skippedThrough > run.applied)
+            {
+                refusals[channel.serial, default: (channel, 0)].count += run.tags.count
+                channel.publisher.refuse(run.tags, .staleRoute)
+            } else {
+                withExtendedLifetime(channel) { channel.publisher.confirm(run.tags, isStored: false) }
+            }
+        }
+        for (channel, count) in refusals.values {
+            channel.connection.log("refused \(count) messages: \(PublishOutcome.Reason.staleRoute)", level: .warning)
+        }
     }
 }

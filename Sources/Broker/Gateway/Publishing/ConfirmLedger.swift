@@ -92,12 +92,6 @@ package struct ConfirmLedger: Sendable {
         if isPending { pending[Int(tag - base)] = refused } else { stragglers[tag] = refused }
     }
 
-    /// Marks all publishes as refused that some queue has yet to answer.
-    mutating func refuseIncomplete(_ reason: PublishOutcome.Reason) {
-        for tag in base..<next where pending[Int(tag - base)] & ConfirmLedger.countMask > 0 { refuse(tag, reason) }
-        for (tag, state) in stragglers where state & ConfirmLedger.countMask > 0 { refuse(tag, reason) }
-    }
-
     private static func outcome(_ state: UInt32) -> PublishOutcome {
         if let reason = PublishOutcome.Reason(rawValue: UInt8((state & reasonMask) >> reasonShift)) {
             return .refused(reason)

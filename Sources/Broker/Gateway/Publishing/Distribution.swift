@@ -119,7 +119,6 @@ extension Publisher {
         if distribution.numbered == 0 { distribution.firstTag = tag }
         precondition(tag == 0 || tag == distribution.firstTag + UInt64(distribution.numbered))
         distribution.numbered += 1
-        if held.hasStaleRoutes { ledger.refuse(tag, .staleRoute) }
         message.body.withUnsafeBytes { body in
             if message.targetCount == 0 || publish.isReturnedEarly { returnOrDrop(body) }
             if let requester = message.requester { reply(body, to: requester, tag: tag) }

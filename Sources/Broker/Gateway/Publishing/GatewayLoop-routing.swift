@@ -10,6 +10,8 @@ package struct Routing {
     let exchangeName: String
     /// The target queues, each once.
     package let queues: [GroupID]
+    /// The queues that the bindings lead to, before their selectors are applied.
+    let matches: [GroupID]
     /// The queues that keep the message for recent-history exchanges. They do not make the message routable.
     let histories: [GroupID]
     /// See `RouteBuffer`.
@@ -105,7 +107,8 @@ extension GatewayLoop {
         // Any work means that the message went on to another exchange, which may look at the key.
         let ignoresKey = isFanout && buffer.work == 0
         return Routing(
-            exchange: exchange, exchangeName: name, queues: queues, histories: buffer.histories,
+            exchange: exchange, exchangeName: name, queues: queues, matches: buffer.targets,
+            histories: buffer.histories,
             delayedExchanges: buffer.delayedExchanges, decisions: buffer.decisions,
             hasUsedAlternate: buffer.hasUsedAlternate,
             bridgeSubscribers: subscribers,

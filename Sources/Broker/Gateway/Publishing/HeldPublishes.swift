@@ -44,8 +44,6 @@ struct HeldPublishes {
     var countedBytes = 0
     /// The replicated queues that messages of a transaction address by name.
     var namedQueues: Set<GroupID> = []
-    /// Whether the messages must be refused, because they may miss a queue; see `MissedRoutes`.
-    var hasStaleRoutes = false
 
     /// - Returns: the memory that the message takes, in bytes.
     mutating func append(
@@ -75,8 +73,8 @@ struct HeldPublishes {
             reachesBridge: reachesBridge)
         messages.append(message)
         byteCount += message.size
-        return message.size + HeldPublishes.messageOverhead + (state.delayedCopy?.route.count ?? 0) + newRuns
-            * MemoryLayout<Range<Int>>.stride
+        return message.size + HeldPublishes.messageOverhead + (state.delayedCopy?.route.count ?? 0)
+            + (state.unleasedRoute?.size ?? 0) + newRuns * MemoryLayout<Range<Int>>.stride
     }
 
     /// Forbids the queues to refuse the messages.

@@ -88,8 +88,14 @@ extension Publisher {
         let generation = broker.topologyGeneration
         publish.tally = broker.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)
-        usedExchanges.insert(routing.exchangeName, tally: publish.tally, generation: generation)
-        if isCacheable && verdict == .unaffected && !connection.isInMinority {
+        publish.unleasedRoute = nil
+        if !broker.lease.isHeld {
+            guard mode != .unconfirmed, !targets.isEmpty, !routing.exchangeName.isEmpty else { return targets }
+            publish.unleasedRoute = UnleasedRoute(
+                routing, key: head.withParts { _, key, _ in Bytes(copying: key) }, otherKeys: extraKeys,
+                properties: properties() ?? BasicProperties(), size: head.count + (isAMQP10 ? body.count : 0),
+                by: topology)
+        } else if isCacheable && verdict == .unaffected && !connection.isInMinority {
             if routing.ignoresKey { address.removeLast(head.withParts { _, key, _ in key.count + 1 }) }
             routes.insert(
                 Route(address: address, ignoresKey: routing.ignoresKey, targets: targets, tally: publish.tally),

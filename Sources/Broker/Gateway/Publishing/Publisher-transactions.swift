@@ -17,6 +17,7 @@ extension Publisher {
         try checkTransaction(messages: held.messages.count, bytes: held.byteCount, adding: head.count + body.count)
         let bytes = held.append(publish, head, body, to: targets)
         held.countedBytes += bytes
+        publish.unleasedRoute = nil
         if case .queue(let session)? = targets.first, !session.handle.isTransient,
             head.withParts({ exchange, _, _ in exchange.isEmpty })
         {
@@ -80,8 +81,7 @@ extension Publisher {
         // Settlements must also wait if the queue may reject messages, which stale metadata might not show.
         broker.confirmMetadata { [self, channel] isKnown in
             guard !channel.hasEnded else { return }
-            // The check may have brought a route that the messages have missed, in which case they are refused.
-            let isOne = isKnown && !held.hasStaleRoutes && !shares.contains { mayRefuse($0.session.handle.group) }
+            let isOne = isKnown && !shares.contains { mayRefuse($0.session.handle.group) }
             // A policy applied before the entry could otherwise reject the messages while the settlements succeed.
             if isOne { held.admitAll() }
             commit(isOne: isOne)

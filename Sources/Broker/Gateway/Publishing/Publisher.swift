@@ -27,6 +27,8 @@ struct PublishState {
     var delayedCopy: DelayedCopy?
     /// Whether that is the only target of a mandatory message, which is then returned too, as by RabbitMQ's plugin.
     var isReturnedEarly = false
+    /// Set by routing if the loop has no lease, until the message is numbered or held.
+    var unleasedRoute: UnleasedRoute?
 }
 
 /// Validates, annotates, routes and confirms a channel's messages, and applies back-pressure.
@@ -61,7 +63,6 @@ package final class Publisher {
     var head = EnvelopeHead()
     var reservation = BodyReservation()
     var routes = RouteCache()
-    var usedExchanges = UsedExchanges()
     var ledger = ConfirmLedger()
     var held = HeldPublishes()
     var pace = PublisherPace()
@@ -291,11 +292,19 @@ package final class Publisher {
     @inline(__always)
     func nextTag(targets: Int) -> UInt64 {
         let tag = mode == .unconfirmed ? 0 : ledger.publish(targets: targets)
+        if publish.unleasedRoute != nil { holdConfirm(tag) }
         if timedTag == 0 && mode == .confirming {
             timedTag = tag
             timedSince = broker.node.instant
         }
         return tag
+    }
+
+    @inline(never)
+    private func holdConfirm(_ tag: UInt64) {
+        // A transaction's routes are checked before its commit.
+        guard let route = publish.unleasedRoute.take(), mode == .confirming else { return }
+        broker.lease.holdConfirm(tag, of: self, route)
     }
 
     /// Returns or drops the present message, which has no target.

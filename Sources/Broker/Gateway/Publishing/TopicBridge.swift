@@ -61,7 +61,6 @@ extension Publisher {
         guard tag != 0 || returnable != nil else {
             return broker.publishToBridge(envelope, in: connection.vhost, from: connection, done: nil)
         }
-        if tag != 0 { broker.lease.holdConfirmIfNeeded(tag, of: self) }
         let bodyStart = envelope.count - body.count
         let addressEnd = head.addressEnd
         broker.publishToBridge(envelope, in: connection.vhost, from: connection) { [self, channel] outcome in

@@ -112,7 +112,6 @@ final class QueueSession: QueueSessionDelegate {
             }
         handle.markDirty()
         if tag != 0 {
-            if handle.isTransient { publisher.broker.lease.holdConfirmIfNeeded(tag, of: publisher) }
             let mark = RoutingMark(
                 routeGeneration: publisher.publish.routeGeneration, isMandatory: publisher.publish.mandatory)
             if sequence != 0 {

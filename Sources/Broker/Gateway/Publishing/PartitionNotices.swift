@@ -1,0 +1,71 @@
+import Logging
+import NodeTypes
+import Primitives
+import QueueClient
+import Topology
+
+/// Sends `connection.blocked` to a publisher whose messages wait for a leader that a partial partition hides from this
+/// node. Some clients then stop publishing, so a connection that still gets confirms from other queues is not told.
+struct PartitionNotices {
+    private static let reason = "this node cannot reach the leader of a queue"
+    /// With a single cut link, the leadership moves to a better connected node in less time.
+    private static let delay = Interval.milliseconds(3_500)
+
+    private struct Wait {
+        let since: Instant
+        /// The connection's confirms at that time.
+        let confirms: UInt64
+        var isAnnounced = false
+    }
+
+    /// By the connection's ID.
+    private var waits: [UInt64: Wait] = [:]
+
+    mutating func review(on broker: GatewayLoop) {
+        let isPartitioned = broker.lease.status.nodeStates.values.contains(.cutOff) && !broker.planted(.hidesPartitions)
+        let hidden = isPartitioned ? Set(broker.queues.values.filter(\.hasHiddenLeader).map(\.group)) : []
+        guard !hidden.isEmpty || !waits.isEmpty else { return }
+        let earlier = waits
+        waits = [:]
+        // An alarm or the lack of a majority has notices of its own.
+        let connections = broker.connections.values.filter {
+            $0.clientProtocol == .amqp091 && $0.isOpen && !$0.isAlarmed && !$0.isInMinority
+        }
+        for connection in connections.sorted(by: { $0.id < $1.id }) {
+            let channels = connection.channels.values
+            let confirms = channels.reduce(0) { $0 &+ $1.publisher.ledger.confirmedCount }
+            let isWaiting = channels.contains { $0.publisher.waits(forAnyOf: hidden) }
+            guard isWaiting, var wait = earlier[connection.id], wait.confirms == confirms else {
+                if earlier[connection.id]?.isAnnounced == true { connection.adapter?.alarmChanged(to: nil) }
+                if isWaiting { waits[connection.id] = Wait(since: broker.now, confirms: confirms) }
+                continue
+            }
+            if !wait.isAnnounced && broker.now - wait.since >= Self.delay {
+                wait.isAnnounced = true
+                connection.log("connection blocked: \(Self.reason)", level: .warning)
+                connection.adapter?.alarmChanged(to: Self.reason)
+            }
+            waits[connection.id] = wait
+        }
+    }
+}
+
+extension QueueHandle {
+    /// Whether commands wait for a leader, which may be on a node that only this one is cut off from.
+    fileprivate var hasHiddenLeader: Bool {
+        guard client.needsTick else { return false }
+        if client.isAttached, let leader = client.leader, broker.lease.state(of: leader) == .serving { return false }
+        return broker.node.topology.queue(group: group)?.members.contains { broker.lease.state(of: $0) == .cutOff }
+            ?? false
+    }
+}
+
+extension Publisher {
+    /// Without confirms, a publisher waits only once the queue has stopped it.
+    fileprivate func waits(forAnyOf queues: Set<GroupID>) -> Bool {
+        channel.sessions.contains { group, session in
+            queues.contains(group) && session.handle.client.lastUnanswered(session.id) != nil
+                && (unconfirmed > 0 || session.handle.waiters.contains { $0 === self })
+        }
+    }
+}
