@@ -16,6 +16,7 @@ final class IsolationGate {
 
     private unowned let broker: GatewayLoop
     private var opensAt = Instant.zero
+    private var heardAfterPause = Instant.zero
     private var waiters = Ring<(size: Int, done: () -> Void)>()
     private var bytes = 0
     private var isChecking = false
@@ -32,10 +33,11 @@ final class IsolationGate {
         bytes += size + IsolationGate.overhead
     }
 
-    func tick(hasPaused: Bool) {
-        if broker.lease.isInMinority || hasPaused && !broker.lease.admitsCommands() {
-            opensAt = broker.now + IsolationGate.returnDelay
-        }
+    /// - Parameter hasClients: whether MQTT has been used. Otherwise no gateway needs to hear this one after a pause.
+    func tick(hasPaused: Bool, hasClients: Bool) {
+        if hasPaused && !broker.lease.admitsCommands() { heardAfterPause = broker.now + IsolationGate.returnDelay }
+        if broker.lease.isInMinority { opensAt = broker.now + IsolationGate.returnDelay }
+        if hasClients { opensAt = max(opensAt, heardAfterPause) }
         guard !waiters.isEmpty, !isChecking, !isClosed else { return }
         isChecking = true
         let count = waiters.count

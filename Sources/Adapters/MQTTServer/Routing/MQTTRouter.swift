@@ -307,7 +307,9 @@ package final class MQTTRouter: TopicBridge {
         let isIsolated = hasPaused || (!hosts.isEmpty && !hasMajority)
         if hasPaused || (isIsolated && !isCutOff) { reconnectingUntil = now + MeshLease.duration }
         if isIsolated { mesh.processes.noteIsolation() }
-        isolation.tick(hasPaused: hasPaused)
+        isolation.tick(
+            hasPaused: hasPaused,
+            hasClients: mesh.isActive || !hostsByStore.isEmpty || broker.planted(.waitsAfterEveryPause))
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         lastTick = now
         lastAwake = broker.node.wallTime
