@@ -161,6 +161,8 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case exhaustedBudget = "ticks with an exhausted budget for clients"
     case refusedPublish = "refused publishes and commits whose cause was checked"
     case severalLastingCuts = "two links or a ring that stayed cut"
+    case stalledPublisher = "publishers whose node stalled during a binding"
+    case waitingNode = "nodes that waited for verification while a queue needed them"
     case blockedProbe = "publishers that were blocked while links stayed cut"
     case routedMessage = "messages delivered through topic and headers exchanges"
     case broadcastMessage = "messages delivered from exclusive and auto-delete queues"
@@ -174,9 +176,6 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case workerWithoutLookahead = "fast workers that were lost in a queue that does not deliver ahead"
     case abandonedCommit = "commits that completed after their client had left"
     // Known faults, which the checks let pass. The module's documentation describes them.
-    case exemptUnrelatedRoute = "exempted: refusals because of a route that the message does not take"
-    case exemptSilentWait = "exempted: ready nodes that leave a publisher waiting for a leader that they cannot reach"
-    case exemptVotelessMember = "exempted: queues shown as running because of a member that cannot vote"
 }
 
 /// How often rare paths were reached.

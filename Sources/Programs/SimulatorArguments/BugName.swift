@@ -41,6 +41,8 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "all-letters-recalled", "floor-not-sent", "floor-passes-blocked", "keys-cut-alike", "key-ceiling-not-sent",
         "spooled-for-each-queue", "commit-abandoned", "deliver-ahead-ignored",
         "stream-not-delayed", "queue-marked-by-name",
+        "unrelated-route-refused", "topic-waits-after-pause", "partition-hidden", "waiting-node-counted",
+        "announcement-kept",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -55,7 +55,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         socket.onRead = { [weak self] in self?.decode($0) }
         sender.onEvent = { [unowned self] in onEvent($0) }
         sender.onRefusal = { [unowned self] in
-            simulation.refusals.refused($0, by: socket.process, isLeaving: !isOpen, isCommit: $1)
+            simulation.refusals.refused($0, by: socket.process, isLeaving: !isOpen)
         }
         flush()
         scheduleFlowChange()

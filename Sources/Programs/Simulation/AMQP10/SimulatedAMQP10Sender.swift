@@ -14,7 +14,7 @@ final class SimulatedAMQP10Sender {
     }
 
     var onEvent: (ClientEvent) -> Void = { _ in }
-    var onRefusal: (_ messages: [UInt64], _ isCommit: Bool) -> Void = { _, _ in }
+    var onRefusal: (_ messages: [UInt64]) -> Void = { _ in }
     private let session: AMQP10ClientSession
     private unowned let simulation: Simulation
     private var random: SeededRandom
@@ -141,14 +141,14 @@ final class SimulatedAMQP10Sender {
             transaction = nil
             simulation.coverage.add(.amqp10Transaction)
             guard !isRollback else { return waiting = sent + waiting }
-            if disposition.state != .accepted { onRefusal(sent.map(\.stamp.message), true) }
+            if disposition.state != .accepted { onRefusal(sent.map(\.stamp.message)) }
             answer(sent.map(\.stamp.message), disposition.state)
         case (_, .transactional): break
         default:
             let messages = sent.filter { range.contains($0.id) }.map(\.message)
             sent.removeAll { range.contains($0.id) }
             if messages.count != range.count { simulation.fail("confirms", "an AMQP 1.0 message has two outcomes") }
-            if case .rejected? = disposition.state { for message in messages { onRefusal([message], false) } }
+            if case .rejected? = disposition.state { for message in messages { onRefusal([message]) } }
             answer(messages, disposition.state)
         }
     }

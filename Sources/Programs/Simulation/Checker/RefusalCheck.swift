@@ -14,14 +14,11 @@ final class RefusalCheck {
         let time: Instant
         /// The last entry of the metadata that all loops of the node had applied.
         let known: LogIndex
-        let skippedThrough: LogIndex
         let hadLease: Bool
-        let snapshotsInstalled: UInt64
     }
 
     private unowned let simulation: Simulation
     private var attempts: [UInt64: Attempt] = [:]
-    private var publishersOfExchanges: Set<UInt64> = []
     /// The committed changes that give a message a new way, or take one away.
     private var changes: [(index: LogIndex, change: TopologyChange)] = []
     private var checker: Checker { simulation.checker }
@@ -38,18 +35,16 @@ final class RefusalCheck {
     }
 
     func sent(_ message: OutgoingMessage, in vhost: String = "/", through process: SimulatedProcess) {
-        if !message.exchange.isEmpty { publishersOfExchanges.insert(message.stamp.publisher) }
         guard attempts[message.stamp.message] == nil else { return }
         attempts[message.stamp.message] = Attempt(
             message: message, vhost: vhost, time: simulation.now, known: process.broker.oldestApplied,
-            skippedThrough: process.broker.loops.map(\.lease.status.skippedThrough).min() ?? .zero,
-            hadLease: hasLease(process), snapshotsInstalled: simulation.totals.snapshotsInstalled)
+            hadLease: hasLease(process))
     }
 
     /// Checks one answer that refuses these messages, of which at least one must have a cause.
     ///
     /// - Parameter isLeaving: whether the client has begun to close its channel.
-    func refused(_ messages: [UInt64], by process: SimulatedProcess, isLeaving: Bool, isCommit: Bool = false) {
+    func refused(_ messages: [UInt64], by process: SimulatedProcess, isLeaving: Bool) {
         // What the queues have answered may be lost with most of the disks.
         guard !simulation.plan.disks.losesEntries else { return }
         simulation.coverage.add(.refusedPublish)
@@ -60,11 +55,8 @@ final class RefusalCheck {
         if attempts.contains(where: missesSubscriber) { return }
         // A node checks its metadata before it calls a message unroutable.
         if attempts.contains(where: { $0.message.mayBeUnroutable && wasDisturbed($0) }) { return }
-        guard attempts.contains(where: { passesForStale($0, process, isCommit: isCommit) }) else {
-            let routes = attempts.map { "'\($0.message.exchange)' with '\($0.message.routingKey)' at \($0.known)" }
-            return simulation.fail(Self.invariant, "\(process.node) refused \(messages), published to \(routes)")
-        }
-        simulation.coverage.add(.exemptUnrelatedRoute)
+        let routes = attempts.map { "'\($0.message.exchange)' with '\($0.message.routingKey)' at \($0.known)" }
+        simulation.fail(Self.invariant, "\(process.node) refused \(messages), published to \(routes)")
     }
 
     /// Whether a queue that the message was published to has refused it, or is gone.
@@ -122,18 +114,5 @@ final class RefusalCheck {
             guard case .transient(let node, let incarnation, _) = queue.placement else { return false }
             return simulation.process(node)?.shard.incarnation != incarnation
         }
-    }
-
-    /// A node without a lease refuses all messages of a channel when it learns of any route from an exchange that the
-    /// channel uses, or installs a snapshot. For a commit it does so even if no other node has gone on without it.
-    private func passesForStale(_ attempt: Attempt, _ process: SimulatedProcess, isCommit: Bool) -> Bool {
-        var mayHaveNewRoute = !attempt.hadLease || simulation.totals.snapshotsInstalled > attempt.snapshotsInstalled
-        for case .bindingCreated(let binding) in changes(after: attempt) where binding.vhost == attempt.vhost {
-            mayHaveNewRoute = true
-        }
-        guard mayHaveNewRoute, publishersOfExchanges.contains(attempt.message.stamp.publisher) else { return false }
-        let skippedBefore = attempt.hadLease ? attempt.skippedThrough : .zero
-        return process.broker.loops.contains { $0.lease.status.skippedThrough > skippedBefore }
-            || isCommit && wasDisturbed(attempt)
     }
 }

@@ -5,6 +5,7 @@ import Topology
 
 /// Checks that a queue which a node reports as running has a leader that serves.
 struct StatusCheck {
+    static let invariant = "running queues serve"
     /// A status may lag behind a fault, and an election takes time.
     private static let grace = Interval.seconds(5)
 
@@ -26,22 +27,9 @@ struct StatusCheck {
             let since = wrongSince[queue.group].flatMap { simulation.areLiveNodesCalm(since: $0) ? $0 : nil } ?? now
             wrong[queue.group] = since
             guard now - since > Self.grace + simulation.idlePassTime else { continue }
-            guard lacksVotes(queue.group, simulation) else {
-                return simulation.fail(
-                    "running queues serve",
-                    "\(reporter.node) reports \(queue.name) as running; " + simulation.states(of: queue.group))
-            }
-            simulation.coverage.add(.exemptVotelessMember)
+            return simulation.fail(
+                Self.invariant,
+                "\(reporter.node) reports \(queue.name) as running; " + simulation.states(of: queue.group))
         }
-    }
-
-    /// Whether the members that can vote are no majority. The status takes a node's heartbeats for that ability.
-    private func lacksVotes(_ group: GroupID, _ simulation: Simulation) -> Bool {
-        let voters = simulation.cluster.voters(of: group)
-        let able = voters.compactMap(simulation.process).count { process in
-            let state = process.shard(of: group).replicaState(of: group)
-            return !process.shard.copyVerifier.isIsolating && state?.mayVote == true
-        }
-        return able <= voters.count / 2 && voters.count { simulation.process($0) != nil } > voters.count / 2
     }
 }

@@ -2,10 +2,9 @@ import Primitives
 import Replication
 import Topology
 
-/// Keeps one peer link cut, or two, or all but a ring. Every node that reports itself ready has to confirm a message,
-/// or tell its client why not.
+/// Keeps one peer link cut, or two, or all but a ring. Every node has to confirm a message, or tell its client why not.
 struct LastingCuts {
-    static let invariant = "ready nodes answer"
+    static let invariant = "nodes answer"
     private static let probeTime = Interval.seconds(5)
 
     let script: Script
@@ -15,10 +14,19 @@ struct LastingCuts {
         guard simulation.failure == nil, simulation.options.leaderKills == 0, simulation.options.scenario == nil,
             simulation.random.oneIn(simulation.size == 5 ? 1 : 3), simulation.lostNode == nil, simulation.canSpare([])
         else { return }
-        let members = Array(shuffledNodes().prefix(3))
+        try endure(chooseLinks(), members: Array(shuffledNodes().prefix(3)))
+    }
+
+    /// Cuts node 4 off from the leader of a queue, with two cuts or with a ring.
+    func endureSeveral() throws {
+        let cuts =
+            simulation.options.seed.isMultiple(of: 2) ? [(1, 4), (2, 5)] : [(1, 4), (4, 2), (2, 5), (5, 3), (3, 1)]
+        try endure(cuts.map { (NodeID(UInt16($0)), NodeID(UInt16($1))) }, members: [NodeID(1), NodeID(2), NodeID(5)])
+    }
+
+    private func endure(_ links: [(NodeID, NodeID)], members: [NodeID]) throws {
         let queue = try ScriptedQueue(script, members: members, name: FreshQueues.prefix + "probed")
         try queue.publish(through: members[0])
-        let links = chooseLinks()
         for (a, b) in links {
             simulation.trace.note(a, "stays cut", UInt64(b.rawValue), 0)
             script.cut(a, b)
@@ -29,7 +37,9 @@ struct LastingCuts {
             let limit = .seconds(5) + simulation.idlePassTime
             simulation.reach("all nodes serve while a link stays cut", within: limit) { unreachableLeader }
         }
-        try probe(queue, excusesUnreachableLeader: links.count > 1)
+        try probe(queue, mayBlock: links.count > 1)
+        try script.require(
+            simulation.processes.contains(where: \.isReady), invariant: Self.invariant, "no node is ready")
         for (a, b) in links {
             simulation.network.heal(a, b)
             simulation.network.heal(b, a)
@@ -63,7 +73,7 @@ struct LastingCuts {
     }
 
     /// Publishes one message through each node.
-    private func probe(_ queue: ScriptedQueue, excusesUnreachableLeader: Bool) throws {
+    private func probe(_ queue: ScriptedQueue, mayBlock: Bool) throws {
         var waiting = Set(simulation.processes.map(\.node))
         var connections: [NodeID: SimulatedConnection] = [:]
         for process in simulation.processes {
@@ -76,16 +86,12 @@ struct LastingCuts {
         let deadline = simulation.now + Self.probeTime + simulation.idlePassTime
         while !waiting.isEmpty && simulation.now < deadline {
             try script.sleep(.milliseconds(50))
-            let blocked = waiting.filter { connections[$0]?.isBlocked == true }
+            let blocked = waiting.filter { mayBlock && connections[$0]?.isBlocked == true }
             simulation.coverage.add(.blockedProbe, UInt64(blocked.count))
             waiting.subtract(blocked)
         }
-        for node in waiting.sorted() where try script.process(node).isReady {
-            let isLeaderCut = simulation.leader(of: queue.group).map { simulation.network.isCut(node, $0) } ?? false
-            try script.require(
-                excusesUnreachableLeader && isLeaderCut, invariant: Self.invariant,
-                "\(node) is ready, but neither confirms nor blocks; " + simulation.states(of: queue.group))
-            simulation.coverage.add(.exemptSilentWait)
-        }
+        try script.require(
+            waiting.isEmpty, invariant: Self.invariant,
+            "\(waiting.sorted()) neither confirm nor block; " + simulation.states(of: queue.group))
     }
 }

@@ -10,6 +10,11 @@ struct LimitPlan {
     var memory: [NodeID: UInt64] = [:]
     private var configuration = BrokerConfiguration()
 
+    var hasMQTTListener: Bool {
+        get { configuration.mqtt.hasListener }
+        set { configuration.mqtt.hasListener = newValue }
+    }
+
     init() { configuration.backlogLimit = 2_048 }
 
     init(nodes: Int, _ random: inout SeededRandom) {

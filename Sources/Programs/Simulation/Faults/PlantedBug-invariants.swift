@@ -99,6 +99,10 @@ extension PlantedBug {
         case .keyCeilingNotSent: "memory"
         case .spooledForEachQueue: ClientScenarios.spoolInvariant
         case .commitAbandoned: ClientScenarios.commitInvariant
+        case .unrelatedRouteRefused: RefusalCheck.invariant
+        case .topicWaitsAfterPause: WaitScenarios.invariant
+        case .partitionHidden: LastingCuts.invariant
+        case .waitingNodeCounted, .announcementKept: StatusCheck.invariant
         case .deliverAheadIgnored: "FIFO"
         case .streamNotDelayed: LetterScenarios.delayInvariant
         case .queueMarkedByName: DeliveryLedger.invariant

@@ -42,6 +42,8 @@ extension PlantedBug {
 
     var shardBug: ShardBug? {
         switch self {
+        case .waitingNodeCounted: .countsWaitingNodes
+        case .announcementKept: .keepsAnnouncements
         case .emptyStoreVotes: .acceptsAnyStore
         case .damagedLeaderCampaigns: .campaignsWhileDamaged
         case .slowCommitsIgnored: .ignoresSlowCommits
@@ -135,6 +137,9 @@ extension PlantedBug {
 
     var brokerBug: BrokerBug? {
         switch self {
+        case .unrelatedRouteRefused: .refusesForAnyRoute
+        case .topicWaitsAfterPause: .waitsAfterEveryPause
+        case .partitionHidden: .hidesPartitions
         case .alarmedNodeChosen: .placesOnAlarmedNodes
         case .alarmsKeptOnMainLoop: .keepsAlarmsOnMainLoop
         case .leaderGuessed: .guessesLeader

@@ -273,4 +273,14 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case streamNotDelayed = "stream-not-delayed"
     /// A queue that was declared again gets no copy of a delayed message.
     case queueMarkedByName = "queue-marked-by-name"
+    /// A node that has stalled refuses messages because of a binding that they do not match.
+    case unrelatedRouteRefused = "unrelated-route-refused"
+    /// After a stall, confirms through `amq.topic` wait for a second although nobody uses MQTT.
+    case topicWaitsAfterPause = "topic-waits-after-pause"
+    /// A node that cannot reach a queue's leader leaves its publishers waiting without a notice.
+    case partitionHidden = "partition-hidden"
+    /// A node that waits for the verification of its directory counts as a working replica.
+    case waitingNodeCounted = "waiting-node-counted"
+    /// The nodes without a replica go on naming a leader that has stepped down.
+    case announcementKept = "announcement-kept"
 }

@@ -38,7 +38,9 @@ final class SimulatedBroker {
         var configuration = process.simulation.plan.load.limits.broker(on: process.node)
         if process.simulation.transactions != nil { configuration.maxMessageSize = TransactionWorkload.maxMessageSize }
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
-        if process.simulation.mqtt != nil { configuration.topicBridge = MQTTRouter.self }
+        if process.simulation.mqtt != nil || configuration.mqtt.hasListener {
+            configuration.topicBridge = MQTTRouter.self
+        }
         configuration.mqtt.maxSessionExpiry = .max
         let brokers = GatewayLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),

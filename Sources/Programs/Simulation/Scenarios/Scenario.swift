@@ -41,9 +41,13 @@ package enum Scenario: String, CaseIterable, Sendable {
     case followerKeys = "follower-keys"
     case silentSubscribers = "silent-subscribers"
     case abandonedCommit = "abandoned-commit"
+    case stalledPublisher = "stalled-publisher"
+    case severalCuts = "several-cuts"
+    case waitingNode = "waiting-node"
 
     var usesTenant: Bool {
-        [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit].contains(self)
+        [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
+            .contains(self)
     }
 
     var needsLoops: Bool { self == .cutOffMember || self == .closedChannels }
@@ -78,6 +82,9 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .followerKeys: .memoryAlarm
         case .silentSubscribers: .spooledMessage
         case .abandonedCommit: .abandonedCommit
+        case .stalledPublisher: .stalledPublisher
+        case .severalCuts: .blockedProbe
+        case .waitingNode: .waitingNode
         case .cutOffMember: .publishPastCutMember
         case .closedChannels: .requestAfterClose
         case .forgottenCandidacy: .forgottenCandidacy
@@ -104,6 +111,9 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .followerKeys: try ClientScenarios(script: script).fillFollowerWithKeys()
         case .silentSubscribers: try ClientScenarios(script: script).pauseManySubscribers()
         case .abandonedCommit: try ClientScenarios(script: script).leaveDuringCommit()
+        case .stalledPublisher: try StateScenarios(script: script).stallPublisherDuringBinding()
+        case .severalCuts: try LastingCuts(script: script).endureSeveral()
+        case .waitingNode: try StateScenarios(script: script).awaitVerification()
         case .cutOffMember: try LoopScenarios(script: script).publishPastCutMember()
         case .closedChannels: try LoopScenarios(script: script).followCloses()
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
@@ -145,6 +155,9 @@ extension PlantedBug {
         case .keysCutAlike, .keyCeilingNotSent: .followerKeys
         case .spooledForEachQueue: .silentSubscribers
         case .commitAbandoned: .abandonedCommit
+        case .unrelatedRouteRefused, .topicWaitsAfterPause: .stalledPublisher
+        case .partitionHidden: .severalCuts
+        case .waitingNodeCounted, .announcementKept: .waitingNode
         case .leaseKeptAtStop: .boundedWaits
         case .firstEntrySyncedAlone: .slowSyncs
         case .slowCommitsIgnored: .slowFollowers
@@ -197,6 +210,12 @@ extension FaultPlan {
             prepareForTiming(sync: .milliseconds(1))
             shard = ShardConfiguration()
             if scenario == .followerKeys { load.limits.memory[NodeID(3)] = ClientScenarios.followerMemory }
+        case .stalledPublisher:
+            prepareForTiming(sync: .milliseconds(1))
+            load.limits.hasMQTTListener = true
+        case .severalCuts, .waitingNode:
+            prepareForTiming(sync: .milliseconds(1))
+            (nodes, shard.verifiesEveryStart) = (5, scenario == .waitingNode)
         case .slowSyncs:
             prepareForTiming(sync: WaitScenarios.slowSync)
             load.clientsRest = true

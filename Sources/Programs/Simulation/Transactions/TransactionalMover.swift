@@ -90,7 +90,7 @@ final class TransactionalMover {
         // then detaches the link.
         let mayHaveTimedOut = simulation.now - oldest > .milliseconds(TransactionWorkload.consumerTimeout / 2)
         guard !mayHaveTimedOut, !connection.isImpaired else { return }
-        simulation.refusals.refused(move.results, by: process, isLeaving: false, isCommit: true)
+        simulation.refusals.refused(move.results, by: process, isLeaving: false)
     }
 
     private func after(_ delay: Interval, _ action: @escaping (TransactionalMover) -> Void) {

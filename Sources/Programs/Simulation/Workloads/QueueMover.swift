@@ -57,7 +57,7 @@ final class QueueMover {
         // A queue replaces the single active consumer of a node that was unreachable.
         guard !text.contains("replaced a consumer") || checker.models[source.group]?.rules.singleActiveConsumer != true
         else { return }
-        simulation.refusals.refused(copies, by: pool.process, isLeaving: false, isCommit: true)
+        simulation.refusals.refused(copies, by: pool.process, isLeaving: false)
     }
 
     /// Moves some waiting messages in one transaction, which is sometimes rolled back.
