@@ -185,6 +185,8 @@ package final class PeerDriver: PeerLinksDelegate {
                 shell.note(.unreadableReport(peer.node, error))
             }
         }
+        // The metadata can drop a peer between its admission and here. The next handshake admits it again.
+        guard shard.peers[peer.node] != nil else { return shell.execute { [self] in reset(peer.node, .closed) } }
         let level = FeatureLevel(bits: links?.features(of: peer.node) ?? 0)
         var route = links?.route(to: peer.node)
         route?.opensOnUse = level >= ClusterFeature.largeClusters.level
