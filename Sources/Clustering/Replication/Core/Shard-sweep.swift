@@ -81,7 +81,7 @@ extension Shard {
             enqueue(replica)
         }
         for peer in replica.peers where peers[peer]?.isLinked ?? false && follows(peer, replica) {
-            guard replica.raft.awaitsReply(from: peer) else {
+            guard replica.raft.awaitsReply(from: peer) || replica.isReconciling && replica.owesSync(peer) else {
                 replica.followers.heard[peer] = nil
                 continue
             }

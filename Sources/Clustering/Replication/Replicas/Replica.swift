@@ -138,6 +138,12 @@ final class Replica {
         return noop > .zero && applied >= noop
     }
     var isReconciling: Bool { leadership?.reconciliation.isRunning ?? false }
+
+    /// Whether a follower has been sent entries that it has not reported as durable. An idle group sends nothing more
+    /// that would make it repeat a lost report.
+    func owesSync(_ peer: NodeID) -> Bool {
+        raft.progress(of: peer).map { !$0.isPaused && !$0.isProbing && $0.match.next < $0.next } ?? false
+    }
     var unverified: UnverifiedLogRange { verification.unverified }
     var hasPending: Bool { !(leadership?.pending.isEmpty ?? true) }
     var knownLeader: NodeID? { election.leader }
