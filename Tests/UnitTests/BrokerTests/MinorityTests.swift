@@ -60,6 +60,39 @@ import Topology
         #expect(client.hear() == ["ack 2"])
     }
 
+    @Test(arguments: [false, true]) func aMissedNodeLocalQueueCountsBehindANewExchangeBinding(isDirect: Bool) {
+        let cluster = TestCluster()
+        let binder = openBinder(cluster)
+        let client = TestClient.open(cluster)
+        client.send(.confirmSelect(ConfirmSelect()))
+        _ = client.hear()
+        set(LeaseStatus(expiry: .zero), in: cluster)
+        client.publish("a", exchange: "amq.fanout", key: "k")
+        binder.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
+        binder.send(.queueBind(QueueBind(queue: "q", exchange: isDirect ? "amq.fanout" : "amq.topic", routingKey: "k")))
+        binder.send(.exchangeBind(ExchangeBind(destination: "amq.topic", source: "amq.fanout")))
+        _ = binder.hear()
+        set(LeaseStatus(), in: cluster)
+        #expect(client.hear() == [isDirect ? "ack 1" : "nack 1"])
+    }
+
+    @Test func aNewRouteThroughAHeadersExchangeIsNotJudgedWithoutTheHeaders() {
+        let cluster = TestCluster()
+        let binder = openBinder(cluster)
+        binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.headers", arguments: ["kind": true])))
+        let client = TestClient.open(cluster)
+        client.send(.confirmSelect(ConfirmSelect()))
+        _ = client.hear()
+        set(LeaseStatus(expiry: .zero), in: cluster)
+        var properties = BasicProperties()
+        properties.headers = ["kind": true]
+        client.publish("a", exchange: "amq.fanout", key: "", properties: properties)
+        binder.send(.exchangeBind(ExchangeBind(destination: "amq.headers", source: "amq.fanout")))
+        _ = binder.hear()
+        set(LeaseStatus(), in: cluster)
+        #expect(client.hear() == ["nack 1"])
+    }
+
     @Test(arguments: [false, true]) func aTransactionFailsIfItMayHaveMissedABinding(hasLease: Bool) {
         let cluster = TestCluster()
         let binder = openBinder(cluster)
@@ -158,7 +191,7 @@ import Topology
         set(LeaseStatus(), in: cluster)
         #expect(client.hear().first?.hasPrefix("channel.close 406") == true)
         binder.send(.queueDeclare(QueueDeclare(queue: "old", durable: true)))
-        #expect(binder.hear() == ["declare-ok old 2 0"])
+        #expect(binder.hear() == ["declare-ok old 1 0"])
     }
 
     @Test func aNodeLocalQueueNeedsNoLease() {
@@ -223,6 +256,7 @@ import Topology
                 kind: .user, vhost: "/", name: name, pattern: "direct", scope: .all, definition: definition)
             cluster.change(.putPolicy(policy))
         }
+        client.send(.queueBind(QueueBind(queue: "new", exchange: "amq.topic", routingKey: "#")))
         put("first", ["max-length": .int(1)])
         if hasAlternate { put("second", ["alternate-exchange": .string("amq.topic")]) }
         client.send(.confirmSelect(ConfirmSelect()))

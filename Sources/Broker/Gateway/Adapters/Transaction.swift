@@ -105,7 +105,7 @@ package final class Transaction {
         if parts.contains(where: \.removesRevokedDelivery) { return revokedDelivery }
         let connection = parts[0].channel.connection
         let routes = parts.flatMap(\.unleasedRoutes)
-        if routes.contains(where: { $0.hasMissedQueue(in: connection.vhost, on: connection.broker) }) {
+        if routes.contains(where: { $0.hasMissedTarget(on: connection.broker) }) {
             connection.log("refused a commit: \(PublishOutcome.Reason.staleRoute)", level: .warning)
             return .invalid("the transaction was not committed: \(PublishOutcome.Reason.staleRoute)")
         }

@@ -103,6 +103,7 @@ package final class LoopLease {
 
     private func resumeIfHeld() {
         guard isHeld else { return }
+        droppedRoutesOf = .distantFuture
         // A confirm can complete a commit, and the client's next publish then follows at once.
         let (routes, waiting) = (missedRoutes, commits)
         (missedRoutes, commits) = (MissedRoutes(), [:])

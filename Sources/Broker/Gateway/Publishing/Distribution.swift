@@ -136,6 +136,7 @@ extension Publisher {
         for position in batch.positions {
             let message = distribution.messages[position]
             restore(message)
+            publish.unleasedRoute = nil
             let tag = distribution.firstTag == 0 ? 0 : distribution.firstTag + UInt64(position)
             publish.options.isInShare = isAnnounced
             message.body.withUnsafeBytes { session.publish(self, $0, tag: tag) }

@@ -19,6 +19,8 @@ package struct Routing {
     let decisions: [RouteDecision]
     let hasUsedAlternate: Bool
     let bridgeSubscribers: BridgeSubscribers
+    let reachesBridgedExchange: Bool
+    let dependsOnHeaders: Bool
     /// Whether every message with the same exchange and routing key has these targets until the topology changes.
     package let isCacheable: Bool
     /// Whether neither the targets nor the permission depend on the routing key.
@@ -111,7 +113,8 @@ extension GatewayLoop {
             histories: buffer.histories,
             delayedExchanges: buffer.delayedExchanges, decisions: buffer.decisions,
             hasUsedAlternate: buffer.hasUsedAlternate,
-            bridgeSubscribers: subscribers,
+            bridgeSubscribers: subscribers, reachesBridgedExchange: asksBridge,
+            dependsOnHeaders: buffer.dependsOnHeaders,
             isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty && !asksBridge && !buffer.dependsOnBridge
                 && !isFiltered, ignoresKey: ignoresKey, work: work)
     }

@@ -52,7 +52,7 @@ extension Publisher {
         broker.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
         var queues = routing.queues
         var isCacheable = routing.isCacheable
-        (publish.delayedCopy, publish.isReturnedEarly) = (nil, false)
+        (publish.delayedCopy, publish.isReturnedEarly, publish.unleasedRoute) = (nil, false, nil)
         if !routing.delayedExchanges.isEmpty, let route = delayedRoute(routing, extraKeys, properties) {
             isCacheable = false
             if publish.options.delay != nil {
@@ -88,13 +88,11 @@ extension Publisher {
         let generation = broker.topologyGeneration
         publish.tally = broker.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)
-        publish.unleasedRoute = nil
         if !broker.lease.isHeld {
             guard mode != .unconfirmed, !targets.isEmpty, !routing.exchangeName.isEmpty else { return targets }
             publish.unleasedRoute = UnleasedRoute(
-                routing, key: head.withParts { _, key, _ in Bytes(copying: key) }, otherKeys: extraKeys,
-                properties: properties() ?? BasicProperties(), size: head.count + (isAMQP10 ? body.count : 0),
-                by: topology)
+                routing, vhost: vhost, key: head.withParts { _, key, _ in Bytes(copying: key) }, otherKeys: extraKeys,
+                properties: properties, size: head.count + (isAMQP10 ? body.count : 0), by: topology)
         } else if isCacheable && verdict == .unaffected && !connection.isInMinority {
             if routing.ignoresKey { address.removeLast(head.withParts { _, key, _ in key.count + 1 }) }
             routes.insert(
