@@ -146,7 +146,7 @@ package final class ReplicaHealer {
 
     /// A queue's leader skips a node without a registered data directory, and would only remove the old replica.
     private func canHoldReplicas(_ node: NodeID) -> Bool {
-        node == shard.node || shard.reaches(node) && shard.peers[node]?.store == shard.clusterStore(of: node)
+        node == shard.node || shard.states[node] == .serving && shard.peers[node]?.store == shard.clusterStore(of: node)
     }
 
     private func move(_ queue: QueueRecord, to members: [NodeID]) {

@@ -1,11 +1,12 @@
+import NodeTypes
 package import Primitives
 import Raft
 import Topology
 
 protocol ReplicaReadinessHost: ShardContext {
     var store: StoreID { get }
+    var states: NodeStates { get }
     var isMetadataCurrent: Bool { get }
-    var histories: StartHistoryExchange { get }
     var lifecycle: ReplicaLifecycle { get }
 
     func isReachable(_ node: NodeID, of replica: Replica) -> Bool
@@ -196,7 +197,7 @@ package final class ReplicaReadiness {
     package var groupsThatNeedThisNode: [GroupID] { groupsThatNeedThisNode(apart: [:]) }
 
     /// Returns the groups that would lose their majority if this node stopped, ascending. Another voter counts only if
-    /// it is up and connected on its known data directory. A group with an uncommitted membership change needs every
+    /// it is serving on its known data directory. A group with an uncommitted membership change needs every
     /// member.
     ///
     /// - Parameter apart: the nodes that each node has no peer link to, in both directions. The next leader has to
@@ -213,7 +214,9 @@ package final class ReplicaReadiness {
             guard replica.raft.configurationIndex <= replica.raft.commit else { return true }
             let voters = replica.raft.configuration.voters
             guard voters.contains(shard.node) else { return false }
-            let others = voters.filter { $0 != shard.node && shard.isUp($0) && shard.isReachable($0, of: replica) }
+            let others = voters.filter {
+                $0 != shard.node && shard.states[$0] == .serving && shard.isReachable($0, of: replica)
+            }
             return !others.contains { leader in
                 others.count { !(apart[leader]?.contains($0) ?? false) } >= replica.quorum
             }

@@ -301,8 +301,7 @@ struct Membership {
                 message:
                     "without node '\(name)', there is no quorum to move \(stuck.prefix(10).joined(separator: ", "))"
                     + (stuck.count > 10 ? " and \(stuck.count - 10) more" : "")
-                    + ": start their nodes with their data, recover with 'warren recover --lost', or delete those queues"
-            )
+                    + ": start their nodes with their data, use 'warren recover --lost', or delete those queues")
         }
     }
 

@@ -3,6 +3,7 @@ import GatewayHost
 import Hummingbird
 import ManagementFormat
 import NodeRuntime
+import NodeTypes
 import Primitives
 import Replication
 import Topology
@@ -78,7 +79,7 @@ struct StopObstacles {
         let others = members.filter { $0 != broker.nodeID }
         return StopObstacle(
             members: members.count, others: others.count,
-            connected: others.count { broker.isUp($0) && broker.shard.isLinked($0) },
+            connected: others.count { broker.shard.states[$0] == .serving },
             hasLeader: leader.map { broker.isUp($0) } ?? false)
     }
 }
