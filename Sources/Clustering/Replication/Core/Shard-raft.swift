@@ -330,7 +330,9 @@ extension Shard {
             if replica.raft.configuration.voters.contains(node) { replica.leadership?.lastProgress = now }
             replica.followers.heard[node] = nil
             if replica.isReconciling { enqueue(replica) }
-        } else if let candidate = LogEnd(ofCandidate: message), !lossRecovery.allowsVote(replica, for: candidate) {
+        } else if let candidate = LogEnd(ofCandidate: message),
+            !trustKeeper.allowsLeader(of: replica, endingAt: candidate)
+        {
             return replica.knownLeader == nil ? campaigns.received(message, from: node, replica) : ()
         }
         let configurations = Shard.configurations(in: entries).map {

@@ -155,7 +155,7 @@ package final class Shard {
         peers.noteMembers(of: replica)
         lossRecovery.replicaAdded(replica)
         readiness.replicaAdded(replica)
-        if rollbacks.isVotingSuspended { rollbacks.suspendVoting(replica) }
+        trustKeeper.restrict(replica)
     }
 
     /// Returns the position in `groups` at which a group is or would be inserted.
@@ -314,9 +314,7 @@ package final class Shard {
         balancer.runTimers()
         stores.runTimers()
         membership.runTimers()
-        rollbacks.runTimers()
         copyVerifier.runTimers()
-        epochs.runTimers()
         histories.runTimers()
         metadataQueries.runTimers()
         clock.runTimers()

@@ -73,9 +73,8 @@ final class ShardComponents {
         next = min(next, min(entryLoader.nextDeadline, absences.nextDeadline))
         next = min(next, min(metadataProposer.nextDeadline, metadataQueries.nextDeadline))
         next = min(next, membership.nextDeadline)
-        next = min(next, min(stores.nextDeadline, rollbacks.nextDeadline))
+        next = min(next, min(stores.nextDeadline, copyVerifier.nextDeadline))
         next = min(next, min(histories.nextDeadline, clock.nextDeadline))
-        next = min(next, min(copyVerifier.nextDeadline, epochs.nextDeadline))
         return min(next, idle.nextDeadline)
     }
 }

@@ -14,6 +14,9 @@ protocol ShardContext: AnyObject {
     var replicas: [GroupID: Replica] { get }
     var allReplicas: ReplicaSequence { get }
     var idle: IdleReplicas { get }
+    var trust: DirectoryTrust { get }
+    var trustKeeper: TrustKeeper { get }
+    var epoch: ClusterEpoch { get set }
     var peers: Peers { get set }
     var peerNodes: [NodeID] { get }
     var output: ShardOutput { get set }
@@ -23,9 +26,6 @@ protocol ShardContext: AnyObject {
     var requests: [WorkerRequest] { get set }
 
     func hosts(_ group: GroupID) -> Bool
-    var trust: DirectoryTrust { get }
-
-    func report(_ evidence: DirectoryTrust.Evidence)
     func isUp(_ other: NodeID) -> Bool
     func isLinked(_ other: NodeID) -> Bool
     /// Schedules the replica to propose its commands and apply its committed entries at the end of the tick.

@@ -43,7 +43,7 @@ package final class NodeDriver {
         self.shard = shard
         self.shell = shell
         savedStores = directory.knownStores
-        shard.rollbacks.restore(directory.knownStores)
+        shard.histories.remember(directory.knownStores)
         shard.copyVerifier.start(isCopy: directory.isCopy, isTrusted: directory.isTrusted)
         peers = PeerDriver(self, mayHaveJoiners: mayHaveJoiners)
     }
@@ -133,7 +133,7 @@ package final class NodeDriver {
         guard case let known = shard.rollbacks.knownStores, known != savedStores else { return }
         savedStores = known
         // An older backup that is restored over the existing files then has an outdated stamp, and is detected.
-        if !shard.copyVerifier.isPending { shell.renewStamp() }
+        if shard.trust.mayVote && !shard.trust.awaitsVerification { shell.renewStamp() }
         shell.save(known)
     }
 

@@ -197,7 +197,7 @@ package final class PeerDriver: PeerLinksDelegate {
 
     package func peerLinkDown(_ peer: NodeID, reason: PeerLinkDownReason) {
         formation?.forget(peer)
-        if let process = shard.histories.process(on: peer) { noteFrames(of: process) }
+        if let process = shard.peers.process(on: peer) { noteFrames(of: process) }
         shard.peerLinkDown(peer, now: shell.now)
         shard.workers.peerLinkClosed(to: peer)
         node.delegate?.observe(.peerLinkReset(peer))
@@ -249,7 +249,7 @@ package final class PeerDriver: PeerLinksDelegate {
             if let linked, links.isRewound(linked) { shard.rollbacks.rewound(linked) }
             guard case .up = links.liveness(of: peer), let heartbeat = links.lastHeartbeat(of: peer) else { continue }
             if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
-                shard.rollbacks.heard(linked, frame: frame)
+                shard.histories.heard(linked, frame: frame)
             }
             shard.clock.receive(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: shell.now)
             shard.leaders.receive(digest: heartbeat.digest, from: peer, now: shell.now)
@@ -261,7 +261,7 @@ package final class PeerDriver: PeerLinksDelegate {
 
     /// Gives the rollback detector the latest log positions that heartbeats have reported for a data directory.
     package func noteFrames(of peer: PeerIdentity) {
-        shard.rollbacks.heard(links?.frames(of: peer.store) ?? [], of: peer)
+        shard.histories.heard(links?.frames(of: peer.store) ?? [], of: peer)
     }
 
     func noteFrames() {

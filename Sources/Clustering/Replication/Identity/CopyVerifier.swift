@@ -3,7 +3,6 @@ import Raft
 import Topology
 
 protocol CopyVerifierHost: ShardContext {
-    var histories: StartHistoryExchange { get }
     var lossRecovery: LossRecovery { get }
 
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
@@ -21,28 +20,26 @@ package final class CopyVerifier {
     private static let silentVoterDelay = Interval.seconds(5)
 
     private unowned let shard: any CopyVerifierHost
-    package private(set) var isPending = false
     private var isCopy = false
-    /// The end of the wait for silent voters; nil if the node does not wait for any.
-    private var silenceLimit: Instant?
+    /// The end of the wait for silent voters.
+    private var silenceLimit = Instant.zero
     private var confirmed: Set<NodeID> = []
     /// The members according to the latest metadata log that a peer has reported, if that is ahead of the copy's.
     private var roster: StartHistoryMessage.Roster?
     /// The nodes that run on a copy or on a new directory, and so may have forgotten an admission.
     private var forgetful: Set<NodeID> = []
-    /// The peers that have reported where their logs end, and the confirmed ones that have yet to.
-    private var reporters: Set<NodeID> = []
-    private var owingReports: Set<NodeID> = []
-    /// The best log of each group at this start. A peer may have confirmed entries with this node's forgotten writes
+    /// Where the peers' logs ended at this start. A peer may have confirmed entries with this node's forgotten writes
     /// before it had recorded them, so the start histories alone prove nothing.
-    private var bestLogs: [GroupID: LogEnd] = [:]
+    private var reports: [NodeID: (store: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
+    /// The confirmed peers that have yet to report.
+    private var owingReports: Set<NodeID> = []
     /// The second review ends the time in which members that no configuration names can connect.
     private var reviews = 0
     private(set) var nextDeadline = Instant.distantFuture
 
     init(_ shard: any CopyVerifierHost) { self.shard = shard }
 
-    package var isIsolating: Bool { isPending || silenceLimit != nil }
+    private var isPending: Bool { shard.trust.awaitsVerification }
 
     /// Decides whom this start waits for.
     ///
@@ -54,32 +51,22 @@ package final class CopyVerifier {
         guard !isCopy else { return begin() }
         guard !isTrusted, let metadata = shard.replicas[.topology], metadata.raft.lastIndex > .zero else { return }
         guard !shard.configuration.verifiesEveryStart else { return begin() }
-        if !metadata.peers.isEmpty {
-            silenceLimit = shard.now + Self.silentVoterDelay
-            shard.report(.restarted)
-        }
+        silenceLimit = shard.now + Self.silentVoterDelay
+        if !metadata.peers.isEmpty { shard.trustKeeper.report(.restarted) }
     }
 
     /// Ends the wait for silent voters, unless one that has not confirmed yet accepts connections.
     package func review(isListening: (NodeID) -> Bool, now: Instant) {
-        guard let limit = silenceLimit, let voters = shard.replicas[.topology]?.raft.configuration.voters else {
-            return
-        }
+        guard shard.trust.state == .listening, let metadata = shard.replicas[.topology] else { return }
         shard.now = now
+        let voters = metadata.raft.configuration.voters
         let isAwaited = voters.contains { $0 != shard.node && !confirmed.contains($0) && isListening($0) }
-        if !isAwaited || now >= limit { endSilence() }
-    }
-
-    private func endSilence() {
-        silenceLimit = nil
-        shard.report(.votersHeard)
-        shard.histories.rejoin()
+        if !isAwaited || now >= silenceLimit { shard.trustKeeper.report(.votersHeard) }
     }
 
     /// Isolates the node. It rejoins, and emits `ShardEvent.copyVerified`, once no peer is `missing`.
     package func begin() {
-        isPending = true
-        shard.report(.mayBeCopy)
+        shard.trustKeeper.report(.mayBeCopy)
         (confirmed, forgetful) = ([], [shard.node])
         nextDeadline = shard.now
         confirm(by: shard.node)
@@ -107,11 +94,11 @@ package final class CopyVerifier {
         isAtWork: Bool = true
     ) {
         confirmed.insert(peer)
-        if silenceLimit != nil { return review(isListening: { _ in !isAtWork }, now: shard.now) }
+        review(isListening: { _ in !isAtWork }, now: shard.now)
         guard isPending else { return }
         if isForgetful { forgetful.insert(peer) }
-        let canReport = shard.histories.hasAdmitted(peer) && shard.linkedPeer(peer, knows: .returningStores)
-        if shard.configuration.verifiesEveryStart, canReport, !reporters.contains(peer) {
+        let canReport = shard.peers.hasAdmitted(peer) && shard.linkedPeer(peer, knows: .returningStores)
+        if shard.configuration.verifiesEveryStart, canReport, reports[peer] == nil {
             owingReports.insert(peer)
             shard.lossRecovery.askForLogEnds()
         } else {
@@ -127,32 +114,33 @@ package final class CopyVerifier {
         if !isCopy { confirm(by: peer, isForgetful: true, isAtWork: false) }
     }
 
-    func note(_ ends: [GroupID: LogEnd], from peer: NodeID) {
-        guard shard.configuration.verifiesEveryStart, reporters.insert(peer).inserted else { return }
-        bestLogs.merge(ends.filter(\.value.mayLead), uniquingKeysWith: max)
-        if owingReports.remove(peer) != nil && isPending { finish() }
+    package func note(_ ends: [GroupID: LogEnd], from peer: NodeID) {
+        guard shard.configuration.verifiesEveryStart, reports[peer] == nil else { return }
+        reports[peer] = (shard.peers[peer]?.store, shard.epoch.range, ends.filter(\.value.mayLead))
+        if owingReports.remove(peer) != nil { finish() }
     }
 
-    /// Whether this node may help a log that ends like this to lead its group.
-    func allowsLeader(of group: GroupID, endingAt end: LogEnd) -> Bool { bestLogs[group].map { $0 <= end } ?? true }
-
-    /// A forced recovery may have discarded the best logs.
-    func forgetLogs() { bestLogs = [:] }
+    /// Whether no reported log is ahead of this one. A report no longer counts after a forced recovery, or once its
+    /// directory has been replaced, because no candidate could match it then.
+    package func allowsLeader(of group: GroupID, endingAt end: LogEnd) -> Bool {
+        reports.allSatisfy { peer, report in
+            guard let reported = report.ends[group], reported > end, report.epoch == shard.epoch.range,
+                let store = report.store
+            else { return true }
+            // The metadata cannot record the replacement without a leader.
+            return group == .topology ? store != shard.peers[peer]?.store : shard.topology.isReplaced(store, of: peer)
+        }
+    }
 
     func runTimers() {
         guard nextDeadline <= shard.now else { return }
         reviews += 1
-        nextDeadline = shard.now + Self.listeningTime
-        if !owingReports.isEmpty { shard.lossRecovery.askForLogEnds() }
+        nextDeadline = isPending ? shard.now + Self.listeningTime : .distantFuture
+        if isPending && !owingReports.isEmpty { shard.lossRecovery.askForLogEnds() }
         finish()
     }
 
     private func finish() {
-        guard missing.isEmpty, !shard.histories.isContradicted, hasWitnesses || reviews > 1 else { return }
-        isPending = false
-        shard.report(.copyVerified)
-        nextDeadline = .distantFuture
-        shard.output.events.append(.copyVerified)
-        shard.histories.rejoin()
+        if missing.isEmpty, hasWitnesses || reviews > 1 { shard.trustKeeper.report(.copyVerified) }
     }
 }

@@ -53,6 +53,8 @@ package struct DirectoryTrust: Hashable, Sendable {
     package var mayVote: Bool { state != .refused && state != .rolledBack }
     package var awaitsEpoch: Bool { state == .recovering || state == .recoveringCopy }
     package var awaitsVerification: Bool { state == .unverified || state == .recoveringCopy }
+    /// Whether peers must not take the directory as a witness of the cluster's past.
+    package var mayBeOutdated: Bool { !mayReplicate && state != .listening }
 
     /// - Parameter isSoleReplica: whether the group is a queue without other replicas. The metadata never counts,
     ///   because the cluster may have grown since a copy was made.

@@ -7,7 +7,7 @@ protocol PeerAdmissionHost: ShardContext {
     var admissionObstacle: String? { get }
     var rollbacks: RollbackDetector { get }
     var stores: StoreRegistry { get }
-    var epochs: EpochFounder { get }
+    var histories: StartHistoryExchange { get }
     var planted: BugSwitch<ShardBug> { get }
 
     func isMetadataMember(_ peer: NodeID) -> Bool
@@ -39,6 +39,7 @@ package final class PeerAdmission {
 
     private unowned let shard: any PeerAdmissionHost
     private var nextJoins: [NodeID: Instant] = [:]
+    private var wasRefusedAsOlder = false
 
     package init(_ shard: Shard) { self.shard = shard }
 
@@ -63,7 +64,7 @@ package final class PeerAdmission {
                 "node \(node) runs an older release than the rest of the cluster: start it with the newer release")
         }
         guard !shard.planted(.trustsRollbacks) else { return nil }
-        shard.rollbacks.heard(heard, of: peer)
+        shard.histories.heard(heard, of: peer)
         if found == nil && level >= ClusterFeature.returningStores.level { shard.rollbacks.accepted(peer) }
         if isRewound { shard.rollbacks.rewound(peer) }
         let older = "the data directory of node \(node) was rolled back to an older copy"
@@ -81,7 +82,7 @@ package final class PeerAdmission {
 
     /// A release without epochs would number new queues differently after a forced recovery.
     private var requiredLevel: FeatureLevel {
-        max(shard.topology.featureLevel, shard.epochs.current.isFirst ? .first : ClusterFeature.epochs.level)
+        max(shard.topology.featureLevel, shard.epoch.isFirst ? .first : ClusterFeature.epochs.level)
     }
 
     /// Returns why a retired data directory is refused; nil if the directory may connect.
@@ -144,9 +145,9 @@ package final class PeerAdmission {
         case .retired: return .exit(reason: refusal.text)
         case .notAdmitted:
             return isMember ? .logError("a peer refused this node: \(refusal.text)") : .exit(reason: refusal.text)
-        case .older where !shard.rollbacks.isVotingSuspended:
-            // With its vote, the node could form a majority with other rolled-back nodes.
-            shard.rollbacks.suspendVoting(now: now)
+        case .older where !wasRefusedAsOlder:
+            (shard.now, wasRefusedAsOlder) = (now, true)
+            shard.trustKeeper.report(.refusedByPeer)
             return .logError("this node will not vote until this is resolved: \(refusal.text)")
         default: return nil
         }

@@ -6,15 +6,10 @@ package import Topology
 protocol RollbackDetectorHost: ShardContext {
     var isMetadataCurrent: Bool { get }
     var membership: MembershipReconciler { get }
-    var readiness: ReplicaReadiness { get }
-    var histories: StartHistoryExchange { get }
-    var epochs: EpochFounder { get }
 
     func reachableVoters(of replica: Replica) -> [NodeID]
     func reaches(_ other: NodeID) -> Bool
     func distrust(_ node: NodeID)
-    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
-    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
 
 /// The result of checking a connecting node's data directory for a rollback.
@@ -35,23 +30,12 @@ package enum StoreVerdict: Hashable, Sendable {
 
 /// Detects data directories that were rolled back, by remembering how far each node's log was durable.
 package final class RollbackDetector {
-    /// How often the leader of the cluster metadata records in it how far each peer has synced its log.
-    private static let reportInterval = Interval.seconds(60)
-
     private unowned let shard: any RollbackDetectorHost
     private var marks = StoreHighWaterMarks()
     /// Peers whose data looked rolled back in the handshake. They may connect only to compare lists of past starts.
     private var suspectedProcesses: Set<PeerIdentity> = []
-    private var nextReport: Instant
-    /// Whether this node has stopped voting because its own data directory was rolled back.
-    package private(set) var isVotingSuspended = false
 
-    init(_ shard: any RollbackDetectorHost) {
-        self.shard = shard
-        nextReport = shard.now + Self.reportInterval
-    }
-
-    var nextDeadline: Instant { nextReport }
+    init(_ shard: any RollbackDetectorHost) { self.shard = shard }
 
     // MARK: Log positions
 
@@ -59,17 +43,7 @@ package final class RollbackDetector {
     private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || marks.isRestored }
 
     /// Records how far a peer has synced its log, as reported in its heartbeat.
-    package func heard(_ identity: PeerIdentity, frame: UInt64) {
-        marks.heard(identity, frame: frame)
-        shard.histories.noteFrame(frame, of: identity)
-    }
-
-    /// Records the positions that the processes on a peer's data directory have reported.
-    package func heard(_ frames: [ProcessFrame], of peer: PeerIdentity) {
-        for last in frames {
-            heard(PeerIdentity(node: peer.node, store: peer.store, incarnation: last.incarnation), frame: last.frame)
-        }
-    }
+    package func heard(_ identity: PeerIdentity, frame: UInt64) { marks.heard(identity, frame: frame) }
 
     /// Returns how far the log in a peer's data directory was synced, and which run of the peer reported that.
     func highWaterMark(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
@@ -80,13 +54,7 @@ package final class RollbackDetector {
     package var knownStores: [StoreID: ProcessFrame] { isEnabled ? marks.known : [:] }
 
     /// Restores the peers' log positions that an earlier process of this node saved.
-    package func restore(_ saved: [StoreID: ProcessFrame]) {
-        // The file may be older than the last forced recovery.
-        let cancelled = shard.epochs.current.recoveredStarts
-        let known = saved.filter { $0.value.incarnation >= cancelled[$0.key] ?? $0.value.incarnation }
-        marks.restore(known)
-        shard.histories.remember(known)
-    }
+    package func restore(_ saved: [StoreID: ProcessFrame]) { marks.restore(saved) }
 
     /// Forgets how far a peer's log once reached, because an operator has recovered the peer's data directory.
     package func accepted(_ identity: PeerIdentity) {
@@ -94,27 +62,6 @@ package final class RollbackDetector {
         suspectedProcesses = suspectedProcesses.filter { $0.store != identity.store }
         marks.accept(identity)
     }
-
-    /// Records in the cluster metadata how far each peer has synced its log, if this node leads the metadata group. A
-    /// node that missed a peer's heartbeats can then still detect that peer's rollback.
-    func runTimers() {
-        guard nextReport <= shard.now else { return }
-        nextReport = shard.now + Self.reportInterval
-        guard shard.topology.isEnabled(.returningStores), shard.replicas[.topology]?.isServing ?? false else { return }
-        let reports = shard.peerNodes.compactMap { peer -> StoreHighWaterMark? in
-            // Skip a peer with a known or suspected rollback: its log position may be below the one already recorded.
-            guard let store = shard.topology.store(of: peer), let (incarnation, frame) = marks.highWaterMark(of: store),
-                shard.peers[peer]?.process == incarnation, !suspectedProcesses.contains(where: { $0.store == store }),
-                !marks.isMarkedRolledBack(PeerIdentity(node: peer, store: store, incarnation: incarnation))
-            else { return nil }
-            let highWaterMark = StoreHighWaterMark(node: peer, store: store, incarnation: incarnation, frame: frame)
-            return shard.topology.highWaterMark(of: peer) == highWaterMark ? nil : highWaterMark
-        }
-        if !reports.isEmpty { _ = shard.propose(.storesReached(reports), now: shard.now) }
-    }
-
-    /// Makes the periodic task due now that stores each peer's synced log position in the cluster metadata.
-    package func reportSoon() { nextReport = shard.now }
 
     // MARK: Other nodes
 
@@ -130,9 +77,7 @@ package final class RollbackDetector {
         if let known = marks.highWaterMark(of: identity.store)?.incarnation, known > identity.incarnation {
             return .isOutrun(by: known)
         }
-        guard marks.hasRolledBack(identity, found: found) || isBehindRecord(identity, found) else {
-            return .welcome
-        }
+        guard marks.hasRolledBack(identity, found: found) else { return .welcome }
         shard.distrust(identity.node)
         if level >= ClusterFeature.storeHistories.level && !marks.isMarkedRolledBack(identity) {
             suspectedProcesses = suspectedProcesses.filter { $0.node != identity.node }.union([identity])
@@ -145,23 +90,12 @@ package final class RollbackDetector {
 
     /// Whether this node would detect a rollback if a peer's process started with its log ending at `mark`.
     package func wouldNotice(_ identity: PeerIdentity, finding mark: StoreMark) -> Bool {
-        shard.topology.isEnabled(.returningStores)
-            && (marks.hasRolledBack(identity, found: mark) || isBehindRecord(identity, mark))
-    }
-
-    /// Whether a peer restarted with a shorter log than it had synced before, according to the cluster metadata.
-    private func isBehindRecord(_ identity: PeerIdentity, _ found: StoreMark?) -> Bool {
-        guard let found, let known = shard.topology.highWaterMark(of: identity.node), known.store == identity.store,
-            known.incarnation < identity.incarnation,
-            known.incarnation >= shard.epochs.current.recoveredStarts[identity.store] ?? known.incarnation
-        else { return false }
-        return found.frame < known.frame || found.incarnation < known.incarnation
+        shard.topology.isEnabled(.returningStores) && marks.hasRolledBack(identity, found: mark)
     }
 
     /// Handles a peer that lacks entries which it acknowledged before it restarted.
     func lostAcknowledged(_ peer: NodeID) {
-        guard let store = shard.peers[peer]?.store, let process = shard.peers[peer]?.process else { return }
-        lostWrites(PeerIdentity(node: peer, store: store, incarnation: process))
+        if let process = shard.peers.process(on: peer) { lostWrites(process) }
     }
 
     func lostWrites(_ process: PeerIdentity) {
@@ -202,7 +136,7 @@ package final class RollbackDetector {
         let nodes = queue.replicas.map(\.node)
         guard nodes.count > 2, nodes.contains(peer), !nodes.contains(shard.node) else { return false }
         let intact = nodes.count { node in
-            guard node != peer, shard.reaches(node), shard.histories.hasAdmitted(node) else { return false }
+            guard node != peer, shard.reaches(node), shard.peers.hasAdmitted(node) else { return false }
             return shard.peers[node]?.store == shard.topology.store(of: node)
                 && !shard.topology.isReplicaLost(ofQueue: queue.id, on: node)
         }
@@ -222,30 +156,9 @@ package final class RollbackDetector {
         guard !shard.idle.isOutdated(replica, ignoring: peer) else { return false }
         guard let leader = replica.knownLeader, leader != peer, shard.reaches(leader) else { return false }
         let others = shard.reachableVoters(of: replica).filter { voter in
-            voter != peer && shard.histories.hasAdmitted(voter)
+            voter != peer && shard.peers.hasAdmitted(voter)
                 && (!replica.isLeader || shard.membership.hasCaughtUp(voter, replica))
         }
         return others.count + (replica.isVoter && replica.raft.mayVoteNow ? 1 : 0) >= replica.quorum
-    }
-
-    // MARK: This node
-
-    /// Stops this node from voting until it restarts. Used when its data was rolled back but cannot safely be replaced,
-    /// because the other nodes are not known to form a majority without it.
-    package func suspendVoting(now: Instant) {
-        shard.now = now
-        isVotingSuspended = true
-        shard.report(.refusedByPeer)
-        shard.workers.enqueue(.suspendVoting)
-        for replica in shard.allReplicas { suspendVoting(replica) }
-    }
-
-    func suspendVoting(_ replica: Replica) {
-        guard !replica.isVolatile else { return }
-        replica.raft.forbidVoting()
-        // A replica with a damaged log normally regains its vote by catching up. After a rollback it must not.
-        replica.verification.stopWaiting()
-        shard.readiness.voteLost(replica.group)
-        if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }
     }
 }

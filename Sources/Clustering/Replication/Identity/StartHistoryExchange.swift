@@ -1,6 +1,6 @@
 import LogStore
 package import PeerLink
-package import Primitives
+import Primitives
 import Raft
 import Topology
 
@@ -53,30 +53,16 @@ package final class StartHistoryExchange {
     private(set) var needsRecord = true
     private var nextRecord = Instant.zero
     private var nextMessage = Instant.distantFuture
-    /// Whether a peer knows that this data directory was rolled back.
-    private(set) var isContradicted = false
     private var hasNewStarts = false
     private var needs = StartHistoryNeeds()
 
     init(_ shard: any StartHistoryExchangeHost) { self.shard = shard }
 
-    var nextDeadline: Instant { nextMessage }
-    /// Whether this node must stay out of all replicated groups, because its data directory may be outdated.
-    var isIsolated: Bool {
-        shard.copyVerifier.isIsolating || awaitsEpoch || isContradicted || shard.mainState.isIsolated
-    }
-    var awaitsEpoch: Bool { shard.epochs.isAwaited || shard.mainState.awaitsEpoch }
+    var nextDeadline: Instant { min(nextMessage, shard.epochs.nextDeadline) }
+    private var awaitsEpoch: Bool { shard.trust.awaitsEpoch }
     private var isEmpty: Bool { !hadQueues && shard.replicas[.topology]?.raft.lastIndex ?? .zero == .zero }
     /// Whether a newly learned start of some node must be saved before the next Raft entry, without the usual delay.
     var hasUnrecordedStarts: Bool { needsRecord && (hasNewStarts || known.hasPending || !offered.isEmpty) }
-
-    /// Why a rolled-back, copied or diverged data directory keeps this node from serving; nil if none does.
-    package var obstacle: ServiceObstacle? {
-        if shard.rollbacks.isVotingSuspended || isContradicted { return .olderCopy }
-        if shard.copyVerifier.isPending { return .unverifiedCopy(shard.copyVerifier.missing) }
-        let diverged = shard.peerNodes.filter { shard.peers[$0]?.historyCheck == .diverged }
-        return diverged.isEmpty || shard.rollbacks.hasMetadataMajority(without: diverged[0]) ? nil : .diverged(diverged)
-    }
 
     // MARK: This node's start
 
@@ -107,7 +93,7 @@ package final class StartHistoryExchange {
                 PeerIdentity(node: founder.node, store: founder.store, incarnation: founder.incarnation))
         }
         shard.output.events.append(.epochEntered(epoch.range.number, founders: epoch.founders.map(\.node)))
-        for peer in shard.peerNodes where hasAdmitted(peer) {
+        for peer in shard.peerNodes where shard.peers.hasAdmitted(peer) {
             guard let store = shard.peers[peer]?.store, epoch.founder(on: store) == nil else { continue }
             shard.distrust(peer)
             shard.output.events.append(.leftOutOfEpoch(node: peer, store: store))
@@ -135,26 +121,11 @@ package final class StartHistoryExchange {
     }
 
     #if TEST_HOOKS
-        private var agreesWithTrust: Bool {
-            let (trust, verifier, isSuspended) = (shard.trust, shard.copyVerifier, shard.rollbacks.isVotingSuspended)
-            // A contradicted node also stops voting, and counts as rolled back instead of unverified.
-            if isContradicted { return trust.state == .rolledBack }
-            // A refused copy is never verified.
-            if isSuspended && trust.state == .rolledBack { return true }
-            // Neither a refused node nor a recovered one waits for silent voters.
-            let isListening = verifier.isIsolating && !verifier.isPending
-            let skipsListening = isListening && !awaitsEpoch && (isSuspended || found == nil)
-            return trust.mayVote == !isSuspended && trust.awaitsEpoch == awaitsEpoch
-                && trust.awaitsVerification == verifier.isPending
-                && trust.mayReplicate == (!isIsolated || skipsListening)
-        }
-
         /// Returns the first broken invariant of the lists; nil if all hold.
         package func checkInvariants() -> String? {
             guard let own = known[shard.store].last, own.incarnation >= shard.incarnation else {
                 return "the list has this start"
             }
-            if !agreesWithTrust { return "the flags agree with the state \(shard.trust.state)" }
             if own.isFollowed && awaitsEpoch { return "a recovered node appends nothing before its epoch" }
             let isOffered = offered.keys.allSatisfy { shard.peers[$0]?.historyCheck == .compatible }
             return isOffered ? nil : "only compatible peers have offered their starts"
@@ -166,14 +137,31 @@ package final class StartHistoryExchange {
     /// Records that this node's log is durable up to `frame`.
     package func noteDurable(frame: UInt64) { noteFrame(frame, of: shard.identity) }
 
-    func noteFrame(_ frame: UInt64, of process: PeerIdentity) {
+    /// Records how far a peer has synced its log, as reported in its heartbeat.
+    package func heard(_ process: PeerIdentity, frame: UInt64) {
+        shard.rollbacks.heard(process, frame: frame)
+        noteFrame(frame, of: process)
+    }
+
+    /// Records the positions that the processes on a peer's data directory have reported.
+    package func heard(_ frames: [ProcessFrame], of peer: PeerIdentity) {
+        for last in frames {
+            heard(PeerIdentity(node: peer.node, store: peer.store, incarnation: last.incarnation), frame: last.frame)
+        }
+    }
+
+    private func noteFrame(_ frame: UInt64, of process: PeerIdentity) {
         guard known.raise(frame: frame, of: process) else { return }
         needsRecord = true
         nextMessage = min(nextMessage, shard.now + Self.messageInterval)
     }
 
     /// Updates how far each peer has synced its log, from positions that this node saved separately before restarting.
-    func remember(_ frames: [StoreID: ProcessFrame]) {
+    func remember(_ saved: [StoreID: ProcessFrame]) {
+        // The file may be older than the last forced recovery.
+        let cancelled = shard.epoch.recoveredStarts
+        let frames = saved.filter { $0.value.incarnation >= cancelled[$0.key] ?? $0.value.incarnation }
+        shard.rollbacks.restore(frames)
         for (store, last) in frames { _ = known.raise(frame: last.frame, of: last.incarnation, on: store) }
     }
 
@@ -211,7 +199,7 @@ package final class StartHistoryExchange {
     /// - Parameter isNewTerm: the entry follows an election, so the voters' log positions must be saved at once.
     func recordBeforeEntries(isNewTerm: Bool) {
         guard shard.isMain else { return askForRecord(isNewTerm: isNewTerm) }
-        guard isNewTerm || shard.now >= nextRecord, !isIsolated else { return }
+        guard isNewTerm || shard.now >= nextRecord, shard.trust.mayReplicate else { return }
         let hasPending = known.hasPending || !offered.isEmpty
         if hasPending { followPendingStarts() }
         needsRecord = false
@@ -244,7 +232,8 @@ package final class StartHistoryExchange {
         for (peer, offer) in offered.sorted(by: { $0.key < $1.key }) {
             guard let merged = known.merged(with: offer) else { continue }
             known = bounded(merged)
-            if let process = process(on: peer), let reach = shard.rollbacks.highWaterMark(of: process.store),
+            if let process = shard.peers.process(on: peer),
+                let reach = shard.rollbacks.highWaterMark(of: process.store),
                 reach.incarnation == process.incarnation
             {
                 noteFrame(reach.frame, of: process)
@@ -256,17 +245,6 @@ package final class StartHistoryExchange {
     }
 
     // MARK: Messages
-
-    /// Returns a peer's node ID, data directory ID and start counter, as announced on its newest connection.
-    package func process(on peer: NodeID) -> PeerIdentity? {
-        guard let store = shard.peers[peer]?.store, let incarnation = shard.peers[peer]?.process else { return nil }
-        return PeerIdentity(node: peer, store: store, incarnation: incarnation)
-    }
-
-    /// Whether a peer is connected, and has passed the check for rolled-back or diverged data or needs no such check.
-    func hasAdmitted(_ peer: NodeID) -> Bool {
-        shard.peers[peer].map { $0.isLinked && !$0.isDistrusted && $0.historyCheck.admitsMessages } ?? false
-    }
 
     /// Sends a newly connected peer the list of past node starts, to detect rolled-back disks. A peer on an older
     /// release cannot compare such lists, and is checked only in the connection handshake.
@@ -313,14 +291,14 @@ package final class StartHistoryExchange {
             return known.limited(to: StartHistories.smallStoreLimit + 1, keeping: storesInUse)
         }
         guard shard.peers.areMany, shard.peers[peer]?.historyCheck == .compatible, let base = shared[peer],
-            base.storeCount <= 2 * StartHistories.storeLimit, let receiver = process(on: peer)
+            base.storeCount <= 2 * StartHistories.storeLimit, let receiver = shard.peers.process(on: peer)
         else {
             shared[peer] = nil
             return known
         }
         var heard: [StoreID: Incarnation] = [:]
         for node in shard.balancer.nodesAlsoReached(by: peer) {
-            if let other = process(on: node) { heard[other.store] = other.incarnation }
+            if let other = shard.peers.process(on: node) { heard[other.store] = other.incarnation }
         }
         let news = known.changes(since: base, including: [shard.store, receiver.store], heard: heard)
         shared[peer]?.overwrite(with: news)
@@ -329,15 +307,15 @@ package final class StartHistoryExchange {
 
     private func ownMessage(with histories: StartHistories) -> StartHistoryMessage {
         var message = StartHistoryMessage(histories)
-        message.isUnverified = shard.copyVerifier.isPending || awaitsEpoch
-        (message.epoch, message.awaitsEpoch, message.isEmpty) = (shard.epochs.current, awaitsEpoch, isEmpty)
+        message.isUnverified = shard.trust.mayBeOutdated
+        (message.epoch, message.awaitsEpoch, message.isEmpty) = (shard.epoch, awaitsEpoch, isEmpty)
         return message
     }
 
     private func send(to peer: NodeID) {
         var message = ownMessage(with: takeNews(for: peer))
         message.roster = roster(for: peer)
-        message.suspectsReceiver = process(on: peer).map(shard.rollbacks.suspects) ?? false
+        message.suspectsReceiver = shard.peers.process(on: peer).map(shard.rollbacks.suspects) ?? false
         if shard.peers[peer]?.historyCheck == .diverged {
             message.replacesReceiver = shard.rollbacks.canReplace(peer)
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
@@ -349,15 +327,16 @@ package final class StartHistoryExchange {
     }
 
     func runTimers() {
+        if let next = shard.epochs.foundIfDue(with: known) { enter(next) }
         if nextMessage <= shard.now { sendToAll() }
     }
 
     /// Compares a peer's list of past node starts with this node's, and refuses the peer if the lists conflict.
     func receive(histories content: Bytes, from peer: NodeID) throws(DecodingFailure) {
         let message = try StartHistoryMessage(decoding: content)
-        guard let process = process(on: peer), shard.peers[peer]?.historyCheck != .unchecked else { return }
+        guard let process = shard.peers.process(on: peer), shard.peers[peer]?.historyCheck != .unchecked else { return }
         if message.epoch.admits(shard.store, in: ownMessage(with: known)) { enter(message.epoch) }
-        let epoch = shard.epochs.current
+        let epoch = shard.epoch
         let isInEpoch = message.epoch == epoch || epoch.admits(process.store, in: message)
         // A node that the last recovery has left out has seen no write since.
         if !isInEpoch && message.epoch.range.number < epoch.range.number {
@@ -373,10 +352,7 @@ package final class StartHistoryExchange {
             return shard.epochs.note(message, from: peer)
         }
         let merged = message.suspectsReceiver ? nil : known.merged(with: theirs.followed)
-        if merged == nil {
-            isContradicted = true
-            shard.report(.contradictedByPeer)
-        }
+        if merged == nil { shard.trustKeeper.report(.contradictedByPeer) }
         if shard.rollbacks.suspects(process) || known.followed.merged(with: theirs) == nil {
             if merged != nil { shard.copyVerifier.confirm(byRolledBack: peer) }
             return refuseRollback(of: peer)

@@ -4,7 +4,6 @@ import Raft
 protocol CampaignSchedulerHost: ShardContext {
     var random: SeededRandom { get set }
     var reports: Reports { get set }
-    var histories: StartHistoryExchange { get }
     var lossRecovery: LossRecovery { get }
     var balancer: LeadershipBalancer { get }
     var planted: BugSwitch<ShardBug> { get }
@@ -192,10 +191,9 @@ package final class CampaignScheduler {
         else {
             return
         }
-        // A node whose data directory may be outdated does not campaign until its peers have verified it.
-        // That includes the metadata's only voter, because the cluster may have grown since the copy was made.
-        guard !shard.histories.isIsolated || replica.peers.isEmpty && replica.group != .topology else { return }
-        guard shard.lossRecovery.allowsCampaign(replica) else {
+        // `campaignsAllowed` schedules it again once the data directory is trusted.
+        guard shard.trustKeeper.mayLead(replica) else { return }
+        guard shard.trustKeeper.allowsLeader(of: replica) else {
             return schedule(replica, campaignAfter: shard.configuration.campaignRetry)
         }
         // A draining node lets the other nodes campaign first. It still campaigns later, because it may be the only one
@@ -223,7 +221,7 @@ package final class CampaignScheduler {
     /// record and the node's vote for itself.
     func campaignAtOnce(_ replica: Replica) {
         guard !shard.balancer.isDraining, shard.hearsMajority(replica), !shard.lossRecovery.isAsRecovered(replica),
-            !shard.histories.isIsolated || replica.peers.isEmpty
+            shard.trustKeeper.mayLead(replica)
         else {
             return schedule(replica, campaignAfter: .zero)
         }

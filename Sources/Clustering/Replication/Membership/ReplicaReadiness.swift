@@ -157,7 +157,7 @@ package final class ReplicaReadiness {
     /// With thousands of replicas that holds only for those with clients; `lateReplicas` counts the idle ones too.
     /// Except during a rejoin, the cost does not depend on the number of queues.
     package var serviceObstacle: ServiceObstacle? {
-        if let reason = shard.histories.obstacle { return reason }
+        if let reason = shard.trustKeeper.obstacle { return reason }
         // Until the metadata log is replayed up to this start, the node does not know which replicas it should have.
         guard let metadata = shard.replicas[.topology], !shard.workers.fromAll(\.isMetadataCurrent).contains(false)
         else { return .metadataBehind }
@@ -180,7 +180,7 @@ package final class ReplicaReadiness {
     /// before the metadata shows that.
     package var isReliable: Bool {
         shard.isMetadataCurrent && !isRejoining && shard.clusterStore(of: shard.node) == shard.store
-            && shard.histories.obstacle == nil && votelessReplicas == 0 && rejoinProgress == nil
+            && shard.trustKeeper.obstacle == nil && votelessReplicas == 0 && rejoinProgress == nil
     }
 
     /// The number of replicas that should vote but may not, because their logs may lack acknowledged entries.

@@ -113,7 +113,7 @@ extension Shard {
         metadata.losses = replica.losses
         if replica.group == .topology {
             metadata.histories = histories.recordable
-            (metadata.epoch, metadata.awaitsEpoch) = (epochs.current, epochs.isAwaited)
+            (metadata.epoch, metadata.awaitsEpoch) = (epoch, trust.awaitsEpoch)
         }
         for (index, descriptor) in replica.descriptors.sorted(by: { $0.key < $1.key }) where index > .zero {
             metadata.configurations.append(

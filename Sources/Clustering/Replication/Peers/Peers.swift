@@ -1,3 +1,4 @@
+import PeerLink
 package import Primitives
 
 /// The state and the outbox of every other node.
@@ -19,6 +20,17 @@ struct Peers {
     subscript(node: NodeID) -> PeerState? {
         get { states[node] }
         _modify { yield &states[node] }
+    }
+
+    /// A peer's node ID, data directory ID and start counter, as announced on its newest connection.
+    func process(on peer: NodeID) -> PeerIdentity? {
+        guard let store = states[peer]?.store, let incarnation = states[peer]?.process else { return nil }
+        return PeerIdentity(node: peer, store: store, incarnation: incarnation)
+    }
+
+    /// Whether a peer is connected, and has passed the check for rolled-back or diverged data or needs no such check.
+    func hasAdmitted(_ peer: NodeID) -> Bool {
+        states[peer].map { $0.isLinked && !$0.isDistrusted && $0.historyCheck.admitsMessages } ?? false
     }
 
     mutating func add(_ node: NodeID) {

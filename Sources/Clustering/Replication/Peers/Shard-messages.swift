@@ -29,8 +29,8 @@ extension Shard {
         if !workers.isEmpty, try workers.forward(kind, content, group: group, from: node) { return }
         switch kind {
         case .mark, .workerConnection: throw .invalid("peer message kind")
-        case .raft where histories.isIsolated, .snapshot where histories.isIsolated,
-            .repair where histories.isIsolated, .repairRequest where histories.isIsolated:
+        case .raft where !trust.mayReplicate, .snapshot where !trust.mayReplicate,
+            .repair where !trust.mayReplicate, .repairRequest where !trust.mayReplicate:
             break
         case .storeHistories: try histories.receive(histories: content, from: node)
         case .raft: try received(raft: content, group: group, from: node)
@@ -49,7 +49,10 @@ extension Shard {
         case .repair: try repair.receive(repair: content, group: group, from: node)
         case .reachableNodes: try balancer.receive(reachableNodes: content, from: node)
         case .logEndsRequest: lossRecovery.sendLogEnds(to: node)
-        case .logEnds: try lossRecovery.receive(logEnds: content, from: node)
+        case .logEnds:
+            let ends = try LogEnd.decode(content)
+            lossRecovery.note(ends, from: node)
+            copyVerifier.note(ends, from: node)
         case .metadataRequest: try metadataQueries.receive(metadataRequest: content, from: node)
         case .absenceRequest: try absences.receive(absenceRequest: content, from: node)
         case .absenceAnswer: try absences.receive(absenceAnswer: content, from: node)

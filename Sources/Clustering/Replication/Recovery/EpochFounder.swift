@@ -1,3 +1,4 @@
+import NodeTypes
 import PeerLink
 import Primitives
 import Raft
@@ -7,15 +8,14 @@ protocol EpochFounderHost: ShardContext {
     var identity: PeerIdentity { get }
     var clusterMembers: [NodeID] { get }
     var random: SeededRandom { get set }
-    var histories: StartHistoryExchange { get }
     var rollbacks: RollbackDetector { get }
     var lossRecovery: LossRecovery { get }
-    var balancer: LeadershipBalancer { get }
+    var states: NodeStates { get }
 
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
 }
 
-/// Keeps the node's epoch, and founds the next one after `warren recover`; see the page "Lost disks".
+/// Founds the next epoch after `warren recover`; see the page "Lost disks".
 ///
 /// A recovered node replicates nothing until it is in a new epoch. The one with the lowest number founds it, once all
 /// nodes that are not lost have sent their start histories. It runs on the main shard.
@@ -25,9 +25,6 @@ package final class EpochFounder {
     private static let absenceDelay = Interval.seconds(3)
 
     private unowned let shard: any EpochFounderHost
-    package private(set) var current = ClusterEpoch.first
-    /// Whether an operator has ordered a recovery, for which no epoch has been founded yet.
-    private(set) var isAwaited = false
     private var reports: [NodeID: StartHistoryMessage] = [:]
     /// The nodes that have run during this wait. One that is down again may only be restarting, so it is awaited.
     private var seen: Set<NodeID> = []
@@ -37,47 +34,46 @@ package final class EpochFounder {
     init(_ shard: any EpochFounderHost) { self.shard = shard }
 
     func enter(_ epoch: ClusterEpoch, awaitingNext: Bool = false) {
-        (current, isAwaited, reports, seen) = (epoch, awaitingNext, [:], [])
-        shard.report(awaitingNext ? .recoveryOrdered : .epochEntered)
+        (shard.epoch, reports, seen) = (epoch, [:], [])
+        shard.trustKeeper.report(awaitingNext ? .recoveryOrdered : .epochEntered)
         nextDeadline = awaitingNext ? shard.now : .distantFuture
         shard.lossRecovery.enter(epoch)
     }
 
     func note(_ report: StartHistoryMessage, from peer: NodeID) {
-        guard isAwaited, shard.linkedPeer(peer, knows: .epochs) else { return }
+        guard shard.trust.awaitsEpoch, shard.linkedPeer(peer, knows: .epochs) else { return }
         seen.insert(peer)
         if reports.updateValue(report, forKey: peer) == nil { lastArrival = shard.now }
     }
 
     func peerLinkDown(_ peer: NodeID) { reports[peer] = nil }
 
-    func runTimers() {
-        guard nextDeadline <= shard.now, let metadata = shard.replicas[.topology] else { return }
+    /// - Parameter own: this node's start histories.
+    func foundIfDue(with own: StartHistories) -> ClusterEpoch? {
+        guard nextDeadline <= shard.now, let metadata = shard.replicas[.topology] else { return nil }
         nextDeadline = shard.now + Self.reviewInterval
         // The stored epoch can be lost to damage, but the log's terms show it too.
-        let last = max(current.range.number, EpochRange(containing: metadata.raft.term).number)
+        let last = max(shard.epoch.range.number, EpochRange(containing: metadata.raft.term).number)
         let range = EpochRange(number: last + 1)
-        let (founders, missing) = (founders(of: metadata, for: range), missingNodes(of: metadata))
+        let (founders, missing) = (founders(of: metadata, for: range, own), missingNodes(of: metadata))
         let voters = founders.filter { metadata.raft.configuration.voters.contains($0.node) }
-        seen.formUnion(missing.filter { shard.isUp($0) || shard.isLinked($0) || shard.balancer.isReachedByPeer($0) })
+        seen.formUnion(missing.filter { shard.states[$0] != .down || shard.isLinked($0) })
         let mayGoOn = voters.contains(where: isIntact) && seen.isDisjoint(with: missing)
         guard missing.isEmpty || mayGoOn && shard.now - lastArrival >= Self.absenceDelay else {
-            return shard.lossRecovery.report(awaited: missing)
+            shard.lossRecovery.report(awaited: missing)
+            return nil
         }
         let recovered = founders.filter { $0.recovery?.range == range }
         let hasAllMembers = members(of: metadata).allSatisfy { node in founders.contains { $0.node == node } }
         guard voters.count >= metadata.quorum || hasAllMembers, recovered.map(\.node).min() == shard.node else {
-            return
+            return nil
         }
-        let past = missing.isEmpty || last > 0 ? nil : ownHistories(of: recovered)
-        shard.histories.enter(ClusterEpoch(range: range, id: shard.random.next(), founders: founders, past: past))
-    }
-
-    private func ownHistories(of founders: [ClusterEpoch.Founder]) -> StartHistories {
-        founders.reduce(into: StartHistories()) { all, founder in
-            let list = reports[founder.node]?.histories ?? shard.histories.known
-            all.overwrite(with: list.selecting { store, _ in store == founder.store })
+        var past = missing.isEmpty || last > 0 ? nil : StartHistories()
+        for founder in recovered {
+            past?.overwrite(
+                with: (reports[founder.node]?.histories ?? own).selecting { store, _ in store == founder.store })
         }
+        return ClusterEpoch(range: range, id: shard.random.next(), founders: founders, past: past)
     }
 
     /// The applied metadata counts too, because a node briefly leaves the group when its directory is replaced.
@@ -94,7 +90,7 @@ package final class EpochFounder {
 
     /// Whether nothing suggests that a peer has forgotten writes.
     private func isIntact(_ founder: ClusterEpoch.Founder) -> Bool {
-        guard let report = reports[founder.node], let process = shard.histories.process(on: founder.node) else {
+        guard let report = reports[founder.node], let process = shard.peers.process(on: founder.node) else {
             return false
         }
         return founder.recovery == nil && !report.isEmpty && !report.isUnverified && !shard.rollbacks.suspects(process)
@@ -102,12 +98,12 @@ package final class EpochFounder {
 
     /// Returns this node and the peers whose data is from the same history. Two peers can both agree with an old copy,
     /// although they have diverged from each other since.
-    private func founders(of metadata: Replica, for range: EpochRange) -> [ClusterEpoch.Founder] {
-        let own = shard.histories.known
+    private func founders(of metadata: Replica, for range: EpochRange, _ own: StartHistories) -> [ClusterEpoch.Founder]
+    {
         var common = own.followed
         var founders = [founder(shard.identity, in: own, recoveredFor: range)]
         for (peer, report) in reports.sorted(by: { $0.key < $1.key }) {
-            guard let process = shard.histories.process(on: peer), !isLost(peer, metadata),
+            guard let process = shard.peers.process(on: peer), !isLost(peer, metadata),
                 let merged = common.merged(with: report.histories.followed)
             else { continue }
             common = merged
@@ -123,7 +119,7 @@ package final class EpochFounder {
         let recovery = range.map { ClusterEpoch.Recovery(range: $0, start: start.incarnation) }
         return ClusterEpoch.Founder(
             node: process.node, store: process.store, incarnation: start.incarnation, nonce: start.nonce,
-            recovery: recovery ?? current.founder(on: process.store)?.recovery)
+            recovery: recovery ?? shard.epoch.founder(on: process.store)?.recovery)
     }
 
     /// Returns the nodes that may have data and have not reported. The metadata is not replayed yet, and may lack

@@ -8,6 +8,10 @@ package struct LogEnd: Hashable, Comparable, Sendable {
     /// Whether the node could lead the group with this log.
     var mayLead: Bool
 
+    package init(term: Term, index: LogIndex, mayLead: Bool) {
+        (self.term, self.index, self.mayLead) = (term, index, mayLead)
+    }
+
     /// Orders logs by Raft's "more up-to-date" rule.
     package static func < (a: LogEnd, b: LogEnd) -> Bool { (a.term, a.index) < (b.term, b.index) }
 

@@ -6,8 +6,6 @@ protocol LossRecoveryHost: ShardContext {
     var isMetadataCurrent: Bool { get }
     var clusterMembers: [NodeID] { get }
     var store: StoreID { get }
-    var histories: StartHistoryExchange { get }
-    var copyVerifier: CopyVerifier { get }
     var lifecycle: ReplicaLifecycle { get }
     var planted: BugSwitch<ShardBug> { get }
 
@@ -33,7 +31,7 @@ package final class LossRecovery {
     private var askedAt: [NodeID: Instant] = [:]
     /// The nodes named in the last "waiting for surviving nodes" log message, kept to avoid repeating the message.
     private var awaited: [NodeID] = []
-    private var epoch = ClusterEpoch.first
+    private var epoch: ClusterEpoch { shard.epoch }
     /// The epoch for which this directory was last recovered. It takes no part in the terms of earlier ones.
     private var recovered = EpochRange(number: 0)
     var termFloor: Term { recovered.termFloor }
@@ -103,8 +101,7 @@ package final class LossRecovery {
     // MARK: Elections
 
     func enter(_ epoch: ClusterEpoch) {
-        (self.epoch, logEnds, askedAt) = (epoch, [:], [:])
-        shard.copyVerifier.forgetLogs()
+        (logEnds, askedAt) = ([:], [:])
         recovered = epoch.founder(on: shard.store)?.recovery?.range ?? EpochRange(number: 0)
     }
 
@@ -134,8 +131,6 @@ package final class LossRecovery {
     /// Whether a replica may campaign now. A queue also waits until the cluster metadata is up to date and shows the
     /// lost nodes, because this node may no longer be a member of the queue.
     func allowsCampaign(_ replica: Replica) -> Bool {
-        guard !shard.histories.awaitsEpoch || replica.isVolatile else { return false }
-        guard shard.copyVerifier.allowsLeader(of: replica.group, endingAt: LogEnd(of: replica)) else { return false }
         guard !replica.losses.isEmpty || isAsRecovered(replica) else { return true }
         guard !replica.hasOpenLosses && !isAsRecovered(replica) || isBest(LogEnd(of: replica), for: replica) else {
             return false
@@ -146,8 +141,7 @@ package final class LossRecovery {
 
     /// Whether a replica may answer a candidate whose log ends as given.
     func allowsVote(_ replica: Replica, for candidate: LogEnd) -> Bool {
-        guard shard.copyVerifier.allowsLeader(of: replica.group, endingAt: candidate) else { return false }
-        return !isAsRecovered(replica) || candidate.term >= termFloor || isBest(candidate, for: replica)
+        !isAsRecovered(replica) || candidate.term >= termFloor || isBest(candidate, for: replica)
     }
 
     /// Whether all survivors have reported where their logs end, and no possible leader is ahead of `end`.
@@ -253,11 +247,7 @@ package final class LossRecovery {
         }
     }
 
-    func receive(logEnds content: Bytes, from peer: NodeID) throws(DecodingFailure) {
-        let ends = try LogEnd.decode(content)
-        logEnds[peer] = ends
-        shard.copyVerifier.note(ends, from: peer)
-    }
+    func note(_ ends: [GroupID: LogEnd], from peer: NodeID) { logEnds[peer] = ends }
 
     #if TEST_HOOKS
         func assumeEmptyLogs() {

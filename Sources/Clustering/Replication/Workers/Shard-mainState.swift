@@ -14,7 +14,8 @@ extension Shard {
         }
         if old.founders.isEmpty && !new.founders.isEmpty { hostQueuesOfMetadata() }
         if old.epoch != new.epoch { lossRecovery.enter(new.epoch) }
-        guard old.isIsolated && !new.isIsolated || old.epoch != new.epoch else { return }
+        if old.trust != new.trust { trustKeeper.follow(from: old.trust) }
+        guard !old.trust.mayReplicate && new.trust.mayReplicate || old.epoch != new.epoch else { return }
         idle.broadcast(.campaignsAllowed)
     }
 }

@@ -45,7 +45,6 @@ enum WorkerInput: Sendable {
     case nodeStalled(Interval)
     /// The acknowledgements of a peer's earlier process no longer count.
     case peerDistrusted(NodeID)
-    case suspendVoting
     case handOver
     case revive
     case clock(NodeID, WallTime?, sequence: UInt64)
@@ -121,9 +120,7 @@ struct MainShardState: Equatable, Sendable {
     var founders: [GroupDescriptor.Member] = []
     var peers: [Peer] = []
     var trust = DirectoryTrust()
-    var isIsolated = false
     var epoch = ClusterEpoch.first
-    var awaitsEpoch = false
     /// Whether the main shard knows of a node restart that it must record on disk before any further log entry.
     var hasUnrecordedStarts = true
 
@@ -132,9 +129,7 @@ struct MainShardState: Equatable, Sendable {
     init(of main: Shard) {
         founders = main.founders
         peers = main.peerNodes.compactMap { node in main.peers[node].map { Peer(node, $0) } }
-        trust = main.trust
-        isIsolated = main.histories.isIsolated
-        (epoch, awaitsEpoch) = (main.epochs.current, main.epochs.isAwaited)
+        (trust, epoch) = (main.trust, main.epoch)
         hasUnrecordedStarts = main.histories.hasUnrecordedStarts
     }
 }

@@ -75,7 +75,6 @@ package final class WorkerShard {
         case .nodeEnded(let peer): shard.nodeEnded(peer)
         case .nodeStalled(let time): shard.nodeStalled(for: time, now: now)
         case .peerDistrusted(let peer): shard.distrust(peer)
-        case .suspendVoting: shard.rollbacks.suspendVoting(now: now)
         case .handOver: shard.balancer.handOver(now: now)
         case .revive: shard.balancer.revive(now: now)
         case .clock(let peer, let wall, let sequence):

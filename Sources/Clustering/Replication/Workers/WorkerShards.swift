@@ -131,7 +131,7 @@ package final class WorkerShards {
     ) throws(DecodingFailure) -> Bool {
         switch kind {
         case .raft, .snapshot, .repairRequest, .repair:
-            if shard.histories.isIsolated { return true }
+            if !shard.trust.mayReplicate { return true }
             fallthrough
         case .client, .leader, .leaderToLoop:
             guard !shard.hosts(group) else { return false }

@@ -56,9 +56,6 @@ extension Topology {
 
     /// The node to which a data directory belongs or belonged.
     package func owner(of store: StoreID) -> NodeID? { box.state.owner(of: store) }
-
-    /// The last recorded high-water mark of a node's log.
-    package func highWaterMark(of node: NodeID) -> StoreHighWaterMark? { box.state.highWaterMarks[node] }
 }
 
 extension TopologyState {

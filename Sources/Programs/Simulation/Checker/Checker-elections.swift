@@ -64,7 +64,7 @@ extension Checker {
             // A node has no replica that could hear the leader until its metadata contains the queue.
             let hasReplica = other.shard(of: group).replicaState(of: group).map { $0.lastIndex > .zero } ?? false
             let verifiedAt = simulation.cluster.operatorChecks.verifiedAt[voter.node] ?? .zero
-            let wasIsolated = other.shard.copyVerifier.isPending || verifiedAt > start
+            let wasIsolated = other.shard.trust.awaitsVerification || verifiedAt > start
             return other === leaderTerm.process
                 || (hasReplica && !wasIsolated && simulation.isCalm(other, since: start)
                     && simulation.network.isCalm(voter.node, leaderTerm.process.node, since: start))

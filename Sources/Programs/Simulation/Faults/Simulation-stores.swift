@@ -46,13 +46,6 @@ extension Simulation {
         chain(plan.disks.copies) { [unowned self] in
             if strays.copies[damagedNode] == nil { copyDisk(of: damagedNode) } else { putBack() }
         }
-        // A server reports its log position only once a minute.
-        chain(plan.disks.copies == nil ? nil : .seconds(4)) { [unowned self] in
-            for process in processes {
-                process.shard.rollbacks.reportSoon()
-                process.setNeedsFlush()
-            }
-        }
         chain(plan.disks.unwitnessedCopies) { [unowned self] in restoreWithoutWitness() }
         chain(plan.misnaming) { [unowned self] in startUnderAnotherNumber(anyNode) }
     }

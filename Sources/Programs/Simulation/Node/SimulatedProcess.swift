@@ -255,7 +255,9 @@ extension SimulatedProcess: NodeShell {
     }
 
     func perform(_ output: ShardOutput) {
-        if shard.copyVerifier.isIsolating { simulation.cluster.operatorChecks.verifiedAt[node] = now }
+        if shard.trust.awaitsVerification || shard.trust.state == .listening {
+            simulation.cluster.operatorChecks.verifiedAt[node] = now
+        }
         inspect(output, of: shard)
         perform(output, of: shard)
     }

@@ -22,7 +22,7 @@ package struct NotReadyReason: Hashable, Sendable {
     /// Returns nil if the node is ready. Maintenance mode is not considered here.
     init?(_ broker: NodeBroker) {
         let shard = broker.shard
-        let isTelling = broker.isReady || shard.histories.obstacle != nil
+        let isTelling = broker.isReady || shard.trustKeeper.obstacle != nil
         guard let obstacle = isTelling ? shard.readiness.serviceObstacle : .metadataBehind else { return nil }
         func names(_ isIncluded: (NodeID) -> Bool) -> [String] {
             shard.peerNodes.filter(isIncluded).map { Nodes.name(of: $0, in: broker.topology) }

@@ -52,7 +52,8 @@ import Topology
         nodes.link(one, three)
         nodes.advance(milliseconds: 2_500)
         #expect(nodes.server(of: queue) == nil)
-        #expect(nodes[1].histories.obstacle == .diverged([three]) && nodes[3].histories.obstacle == .diverged([one]))
+        #expect(
+            nodes[1].trustKeeper.obstacle == .diverged([three]) && nodes[3].trustKeeper.obstacle == .diverged([one]))
         #expect(!has(.historyAbandoned(for: three), on: one, in: nodes))
     }
 
@@ -63,7 +64,7 @@ import Topology
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.server(of: queue) == 1 && nodes.messages(in: queue, on: 3) == 20)
         #expect(has(.wentBack(node: two, store: ToyNodes.store(two)), on: three, in: nodes))
-        #expect(nodes[2].histories.obstacle == .olderCopy)
+        #expect(nodes[2].trustKeeper.obstacle == .olderCopy)
     }
 
     @Test func aCopiedDirectoryDoesNotVoteWhileANodeIsMissing() throws {
@@ -71,10 +72,25 @@ import Topology
         nodes[2].copyVerifier.begin()
         nodes.link(two, three)
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes.server(of: queue) == nil && nodes[2].histories.obstacle == .unverifiedCopy([one]))
+        #expect(nodes.server(of: queue) == nil && nodes[2].trustKeeper.obstacle == .unverifiedCopy([one]))
         nodes.heal(one)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.messages(in: queue, on: 3) == 20 && !has(.copyVerified, on: two, in: nodes))
+    }
+
+    @Test func aReportedLogStopsCountingWhenItsDiskIsLost() throws {
+        var configuration = ShardConfiguration()
+        configuration.verifiesEveryStart = true
+        let nodes = ToyNodes.registered(configuration)
+        let (queue, short) = (GroupID(99), LogEnd(term: Term(1), index: LogIndex(5), mayLead: true))
+        nodes[1].copyVerifier.note([queue: LogEnd(term: Term(1), index: LogIndex(9), mayLead: true)], from: two)
+        nodes.cut(two)
+        nodes.advance(milliseconds: 1_000)
+        #expect(!nodes[1].copyVerifier.allowsLeader(of: queue, endingAt: short))
+        nodes.loseDisk(of: two, newStore: StoreID(high: 8, low: 2))
+        nodes.heal(two)
+        nodes.advance(milliseconds: 5_000)
+        #expect(nodes[1].copyVerifier.allowsLeader(of: queue, endingAt: short))
     }
 
     @Test func theCopyOfASingleNodeWaitsForTheNodesThatWereConfiguredSince() {
@@ -89,7 +105,7 @@ import Topology
         #expect(nodes[1].topologyLeader == nil && nodes[1].copyVerifier.missing == [two, three])
         nodes.heal(one)
         nodes.advance(milliseconds: 2_000)
-        #expect(nodes[1].topologyLeader == one && !nodes[1].copyVerifier.isPending)
+        #expect(nodes[1].topologyLeader == one && !nodes[1].trust.awaitsVerification)
     }
 
     @Test(arguments: [false, true]) func onlyAMajorityOfCopiesWaitsForAConfiguredStranger(isMajority: Bool) {
@@ -107,9 +123,9 @@ import Topology
         nodes.advance(milliseconds: 500)
         #expect(nodes[2].copyVerifier.missing == (isMajority ? [NodeID(4)] : []))
         // Node 3 knows of no stranger, and only gives one the time to connect.
-        #expect(nodes[3].copyVerifier.isPending == isMajority)
+        #expect(nodes[3].trust.awaitsVerification == isMajority)
         nodes.advance(milliseconds: 500)
-        #expect(!nodes[3].copyVerifier.isPending)
+        #expect(!nodes[3].trust.awaitsVerification)
     }
 
     @Test func aMovedDirectoryIsVerifiedByAllNodes() throws {

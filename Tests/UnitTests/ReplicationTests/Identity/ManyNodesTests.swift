@@ -73,7 +73,7 @@ import Topology
         for peer in copy.peerNodes where peer != others[1] { nodes.link(copy.node, peer) }
         #expect(copy.copyVerifier.missing == [others[1]])
         nodes.link(copy.node, others[1])
-        #expect(!copy.copyVerifier.isPending)
+        #expect(!copy.trust.awaitsVerification)
     }
 
     @Test func aCopyWaitsForANodeThatWasAdmittedAfterItWasMade() throws {
@@ -91,7 +91,7 @@ import Topology
         #expect(copy.copyVerifier.missing == [newcomer])
         copy.addPeer(newcomer)
         nodes.link(copy.node, newcomer)
-        #expect(!copy.copyVerifier.isPending)
+        #expect(!copy.trust.awaitsVerification)
     }
 
     @Test(arguments: [false, true])

@@ -41,7 +41,7 @@ import Topology
         let toys = ToyNodes.registered()
         toys.settle()
         #expect(toys.topology(of: 1)?.isServing == true)
-        toys[1].rollbacks.suspendVoting(now: toys.now)
+        toys[1].trustKeeper.report(.refusedByPeer)
         #expect(toys.topology(of: 1)?.isServing == false && toys.topology(of: 1)?.mayVote == false)
         #expect(toys[1].readiness.serviceObstacle == .olderCopy)
     }

@@ -95,15 +95,6 @@ import Topology
         #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .isOutrun(by: Incarnation(9)))
     }
 
-    /// It was heard before it was refused: what it found does not become the directory's record.
-    @Test func onlyWhoWasLetInIsOnRecord() {
-        let nodes = StoreTests.founded()
-        let stranger = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(9))
-        nodes[1].rollbacks.heard(stranger, frame: 5)
-        nodes.advance(milliseconds: 61_000)
-        #expect(nodes[1].topology.highWaterMark(of: NodeID(2))?.incarnation != Incarnation(9))
-    }
-
     /// A start without a majority has no metadata, and must not forget for the next one.
     @Test func whatWasRememberedIsPassedOn() {
         let nodes = ToyNodes()

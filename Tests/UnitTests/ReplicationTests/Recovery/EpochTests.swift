@@ -12,7 +12,7 @@ import Topology
     private let two = NodeID(2)
     private let three = NodeID(3)
 
-    private func epochs(_ nodes: ToyNodes) -> [UInt16] { nodes.shards.map(\.epochs.current.range.number) }
+    private func epochs(_ nodes: ToyNodes) -> [UInt16] { nodes.shards.map(\.epoch.range.number) }
 
     private func counts(_ queue: QueueRecord, _ nodes: ToyNodes) -> [Int?] {
         ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) }

@@ -90,7 +90,7 @@ import Topology
     /// An older copy has forgotten more than its replica metadata says, and may have had any group before.
     @Test func aNodeThatIsHeldBackGetsNoVoteByACommitNorInANewGroup() throws {
         let nodes = nodes()
-        nodes[3].rollbacks.suspendVoting(now: nodes.now)
+        nodes[3].trustKeeper.report(.refusedByPeer)
         propose(16, nodes)
         let name = try declareQueue(ledBy: NodeID(1), nodes)
         nodes.advance(milliseconds: 1_000)
@@ -106,7 +106,7 @@ import Topology
         nodes.found()
         for _ in 0..<1_000 where nodes.topology(of: 2)?.vote == nil { nodes.advance(milliseconds: 1) }
         try #require(nodes.topology(of: 2)?.vote == NodeID(1) && nodes.topology(of: 1)?.role == .candidate)
-        nodes[1].rollbacks.suspendVoting(now: nodes.now)
+        nodes[1].trustKeeper.report(.refusedByPeer)
         nodes.release(NodeID(2))
         #expect(nodes.topology(of: 1)?.role != .leader && nodes.topology(of: 1)?.commit == .zero)
     }

@@ -1,0 +1,60 @@
+import Replication
+import Testing
+
+@Suite struct DirectoryTrustTests {
+    private func trust(after evidence: [DirectoryTrust.Evidence]) -> DirectoryTrust {
+        evidence.reduce(into: DirectoryTrust()) { $0.apply($1) }
+    }
+
+    /// Every value that some evidence leads to.
+    private var reachable: Set<DirectoryTrust> {
+        var found: Set = [DirectoryTrust()]
+        for _ in DirectoryTrust.State.allCases {
+            for trust in found { found.formUnion(successors(of: trust).map(\.next)) }
+        }
+        return found
+    }
+
+    private func successors(of trust: DirectoryTrust) -> [(evidence: DirectoryTrust.Evidence, next: DirectoryTrust)] {
+        DirectoryTrust.Evidence.allCases.map { evidence in
+            var next = trust
+            next.apply(evidence)
+            return (evidence, next)
+        }
+    }
+
+    @Test func everyStateIsReachable() { #expect(Set(reachable.map(\.state)) == Set(DirectoryTrust.State.allCases)) }
+
+    @Test func aLostVoteNeverReturns() {
+        for trust in reachable where !trust.mayVote {
+            #expect(successors(of: trust).allSatisfy { !$0.next.mayVote && !$0.next.mayLead(isSoleReplica: true) })
+        }
+    }
+
+    @Test func aCopyReplicatesOnlyAfterItsVerification() {
+        for trust in reachable where trust.awaitsVerification {
+            #expect(!trust.mayReplicate)
+            for (evidence, next) in successors(of: trust) where evidence != .copyVerified {
+                #expect(next.awaitsVerification || next.state == .rolledBack)
+            }
+        }
+    }
+
+    @Test func aRecoveryLeadsNothingBeforeItsEpoch() {
+        for trust in reachable where trust.awaitsEpoch {
+            #expect(!trust.mayLead(isSoleReplica: true))
+            #expect(successors(of: trust).allSatisfy { $0.next.awaitsEpoch || $0.evidence == .epochEntered })
+        }
+    }
+
+    @Test func aRecoveredCopyNeedsItsEpochAndItsVerificationInAnyOrder() {
+        #expect(trust(after: [.recoveryOrdered, .mayBeCopy, .epochEntered, .copyVerified]).state == .trusted)
+        #expect(trust(after: [.recoveryOrdered, .mayBeCopy, .copyVerified, .epochEntered]).state == .trusted)
+    }
+
+    @Test func aWaitingNodeLeadsOnlyQueuesWithOneReplica() {
+        for waiting in [trust(after: [.restarted]), trust(after: [.mayBeCopy])] {
+            #expect(waiting.mayLead(isSoleReplica: true) && !waiting.mayLead(isSoleReplica: false))
+        }
+    }
+}
