@@ -76,15 +76,17 @@ struct LastingCuts {
     private func probe(_ queue: ScriptedQueue, mayBlock: Bool) throws {
         var waiting = Set(simulation.processes.map(\.node))
         var connections: [NodeID: SimulatedConnection] = [:]
-        for process in simulation.processes {
-            process.loop(after: .zero) { [node = process.node] in
-                connections[node] = process.clients.openConnection()
-                guard let channel = connections[node]?.openChannel() else { return }
-                queue.publisher(on: channel) { _ in waiting.remove(node) }(MessageStamp.size)
-            }
-        }
         let deadline = simulation.now + Self.probeTime + simulation.idlePassTime
         while !waiting.isEmpty && simulation.now < deadline {
+            // A node that is still starting refuses connections, so its client tries again.
+            for process in simulation.processes where connections[process.node] == nil {
+                process.loop(after: .zero) { [node = process.node] in
+                    guard connections[node] == nil else { return }
+                    connections[node] = process.clients.openConnection()
+                    guard let channel = connections[node]?.openChannel() else { return }
+                    queue.publisher(on: channel) { _ in waiting.remove(node) }(MessageStamp.size)
+                }
+            }
             try script.sleep(.milliseconds(50))
             let blocked = waiting.filter { mayBlock && connections[$0]?.isBlocked == true }
             simulation.coverage.add(.blockedProbe, UInt64(blocked.count))

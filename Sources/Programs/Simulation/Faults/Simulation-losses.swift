@@ -79,6 +79,18 @@ extension Simulation {
             checker.topology.groups.filter { !$0.isTransient && !isLeft($0, of: surviving) }.map(\.group))
         checker.forgetMessages(lostWith: surviving)
         deleteOrphans()
+        abandonQueues(declaredAfter: checker.topology.groups.map(\.id).max() ?? 0, until: now + .seconds(20))
+    }
+
+    /// A declaration in a survivor's log may be committed only by the recovery, and name mostly lost replicas.
+    private func abandonQueues(declaredAfter last: UInt64, until end: Instant) {
+        let topology = checker.topology
+        for queue in topology.groups where queue.id > last && !queue.isTransient && !abandoned.contains(queue.group) {
+            let lost = queue.holders.count { topology.isReplicaLost(ofQueue: queue.id, on: $0) }
+            if 2 * lost >= queue.holders.count, leader(of: queue.group) == nil { abandon(queue.group) }
+        }
+        guard now < end else { return }
+        scheduler.after(.milliseconds(500)) { [unowned self] in abandonQueues(declaredAfter: last, until: end) }
     }
 
     /// Runs `warren recover` on the disk of a stopped node.

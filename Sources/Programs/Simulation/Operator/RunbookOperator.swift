@@ -1,5 +1,6 @@
 import Gateway
 import LogStore
+import NodeTypes
 import Primitives
 import Replication
 import Topology
@@ -99,7 +100,10 @@ final class RunbookOperator {
     private func onAnyLoop(of process: SimulatedProcess, _ place: @escaping (GatewayLoop, _ isCurrent: Bool) -> Void) {
         let (loop, executor) = process.broker.anyLoop()
         guard !loop.isMainLoop else { return place(loop, true) }
-        let news = { [process.broker.loop.alarms.alarmedNodes, process.shard.liveNodes] }
+        let news = {
+            let serving = process.shard.liveNodes.filter { process.shard.states[$0] == .serving }
+            return [process.broker.loop.alarms.alarmedNodes, serving]
+        }
         let (earlier, applied) = (news(), process.shard.topology.lastApplied)
         process.loop(after: NodeDriver.tickInterval) {
             executor.submit { place(loop, news() == earlier && process.shard.topology.lastApplied == applied) }
@@ -138,7 +142,7 @@ final class RunbookOperator {
     private func check(added members: [NodeID], to old: [NodeID], by process: SimulatedProcess) {
         let alarmed = process.broker.loop.alarms.alarmedNodes
         let isFree = { (node: NodeID) in
-            process.shard.isUp(node) && !members.contains(node) && !alarmed.contains(node)
+            process.shard.states[node] == .serving && !members.contains(node) && !alarmed.contains(node)
                 && !process.shard.topology.isDeparting(node, at: process.wall)
         }
         guard simulation.cluster.alarmed != nil, process.shard.topology.nodes.count > 3,
@@ -218,7 +222,7 @@ final class RunbookOperator {
     /// Runbook 6. The copies are taken at different times, and queues are declared in between and afterwards.
     private func recoverFromCopies() {
         guard awaitWholeCluster() else { return }
-        let next = EpochRange(number: (simulation.processes.first?.shard.epochs.current.range.number ?? 0) + 1)
+        let next = EpochRange(number: (simulation.processes.first?.shard.epoch.range.number ?? 0) + 1)
         var copies: [NodeID: Volume] = [:]
         for node in simulation.nodes.shuffled(using: &simulation.random) {
             copies[node] = simulation.volume(of: node).snapshot(&simulation.random)
