@@ -70,10 +70,44 @@ import Topology
         client.publish("a", exchange: "amq.fanout", key: "k")
         binder.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
         binder.send(.queueBind(QueueBind(queue: "q", exchange: isDirect ? "amq.fanout" : "amq.topic", routingKey: "k")))
-        binder.send(.exchangeBind(ExchangeBind(destination: "amq.topic", source: "amq.fanout")))
+        let source = isDirect ? "amq.headers" : "amq.fanout"
+        binder.send(.exchangeBind(ExchangeBind(destination: "amq.topic", source: source)))
         _ = binder.hear()
         set(LeaseStatus(), in: cluster)
         #expect(client.hear() == [isDirect ? "ack 1" : "nack 1"])
+    }
+
+    @Test(arguments: [false, true]) func aMissedBindingCountsAlthoughItIsGoneAgain(isBehindExchange: Bool) {
+        let cluster = TestCluster()
+        let binder = openBinder(cluster)
+        let client = TestClient.open(cluster)
+        client.send(.confirmSelect(ConfirmSelect()))
+        _ = client.hear()
+        set(LeaseStatus(expiry: .zero), in: cluster)
+        client.publish("a", exchange: "amq.fanout", key: "")
+        binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.direct")))
+        binder.send(
+            isBehindExchange
+                ? .exchangeUnbind(ExchangeUnbind(destination: "amq.direct", source: "amq.fanout"))
+                : .queueUnbind(QueueUnbind(queue: "new", exchange: "amq.direct")))
+        #expect(binder.hear().count == 2)
+        set(LeaseStatus(), in: cluster)
+        #expect(client.hear() == ["nack 1"])
+    }
+
+    @Test func aRandomExchangeRefusesNothingForABindingElsewhere() {
+        let cluster = TestCluster()
+        let client = openBinder(cluster)
+        client.send(.exchangeDeclare(ExchangeDeclare(exchange: "dice", type: "x-random")))
+        for name in ["old", "new"] { client.send(.queueBind(QueueBind(queue: name, exchange: "dice"))) }
+        client.send(.confirmSelect(ConfirmSelect()))
+        _ = client.hear()
+        set(LeaseStatus(expiry: .zero), in: cluster)
+        for _ in 0..<20 { client.publish("a", exchange: "dice", key: "") }
+        TestClient.open(cluster).send(.queueBind(QueueBind(queue: "new", exchange: "amq.topic")))
+        set(LeaseStatus(), in: cluster)
+        let answers = client.hear()
+        #expect(!answers.isEmpty && answers.allSatisfy { $0.hasPrefix("ack") })
     }
 
     @Test func aNewRouteThroughAHeadersExchangeIsNotJudgedWithoutTheHeaders() {

@@ -54,6 +54,7 @@ package final class LoopLease {
     private var snapshotIndex: LogIndex
     private var declarations: [Declaration] = []
     private var missedRoutes = MissedRoutes()
+    private(set) var lateRoutes = LateRoutes()
     private var partitionNotices = PartitionNotices()
     /// The commits that wait for a lease, by the serial number of a channel.
     private var commits: [UInt64: () -> Void] = [:]
@@ -96,6 +97,12 @@ package final class LoopLease {
         if isHeld { broker.node.schedule(after: .zero) { [broker] in broker.lease.resumeIfHeld() } }
     }
 
+    /// Whether the other nodes have gone on without this one, with a route that such a message can reach.
+    func mayHaveMissedRoute(from origin: UnleasedRoute.Origin) -> Bool {
+        status.skippedThrough > origin.applied && !broker.planted(.confirmsStaleRoutes)
+            && lateRoutes.concern(origin, in: broker.node.topology)
+    }
+
     /// Calls `action` once the loop has a lease, unless the channel ends first.
     func whenHeld(for channel: GatewayChannel, _ action: @escaping () -> Void) {
         if isHeld { action() } else { commits[channel.serial] = action }
@@ -120,6 +127,7 @@ package final class LoopLease {
     }
 
     func topologyChanged(_ changes: [TopologyChange]) {
+        lateRoutes.note(changes, in: broker.node.topology, hasLease: isHeld)
         let index = broker.node.topology.lastApplied
         guard index > status.fencedThrough else { return }
         for change in changes {

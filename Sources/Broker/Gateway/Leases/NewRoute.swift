@@ -4,9 +4,9 @@ package import Topology
 /// Where a metadata change may have added a route to a replicated queue. Such a change is a barrier (<doc:Leases>).
 package struct NewRoute: Hashable {
     /// Nil if any virtual host may be affected.
-    private var vhost: String?
+    private(set) var vhost: String?
     /// The exchange at which the route starts; nil if it may be any.
-    private var exchange: String?
+    private(set) var exchange: String?
     // They tell the bindings of one exchange apart.
     private var destination: BindingDestination?
     private var routingKey = Bytes()

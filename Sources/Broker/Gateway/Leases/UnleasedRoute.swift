@@ -1,0 +1,75 @@
+import AMQP
+import Primitives
+import Topology
+
+/// The route of a message that arrived while its event loop had no lease. A binding may have returned before that,
+/// although the loop did not know it yet.
+final class UnleasedRoute {
+    /// Where a message was published, and by which state of the metadata it was routed.
+    struct Origin: Hashable {
+        let vhost: Bytes
+        let exchange: Bytes
+        let applied: LogIndex
+    }
+
+    struct Address: Hashable {
+        let origin: Origin
+        let key: Bytes
+    }
+
+    /// The memory that the route takes, in bytes.
+    let size: Int
+    let address: Address
+    /// Nil if the address alone decides the route, so that messages can share it.
+    private let message: (otherKeys: [Bytes], properties: BasicProperties)?
+    private let queues: Set<GroupID>
+    private let delayedExchanges: Set<String>
+    private let reachesBridgedExchange: Bool
+    private var verdict: Bool?
+
+    init(
+        _ routing: Routing, vhost: String, key: Bytes, otherKeys: [Bytes], properties: () -> BasicProperties?,
+        size: Int, by topology: Topology
+    ) {
+        let origin = Origin(vhost: Bytes(vhost), exchange: Bytes(routing.exchangeName), applied: topology.lastApplied)
+        address = Address(origin: origin, key: key)
+        message = routing.isCacheable ? nil : (otherKeys, properties() ?? BasicProperties())
+        (queues, delayedExchanges) = (Set(routing.matches + routing.histories), Set(routing.delayedExchanges))
+        reachesBridgedExchange = routing.reachesBridgedExchange
+        let fields = otherKeys.count + (message?.properties.headers.map { FieldValue.table($0).valueCount } ?? 0)
+        self.size = (routing.isCacheable ? key.count : size) + 512 + 16 * queues.count + 64 * fields
+    }
+
+    var canBeShared: Bool { message == nil }
+
+    /// Whether the message has to be refused. The loop must have a lease again.
+    func hasMissedTarget(on broker: GatewayLoop) -> Bool {
+        guard broker.lease.mayHaveMissedRoute(from: address.origin) else { return false }
+        if broker.lease.lateRoutes.lastRemoval > address.origin.applied { return true }
+        if verdict == nil { verdict = broker.planted(.refusesForAnyRoute) || !isUnchanged(on: broker) }
+        return verdict == true
+    }
+
+    /// Whether routing the message again proves that it has no further target. In doubt, it does not.
+    private func isUnchanged(on broker: GatewayLoop) -> Bool {
+        let current = broker.routeInternally(
+            to: String(decoding: address.origin.exchange), in: String(decoding: address.origin.vhost),
+            key: address.key, otherKeys: message?.otherKeys ?? []
+        ) { message?.properties ?? BasicProperties() }
+        guard let current, message != nil || !current.dependsOnHeaders else { return false }
+        return queues.isSuperset(of: current.matches + current.histories)
+            && delayedExchanges.isSuperset(of: current.delayedExchanges)
+            && (reachesBridgedExchange || !current.reachesBridge)
+    }
+}
+
+extension FieldValue {
+    /// Each decoded value takes more memory than its encoding.
+    fileprivate var valueCount: Int {
+        switch self {
+        case .array(let values): values.reduce(1) { $0 + $1.valueCount }
+        case .table(let table): table.fields.reduce(1) { $0 + $1.value.valueCount }
+        default: 1
+        }
+    }
+}
