@@ -72,10 +72,14 @@ final class ToyNodes {
     static let members = nodes.map { GroupDescriptor.Member(node: $0, store: store($0)) }
 
     /// - Parameter groups: what the nodes' stores held.
+    /// The zones of the first nodes, in their order.
+    private let zones: [String]
+
     init(
         _ configuration: ShardConfiguration = ShardConfiguration(), groups: [NodeID: [RecoveredGroup]] = [:],
-        services: [any MachineService.Type] = [QueueService.self]
+        services: [any MachineService.Type] = [QueueService.self], zones: [String] = []
     ) {
+        self.zones = zones
         self.services = services
         self.configuration = configuration
         for node in ToyNodes.nodes {
@@ -93,6 +97,8 @@ final class ToyNodes {
             removedGroups: [])
         recovered.previousIncarnation = Incarnation(incarnation.rawValue - 1)
         recovered.lastFrame = UInt64(groups == nil ? 0 : records[node]?.count ?? 0)
+        var configuration = configuration
+        if Int(node.rawValue) <= zones.count { configuration.zone = zones[Int(node.rawValue) - 1] }
         return Shard(
             node: node, peers: ToyNodes.nodes.filter { $0 != node }, recovered: recovered,
             configuration: configuration, services: services,
@@ -101,8 +107,9 @@ final class ToyNodes {
     }
 
     /// A cluster whose nodes all know the newest features and are registered.
-    static func registered(_ configuration: ShardConfiguration = ShardConfiguration()) -> ToyNodes {
-        let toys = ToyNodes(configuration)
+    static func registered(_ configuration: ShardConfiguration = ShardConfiguration(), zones: [String] = []) -> ToyNodes
+    {
+        let toys = ToyNodes(configuration, zones: zones)
         for node in nodes { toys.levels[node] = .newest }
         toys.found()
         toys.advance(milliseconds: 50)

@@ -10,15 +10,13 @@ import Topology
         var configuration = ShardConfiguration()
         configuration.healing.after = after
         configuration.healing.concurrency = 1
-        let nodes = ToyNodes.registered(configuration)
+        let nodes = ToyNodes.registered(configuration, zones: zones.map(String.init))
         for number in 4...zones.count {
             nodes.levels[NodeID(UInt16(number))] = .newest
             _ = nodes.enter()
             nodes.advance(milliseconds: 300)
         }
-        for (shard, zone) in zip(nodes.shards, zones) {
-            _ = nodes[1].propose(.setZone(shard.node, String(zone)), now: nodes.now)
-        }
+        nodes.announceStarts()
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
         for name in ["p", "q", "r"] { nodes.declareQueue(name) }
         nodes.advance(milliseconds: 300)

@@ -78,6 +78,8 @@ import Topology
     @Test func aNodeIsNeededUntilTheOthersAreAMajority() throws {
         let nodes = founded()
         let groups = [GroupID.topology, try group("q", nodes)]
+        #expect(nodes[1].readiness.groupsThatNeedThisNode == groups)
+        nodes.announceStarts()
         #expect(nodes[1].readiness.groupsThatNeedThisNode.isEmpty)
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
         nodes.advance(milliseconds: 300)
@@ -90,6 +92,7 @@ import Topology
         #expect(nodes[1].readiness.groupsThatNeedThisNode == groups)
         nodes.release(MemberTests.lost)
         nodes.advance(milliseconds: 500)
+        nodes.announceStarts()
         #expect([1, 2, 3].allSatisfy { nodes[$0].readiness.groupsThatNeedThisNode.isEmpty })
     }
 
