@@ -86,7 +86,7 @@ extension Simulation {
     private func abandonQueues(declaredAfter last: UInt64, until end: Instant) {
         let topology = checker.topology
         for queue in topology.groups where queue.id > last && !queue.isTransient && !abandoned.contains(queue.group) {
-            let lost = queue.holders.count { topology.isReplicaLost(ofQueue: queue.id, on: $0) }
+            let lost = queue.holders.count { topology.stores(of: $0).dropFirst().contains { $0.since >= queue.id } }
             if 2 * lost >= queue.holders.count, leader(of: queue.group) == nil { abandon(queue.group) }
         }
         guard now < end else { return }
