@@ -77,24 +77,6 @@ import Topology
         #expect(client.hear() == [isDirect ? "ack 1" : "nack 1"])
     }
 
-    @Test(arguments: [false, true]) func aMissedBindingCountsAlthoughItIsGoneAgain(isBehindExchange: Bool) {
-        let cluster = TestCluster()
-        let binder = openBinder(cluster)
-        let client = TestClient.open(cluster)
-        client.send(.confirmSelect(ConfirmSelect()))
-        _ = client.hear()
-        set(LeaseStatus(expiry: .zero), in: cluster)
-        client.publish("a", exchange: "amq.fanout", key: "")
-        binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.direct")))
-        binder.send(
-            isBehindExchange
-                ? .exchangeUnbind(ExchangeUnbind(destination: "amq.direct", source: "amq.fanout"))
-                : .queueUnbind(QueueUnbind(queue: "new", exchange: "amq.direct")))
-        #expect(binder.hear().count == 2)
-        set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == ["nack 1"])
-    }
-
     @Test func aRandomExchangeRefusesNothingForABindingElsewhere() {
         let cluster = TestCluster()
         let client = openBinder(cluster)

@@ -54,7 +54,7 @@ package final class LoopLease {
     private var snapshotIndex: LogIndex
     private var declarations: [Declaration] = []
     private var missedRoutes = MissedRoutes()
-    private(set) var lateRoutes = LateRoutes()
+    private var lateRoutes = LateRoutes()
     private var partitionNotices = PartitionNotices()
     /// The commits that wait for a lease, by the serial number of a channel.
     private var commits: [UInt64: () -> Void] = [:]

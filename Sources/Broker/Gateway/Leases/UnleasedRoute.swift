@@ -45,7 +45,6 @@ final class UnleasedRoute {
     /// Whether the message has to be refused. The loop must have a lease again.
     func hasMissedTarget(on broker: GatewayLoop) -> Bool {
         guard broker.lease.mayHaveMissedRoute(from: address.origin) else { return false }
-        if broker.lease.lateRoutes.lastRemoval > address.origin.applied { return true }
         if verdict == nil { verdict = broker.planted(.refusesForAnyRoute) || !isUnchanged(on: broker) }
         return verdict == true
     }
