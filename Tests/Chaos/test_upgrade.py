@@ -165,6 +165,8 @@ def test_an_upgraded_cluster_grows_to_nine_nodes(older):
         await_fault_tolerance(nodes, sent)
         print(f"rebalanced in {time.monotonic() - began:.1f} s: longest wait {load.await_confirms()} ms")
 
+        # On the way from three voters to five, one zone has two of four.
+        wait_for(lambda: sum(node["metadata_voter"] for node in ask("nodes")) == 5, what="five metadata voters")
         run("Chaos/kill-zone", 1)
         print(f"loss of zone 1: longest wait {load.await_confirms()} ms")
     assert_delivered(amqp_port(nodes[-1]), sent)
