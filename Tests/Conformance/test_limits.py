@@ -156,10 +156,13 @@ def test_expired_messages_do_not_fill_a_queue(channel, fresh):
     name = fresh("queue")
     channel.queue_declare(name, durable=True, arguments=x(
         queue_type="classic", max_length=1, overflow="reject-publish"))
-    channel.tx_select()
-    for body in numbers(3):
-        channel.basic_publish("", name, body, pika.BasicProperties(expiration="0"))
-    channel.tx_commit()
+    # A blocking channel would wait for each confirm, and the messages have to arrive together.
+    answers = []
+    channel._impl.confirm_delivery(lambda frame: answers.append(frame.method))
+    for body in numbers(50):
+        channel._impl.basic_publish("", name, body, pika.BasicProperties(expiration="0"))
+    wait_for(lambda: channel.connection.process_data_events(0.05) or answers and answers[-1].delivery_tag == 50)
+    assert {answer.NAME for answer in answers} == {"Basic.Ack"}
     assert is_empty(channel, name)
 
 
