@@ -100,13 +100,17 @@ final class RunbookOperator {
     private func onAnyLoop(of process: SimulatedProcess, _ place: @escaping (GatewayLoop, _ isCurrent: Bool) -> Void) {
         let (loop, executor) = process.broker.anyLoop()
         guard !loop.isMainLoop else { return place(loop, true) }
-        let news = {
-            let serving = process.shard.liveNodes.filter { process.shard.states[$0] == .serving }
-            return [process.broker.loop.alarms.alarmedNodes, serving]
-        }
+        let news = { [process.broker.loop.alarms.alarmedNodes, Self.servingNodes(at: process)] }
         let (earlier, applied) = (news(), process.shard.topology.lastApplied)
         process.loop(after: NodeDriver.tickInterval) {
             executor.submit { place(loop, news() == earlier && process.shard.topology.lastApplied == applied) }
+        }
+    }
+
+    /// The main loop learns of a node's state with the next tick.
+    private static func servingNodes(at process: SimulatedProcess) -> [NodeID] {
+        process.shard.liveNodes.filter {
+            process.shard.states[$0] == .serving && process.broker.loop.lease.status.nodeStates[$0] == nil
         }
     }
 
@@ -142,7 +146,7 @@ final class RunbookOperator {
     private func check(added members: [NodeID], to old: [NodeID], by process: SimulatedProcess) {
         let alarmed = process.broker.loop.alarms.alarmedNodes
         let isFree = { (node: NodeID) in
-            process.shard.states[node] == .serving && !members.contains(node) && !alarmed.contains(node)
+            Self.servingNodes(at: process).contains(node) && !members.contains(node) && !alarmed.contains(node)
                 && !process.shard.topology.isDeparting(node, at: process.wall)
         }
         guard simulation.cluster.alarmed != nil, process.shard.topology.nodes.count > 3,
