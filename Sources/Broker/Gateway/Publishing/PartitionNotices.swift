@@ -64,7 +64,7 @@ extension Publisher {
     /// Without confirms, a publisher waits only once the queue has stopped it.
     fileprivate func waits(forAnyOf queues: Set<GroupID>) -> Bool {
         channel.sessions.contains { group, session in
-            queues.contains(group) && session.handle.client.lastUnanswered(session.id) != nil
+            queues.contains(group) && session.handle.client.unanswered(session.id) > 0
                 && (unconfirmed > 0 || session.handle.waiters.contains { $0 === self })
         }
     }
