@@ -311,15 +311,16 @@ def test_a_restored_backup_keeps_all_messages_and_their_keys(tmp_path):
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_the_keys_of_the_largest_queue_give_way_to_a_memory_alarm(tmp_path, size):
-    """In a cluster, the node with the alarm only follows the queues."""
-    with WarrenCluster(tmp_path, size) as cluster:
+    """In a cluster, the node with the alarm only follows the queues. Each shard has some of them."""
+    small = [f"payments-{number}" for number in range(8)]
+    with WarrenCluster(tmp_path, size, "shards=2") as cluster:
         node, alarmed = cluster[0], cluster[-1]
         await_deduplication(node)
 
         def keys(queue):
             return node.get(f"queues/%2F/{queue}").get("deduplication_keys", 0)
 
-        for queue, jobs in ("payments", 200), ("bulk", 4000):
+        for queue, jobs in *((queue, 25) for queue in small), ("bulk", 4000):
             with node.channel() as channel:
                 declare(channel, {**UNIQUE, "x-cache-ttl": HOUR, "x-queue-leader-locator": "client-local"}, queue)
                 channel.tx_select()
@@ -331,8 +332,9 @@ def test_the_keys_of_the_largest_queue_give_way_to_a_memory_alarm(tmp_path, size
         alarmed.kill()
         alarmed.command += ["--set", "vm_memory_high_watermark.absolute=1MiB"]
         alarmed.start()
-        wait_for(lambda: 0 < keys("bulk") < 2700)
-        assert wait_for(lambda: keys("payments")) == 200
+        # A quarter of the limit is room for 2,621 keys.
+        wait_for(lambda: 0 < keys("bulk") <= 2621 - 200)
+        assert [wait_for(lambda queue=queue: keys(queue)) for queue in small] == [25] * 8
         assert "forgetting deduplication keys" in node.log()
 
 

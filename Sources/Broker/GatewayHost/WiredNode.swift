@@ -90,7 +90,7 @@ extension WiredNode {
     }
 
     func onEachShard(_ task: @escaping @Sendable (QueueService) -> Void) {
-        for number in 0..<queues.shardCount { shard.workers.run(on: number, now: instant) { task($0.queues) } }
+        for number in queues.shardNumbers { shard.workers.run(on: number, now: instant) { task($0.queues) } }
         setNeedsFlush()
     }
 

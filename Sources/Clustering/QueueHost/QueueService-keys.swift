@@ -4,7 +4,8 @@ import Replication
 import Topology
 
 extension QueueService {
-    package var shardCount: Int { configuration.shards }
+    /// The main shard and its workers, which is one more than the configured number if there are workers.
+    package var shardNumbers: ClosedRange<Int> { 0...ShardLayout(shards: configuration.shards).workers }
 
     /// The deduplication keys of delivered messages in all replicas of this shard.
     package var rememberedKeyCount: Int { queues.values.reduce(0) { $0 + $1.rememberedKeyCount } }
