@@ -144,6 +144,14 @@ private final class SharedHost: Sendable {
             // At least a dozen segments of 64 KiB are dead or sparse.
             let retired = await retirements.wait(for: 8)
             #expect(retired.contains(old.segment))
+            // A retired file keeps its name while it is a spare, until new entries need it.
+            var ticket = count + 2
+            while FileManager.default.fileExists(atPath: directory + "/" + LogSegmentName.name(of: old.segment)) {
+                ticket += 1
+                try #require(ticket < 2 * count)
+                writer.submit(host.records { $0.append(1, size: 1_500) }, ticket: ticket)
+                _ = await completions.wait(for: Int(ticket))
+            }
             let results = Inbox<Result<Entry, EntryReadFailure>>()
             reader.submit([old]) { results.add($0) }
             let read = try #require(await results.wait(for: 1).first)
