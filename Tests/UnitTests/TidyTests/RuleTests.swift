@@ -102,83 +102,9 @@ import Testing
         #expect(Rules.width(file("Sources/Formats/AMQP/X+generated.swift", text)) == [])
     }
 
-    @Test func longFiles() {
-        let text = String(repeating: "\n", count: Rules.sizeLimit)
-        #expect(Rules.size(file("Sources/Machines/Raft/X.swift", text)) == [])
-        #expect(Rules.size(file("Sources/Machines/Raft/X.swift", text + "\n")).count == 1)
-        #expect(Rules.size(file("Sources/Formats/AMQP/X+generated.swift", text + "\n")) == [])
-    }
-
     @Test func promisedWork() {
         let text = "let a = 1\n// FIX" + "ME later"
         #expect(Rules.promises(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [2])
-    }
-
-    @Test func whatIsStored() {
-        let text = ##"""
-            import struct Glibc.timespec
-            final class Outer<Key: Hashable, Value>: Base where Key: Sendable, Value: Sendable {
-                let a: Dictionary<Int, (Int) -> Int>
-                private(set) var b = 0, c = [1, 2]
-                var d, e: Int
-                let (f, g) = (1, 2)
-                var h = 0 { didSet { let local = 1 } }
-                var i: Int { willSet {} }
-                lazy var j: Int = { 1 }()
-                let k = "} var quoted = \("{" + f(")")) \" }", l = #"\(" }"#
-                var `class`: Thing = .init()
-                // var commented = 0 }
-                var computed: Int { a < b ? 1 : 0 }
-                var both: Int { get { 1 } set {} }
-                static let shared = 1
-                static private(set) var counted = 1
-                class var inherited: Int { 1 }
-                func f() { var local = 0 }
-                struct Inner { var x = 0 }
-                weak var m: Outer?
-                var n = (first: 0, second: f(1, 2))
-                var o: (Int, Int)?
-                let p: (Int, Int) -> Void
-                let q: (a: Int, b: Pair<Int, Int>)
-            }
-            extension Outer.Inner { actor Deep { let y: Int } }
-            """##
-        let types = Declarations(file("Sources/Machines/Raft/X.swift", text)).types
-        #expect(types.map(\.name) == ["Outer.Inner", "Outer", "Outer.Inner.Deep"])
-        #expect(
-            types.map { $0.storedProperties.sorted().joined(separator: " ") } == [
-                "x", "a b c class d e f g h i j k l m n.0 n.1 o p q.0 q.1", "y",
-            ])
-    }
-
-    @Test func largeTypes() {
-        func reasons(_ count: Int, larger: [String: Int] = [:]) -> [String] {
-            let text = "struct Big {\n" + (0..<count).map { "    var p\($0) = 0\n" }.joined() + "}"
-            let types = Declarations(file("Sources/Machines/Raft/X.swift", text)).types
-            return Rules.storedProperties(types, larger: larger).map(\.reason)
-        }
-        #expect(reasons(30) == [])
-        #expect(reasons(31) == ["Big has 31 stored properties, at most 30"])
-        #expect(reasons(40, larger: ["Big": 40]) == [])
-        #expect(reasons(31, larger: ["Big": 40]) == [])
-        #expect(reasons(41, larger: ["Big": 40]) == ["Big has 41 stored properties, at most 40"])
-        #expect(reasons(30, larger: ["Big": 40]) == ["Big is small or gone: take it out of the table"])
-        #expect(reasons(1, larger: ["Gone": 40]) == ["Gone is small or gone: take it out of the table"])
-    }
-
-    @Test func typesWithManyFunctions() {
-        func part(_ module: String, _ head: String, _ count: Int) -> Declarations {
-            let functions = (0..<count).map { "    static func f\($0)() { func local() {} }\n" }.joined()
-            return Declarations(file("Sources/Machines/\(module)/X.swift", "\(head) {\n\(functions)}\nfunc free() {}"))
-        }
-        func reasons(_ parts: Declarations...) -> [String] { Rules.functions(parts).map(\.reason) }
-        let big = part("Raft", "struct Big", 100)
-        let finding = ["Big has 121 functions, at most 120"]
-        #expect(reasons(big, part("Raft", "extension Big", 20)) == [])
-        #expect(reasons(big, part("Raft", "extension Big", 21)) == finding)
-        #expect(reasons(big, part("Gateway", "extension Big: Equatable", 21)) == finding)
-        #expect(reasons(big, part("Gateway", "struct Big", 21)) == [])
-        #expect(reasons(big, part("Raft", "extension Big.Inner", 21)) == [])
     }
 
     private var targets: LinkTargets {

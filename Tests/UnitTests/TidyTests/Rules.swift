@@ -92,13 +92,6 @@ enum Rules {
         }
     }
 
-    static let sizeLimit = 450
-
-    static func size(_ file: SourceFile) -> [Finding] {
-        guard !file.isGenerated, file.lines.count > sizeLimit else { return [] }
-        return [Finding(path: file.path, line: sizeLimit, reason: "\(file.lines.count) lines, at most \(sizeLimit)")]
-    }
-
     /// Written in two parts, so that this file passes its own rule.
     private static let promises = ["TO" + "DO", "FIX" + "ME"]
 

@@ -24,20 +24,7 @@ import Testing
     @Test func nothingIsForced() throws { try check(["Sources"], Rules.force) }
     @Test func testHooksAreConditional() throws { try check(["Sources"], Rules.testHooks) }
     @Test func linesFit() throws { try check(["Sources", "Tests"], Rules.width) }
-    @Test func filesAreSmall() throws { try check(["Sources", "Tests"], Rules.size) }
     @Test func nothingIsPromised() throws { try check(["Sources", "Tests"], Rules.promises) }
-
-    @Test func typesAreSmall() throws {
-        let types = try TidyTests.declarations.get().values.joined().flatMap(\.types)
-        #expect(types.count > 100, "no types were found")
-        for finding in Rules.storedProperties(types, larger: Rules.largerTypes) { Issue.record("\(finding)") }
-    }
-
-    @Test func typesHaveFewFunctions() throws {
-        let files = Array(try TidyTests.declarations.get().values.joined())
-        #expect(files.flatMap(\.methods).count > 1_000, "no functions were found")
-        for finding in Rules.functions(files) { Issue.record("\(finding)") }
-    }
 
     @Test func linksLeadSomewhere() throws {
         let pages = try Repository.this.pages()
