@@ -116,7 +116,7 @@ def test_the_buttons_of_a_node_act_on_its_process(ui):
         await_role(ui, node, role)
         ui.until(lambda process=process, letter=letter: process_state(process) == letter)
         await_agreement(ui, others(node))
-        ui.until(lambda: re.fullmatch(r"[<\d. ]+ m?s", ui.rows("Outages")[0]["Outage"]))
+        ui.until(lambda: re.fullmatch(r"[<\d. ]+ m?s", ui.rows("Outages")[0]["Failover time"]))
         assert ui.rows("Outages")[0]["Action"] == f"{role.title()} warren-{node}"
         ui.operate(f"{repair} warren-{node}")
     await_agreement(ui)

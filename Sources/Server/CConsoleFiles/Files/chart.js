@@ -130,7 +130,11 @@ function plot(chart) {
         class: `line series-${index}`,
         d: line.points.map(({ time, value, begins }, place) =>
           begins || !place ? `M${x(time)} ${y(value)}h0` : `L${x(time)} ${y(value)}`).join(""),
-      })).reverse()),
+      })).reverse(), lines.map((line, index) => s("path", {
+      class: `line dots series-${index}`,
+      d: line.points.filter(({ begins }, place) => (begins || !place) && (line.points[place + 1]?.begins ?? true))
+        .map(({ time, value }) => `M${x(time)} ${y(value)}h0`).join(""),
+    }))),
     s("g", null, share != null && upright(reading(chart, share).time, "pointer")))
 }
 

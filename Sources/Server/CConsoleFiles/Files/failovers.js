@@ -6,7 +6,8 @@ import { column, figure, table } from "./page.js"
 
 /** @type {Record<string, string>} */
 const reasons = {
-  silence: "it sent no heartbeats", link_reset: "its link was lost", disk_stall: "its disk stalled",
+  silence: "it sent no heartbeats", link_reset: "its process exited or its connections were reset",
+  disk_stall: "its disk stalled",
   loop_stall: "its event loop stalled", stopping: "it shut down", new_incarnation: "it restarted",
   never_heard: "it has not been reachable yet", lost: "it was unreachable", stepped_down: "it stepped down",
 }

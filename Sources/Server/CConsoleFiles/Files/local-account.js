@@ -11,21 +11,30 @@ export const outage = ({ outage_microseconds }) =>
 /** How far the load had checked its messages, and since when. */
 let checked = { through: -1, microseconds: 0 }
 
-/** @param {State} state */
-export function account({ load, microseconds }) {
+/**
+ * The three figures of every report, and the load's counts.
+ * @param {State} state
+ */
+export function account({ load, faults, microseconds }) {
   if (load.checked_through !== checked.through) checked = { through: load.checked_through, microseconds }
   // While the load flows, its consumer is one second behind on purpose. Otherwise pending messages may be lost ones.
-  const isUnknown = load.pending > 0 && (load.overdue > 0 || !load.running || microseconds - checked.microseconds > 1e6)
+  const isStuck = load.pending > 0 && (load.overdue > 0 || load.running && microseconds - checked.microseconds > 1e6)
+  const [lost, mood] = load.lost ? [number(load.lost), "bad"] : isStuck ? ["unknown", "warn"]
+    : load.pending > 0 && !load.running ? ["unknown", "faint"] : ["0", "good"]
+  const last = faults.filter(fault => !fault.repair).sort((a, b) => b.microseconds - a.microseconds)[0]
   /** @param {string} name @param {string} label @param {string} title @param {string} text @param {string} [style] */
   const figure = (name, label, title, text, style) => h("div", { title }, h("span", { class: "faint" }, label),
     h("b", { "data-count": name, class: style }, text))
+  /** @param {"confirmed" | "delivered"} name */
+  const count = name => [h("span", { "data-count": name }, number(load[name])), ` ${name}, `]
   return [
-    figure("confirmed", "Confirmed", "Messages that a majority has stored", number(load.confirmed)),
-    figure("delivered", "Delivered", "Messages that the consumer has acknowledged, each counted once",
-      number(load.delivered)),
-    figure("lost", "Lost so far", "Confirmed, but never delivered. The messages at risk count once they are due.",
-      !load.lost && isUnknown ? "unknown" : number(load.lost), load.lost ? "bad" : isUnknown ? "warn" : "good"),
-    h("p", { class: "faint" }, !load.running && "The load is off. ",
+    figure("failover", "Failover time", "The time without a confirm after the last fault", last ? outage(last) : "–",
+      last?.ongoing ? "warn" : undefined),
+    figure("wait", "Longest wait", "For the confirm of one message, since the load began",
+      load.confirmed ? duration(load.longest_wait_microseconds / 1000) : "–"),
+    figure("lost", "Messages lost", "Confirmed, but never delivered. The messages at risk count once they are due.",
+      lost, mood),
+    h("p", { class: "faint" }, !load.running && "The load is off. ", count("confirmed"), count("delivered"),
       h("span", { title: "Confirmed, and still in the queue: ready, or unacknowledged at the consumer" },
         `${number(load.pending)} at risk and not yet checked`),
       load.overdue > 0 && [", ", h("b", { class: "warn" }, `${number(load.overdue)} overdue`)],
@@ -40,14 +49,15 @@ export function faultList({ faults, load, build }) {
     h("td", { class: fault.repair && "faint" }, fault.text),
     h("td", { class: fault.ongoing ? "number warn" : "number" },
       !fault.repair && outage(fault), fault.ongoing && " so far")))
-  const titles = h("tr", null, h("th", null, "Time"), h("th", null, "Action"), h("th", { class: "number" }, "Outage"))
+  const titles = h("tr", null, h("th", null, "Time"), h("th", null, "Action"),
+    h("th", { class: "number" }, "Failover time"))
   return [
     h("h2", null, "Faults"),
     rows.length > 0 && h("div", { class: "rows", role: "region", "aria-label": "Outages", tabindex: 0 },
       h("table", null, h("thead", null, titles), h("tbody", null, rows))),
     h("p", { class: "faint" },
       !rows.length && "None yet. Press a node's button, or click a connection to cut it. ",
-      load.running ? "Outage: the longest gap between confirms." : "Switch the load on to measure outages.",
+      load.running ? "The failover time is the longest gap between confirms." : "Switch the load on to measure it.",
       rows.length > 0 && build && ` ${build}`),
   ]
 }

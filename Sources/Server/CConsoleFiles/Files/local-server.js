@@ -15,7 +15,7 @@
  */
 /**
  * @typedef {"confirmed" | "delivered" | "pending" | "overdue" | "lost" | "redelivered" | "newest_confirmed"
- *   | "checked_through"} LoadCount
+ *   | "checked_through" | "longest_wait_microseconds"} LoadCount
  * @typedef {{node: string, peers: {up: boolean}[], replica?: Replica, events: RaftEvent[]}} Report
  * @typedef {{role: string, term: number, leader?: string, last_index: number, commit_index: number,
  *   entries: {index: number, term: number}[]}} Replica

@@ -14,7 +14,7 @@ import { timeline } from "./timeline.js"
 
 const stages = [
   { name: "Detection", field: "detection_microseconds", series: "series-1" },
-  { name: "Election", field: "election_microseconds", series: "series-0" },
+  { name: "Election", field: "election_microseconds", series: "series-3" },
   { name: "Recovery", field: "recovery_microseconds", series: "series-2" },
 ]
 const empty = "No failover has been recorded. Planned handovers do not count."
@@ -52,7 +52,7 @@ const legend = () => h("p", { class: "legend" },
 /** @type {import("./page.js").Column[]} */
 const columns = [
   { title: "When", sort: "timestamp", value: one => timelineLink(moment(one.timestamp, "seconds"), one) },
-  figure("Unavailable", "unavailable_microseconds", microseconds => h("b", null, time(microseconds))),
+  figure("Failover time", "unavailable_microseconds", microseconds => h("b", null, time(microseconds))),
   { title: "Stages", value: bar }, ...stages.map(({ name, field }) => figure(name, field, time)),
   figure("Queues", "queues", count => count ? number(count) : "metadata only"),
   column("Previous leader", "node"), column("Cause", "reason", reasonText),
@@ -70,7 +70,7 @@ function plot(failovers) {
   const height = 90, top = longest(failovers), to = now()
   const span = Math.max(60000, to - failovers[0].timestamp) * 1.04
   return h("figure", { class: "chart outages" },
-    h("figcaption", null, h("b", null, "Unavailability"), " of each failover"),
+    h("figcaption", null, h("b", null, "Failover time")),
     h("div", { class: "plot" }, s("svg", { height, role: "img", "aria-label": "The failovers below, over time" },
       [0, 0.5, 1].map(share => [
         s("line", { x1: 0, x2: "100%", y1: height * share, y2: height * share, class: "grid" }),
@@ -91,8 +91,8 @@ function plot(failovers) {
 }
 
 const explanation = () => help("How failovers are measured",
-  ["Unavailable", "The time from the failure until the slowest affected queue could confirm messages again. "
-    + "Clients of the failed node also need time to reconnect."],
+  ["Failover time", "The time from the failure until the slowest affected queue could confirm messages again, as the "
+    + "nodes saw it. A client's longest wait adds its own round trip, and on the failed node its reconnection."],
   ["Detection", "The time from the leader's last heartbeat until another node suspected it. It is shown as under "
     + "1 ms when a process exits, because its connections close at once. "
     + "With a stalled disk, queues may keep confirming messages during part of this stage."],

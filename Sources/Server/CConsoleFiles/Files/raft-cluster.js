@@ -141,6 +141,16 @@ function node({ leader, short }, { name, role, title, detail, x, y, width, heigh
       s("text", { y: 4.5 + (line - (lines.length - 1) / 2) * height * 0.28 }, fit(text, line ? 15 : 11))))
 }
 
+/**
+ * Where the controls of a node belong: beside its box, at a share of the picture's width, and above or below it.
+ * With more than four nodes, some boxes touch neither edge.
+ * @param {Group} group @param {string} name
+ */
+export function controlPlace(group, name) {
+  const box = group.members.length > 2 && group.members.length < 5 && arrange(group, 260).find(one => one.name === name)
+  return box && { share: (box.x - box.width / 2) / (pictureWidth - box.width), isBelow: box.y > 130 }
+}
+
 /** The room above and below the nodes for the labels of their clients. */
 const clientRoom = 20
 

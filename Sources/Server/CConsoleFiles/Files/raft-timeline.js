@@ -9,7 +9,7 @@ import { refusals, shortener } from "./raft-state.js"
 
 /** @type {Record<string, [title: string, series: number]>} */
 const stageStyles = {
-  detection: ["Detection", 1], election: ["Election", 0], recovery: ["Recovery", 2], afterwards: ["Afterwards", 5],
+  detection: ["Detection", 1], election: ["Election", 3], recovery: ["Recovery", 2], afterwards: ["Afterwards", 5],
 }
 /**
  * The API has finer stages than the three that all views show.

@@ -2,7 +2,7 @@
 
 import { fill, h, morph } from "./dom.js"
 import { clock } from "./format.js"
-import { clusterPicture } from "./raft-cluster.js"
+import { clusterPicture, controlPlace } from "./raft-cluster.js"
 import { logComparison, logLegend } from "./raft-logs.js"
 import { rateChart } from "./raft-rate.js"
 import { interpret, summary } from "./raft-state.js"
@@ -31,9 +31,9 @@ function eventList({ events, short }) {
  * @param {string} name @param {Child} controls
  */
 function replicaRow(name, controls) {
-  const head = h("div", { class: "raft-head" }), log = h("div")
+  const head = h("div", { class: "raft-head" }), log = h("div"), buttons = controls && h("div", null, controls)
   const element = h("div", { class: "raft-replica", "data-node": name, role: "group", "aria-label": name },
-    head, log, controls && h("div", { class: "raft-controls" }, controls))
+    head, log)
   /** @param {Group} group @param {import("./raft-state.js").Member} member @param {Item} drawn */
   function update({ leader, short }, { role, title, detail, replica }, { notes, cells }) {
     for (const [key, value] of Object.entries({ role, term: replica?.term, commit: replica?.commit_index })) {
@@ -44,7 +44,18 @@ function replicaRow(name, controls) {
       h("span", { class: "raft-notes" }, notes)])
     morph(log, cells)
   }
-  return { element, update }
+  /**
+   * Puts the controls on the node in the picture, or under its log if there is no room.
+   * @param {ReturnType<typeof controlPlace>} place @param {HTMLElement} picture
+   */
+  function placeControls(place, picture) {
+    if (!(buttons instanceof HTMLElement)) return
+    buttons.className = !place ? "raft-controls" : place.isBelow ? "raft-on-node raft-below" : "raft-on-node"
+    if (place) buttons.style.setProperty("--x", 100 * place.share + "%")
+    const parent = place ? picture : element
+    parent.append(buttons)
+  }
+  return { element, update, placeControls }
 }
 
 /**
@@ -53,7 +64,8 @@ function replicaRow(name, controls) {
  * @param {import("./raft-cluster.js").OnConnection} [options.onConnection] makes each connection a button
  */
 export function raftView({ nodeControls, onConnection } = {}) {
-  const verdict = h("p", { class: "verdict", role: "status" }), picture = h("div", { class: "raft-picture" })
+  const verdict = h("p", { class: "verdict", role: "status" }), drawing = h("div")
+  const picture = h("div", { class: "raft-picture" }, drawing)
   const ruler = h("div"), replicas = h("div", { class: "raft-replicas" }), chart = h("figure", { class: "raft-rate" })
   const events = h("div", { class: "raft-events", tabindex: 0, role: "region", "aria-label": "Recent events" })
   const element = h("div", { class: "raft" }, verdict, h("div", { class: "raft-panels" },
@@ -75,11 +87,13 @@ export function raftView({ nodeControls, onConnection } = {}) {
     if (names.length !== rows.size || names.some(name => !rows.has(name))) {
       rows = new Map(names.map(name => [name, rows.get(name) ?? replicaRow(name, nodeControls?.(name))]))
       fill(replicas, [...rows.values()].map(row => row.element))
+      fill(picture, drawing)
+      for (const [name, row] of rows) row.placeControls(controlPlace(group, name), picture)
     }
     const [mood, headline, explanation] = summary(group), logs = drawLogs(group)
     verdict.className = "verdict " + mood
     morph(verdict, [h("b", null, headline), " ", explanation])
-    morph(picture, clusterPicture(group, extras.connections ?? [], onConnection, extras.clients))
+    morph(drawing, clusterPicture(group, extras.connections ?? [], onConnection, extras.clients))
     morph(ruler, logs.ruler)
     group.members.forEach((member, place) => rows.get(member.name)?.update(group, member, logs.rows[place]))
     morph(chart, drawChart(group, extras.marks))
