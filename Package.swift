@@ -247,8 +247,8 @@ add(
         module(
             "FaultProbes",
             [
-                "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT", "ManagementFormat", "Primitives", nioCore,
-                nioPosix,
+                "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT", "ManagementClient", "ManagementFormat",
+                "Primitives", nioCore, nioPosix,
             ],
             offMessagePath),
         module(
@@ -328,7 +328,7 @@ add(
         tests("AMQP10Tests", ["AMQP10", "Primitives"]),
         tests("AMQPClientTests", ["AMQPClient", "AMQP", "Primitives", nioCore, nioPosix, nioEmbedded]),
         tests("AuthenticationTests", ["Authentication", "Gateway", "Primitives", "Topology"]),
-        tests("BenchTests", ["AMQPClient", "Bench", "FaultProbes", "ManagementFormat", "Primitives"]),
+        tests("BenchTests", ["AMQPClient", "Bench", "FaultProbes", "LocalCluster", "ManagementFormat", "Primitives"]),
         tests(
             "BrokerTests",
             [

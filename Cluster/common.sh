@@ -13,6 +13,7 @@ help_if_asked() {
     local argument
     for argument in "$@"; do
         case $argument in
+        --) return ;;
         -h | --help)
             sed -n '2,/^[^#]/{/^# shellcheck /d; /^#/s/^# \{0,1\}//p}' "$0"
             exit 0

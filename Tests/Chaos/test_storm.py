@@ -27,7 +27,7 @@ def test_a_storm_passes(cluster, tmp_path):
     assert counts["ok"] and counts["faults"] >= 3 and counts["confirmed"] > 1000
     assert counts["delivered"] >= counts["confirmed"]
     assert f"lost none of {counts['messages']:,} messages" in page.read_text()
-    assert "<code>Chaos/storm --for 20 --seed 1 " in page.read_text() and "Slowest confirm" in page.read_text()
+    assert "<code>Chaos/storm --for 20 --seed 1 " in page.read_text() and "wait for a confirm" in page.read_text()
     assert all(len(line) <= 100 for line in done.stdout.splitlines() if str(tmp_path) not in line), done.stdout
     assert counts["metadata_steps"] > 20 and counts["metadata_came_back"] == 0
     left = ask("vhosts") + ask("policies") + ask("exchanges/%2F") + ask("queues/%2F")

@@ -29,7 +29,7 @@ package enum BuildKind: String, Sendable {
         let start = "\(subject) is a \(self) build"
         return switch self {
         case .full: "\(start)."
-        case .quick: "\(start), with slow TLS and HTTP. 'Cluster/build --full' makes a faster one."
+        case .quick: "\(start), which optimizes the message path, but not TLS and HTTP."
         case .demo, .debug: "\(start), which is slow. 'Cluster/build --quick' makes a faster one."
         }
     }

@@ -87,12 +87,12 @@ extension ComparisonReport {
 
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
-        page.heading("Summary")
-        for text in [basis] + buildRemarks { page.paragraph(text) }
         page.charts(throughput)
+        for text in [basis] + buildRemarks { page.paragraph(text) }
+        page.section("Latency")
         page.charts(chart("Median confirm latency", .medianLatency, unit: "ms"))
         for row in rows {
-            page.heading("\(row.scenario.name): \(row.scenario.title)")
+            page.section("\(row.scenario.name): \(row.scenario.title)")
             page.table(table(row))
             let lines = row.reports.enumerated().map { index, reports in
                 Chart.Line(

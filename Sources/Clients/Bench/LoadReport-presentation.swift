@@ -85,23 +85,36 @@ extension LoadReport {
         consumers, no delivery is owed.
         """
 
+    private var keyFigures: [KeyFigure] {
+        let hasConfirms = options.confirmWindow > 0
+        let rate = KeyFigure(
+            "Messages per second", (hasConfirms ? confirmRate : publishRate).grouped,
+            note: hasConfirms ? "confirmed" : "published without confirms")
+        let latency = latencies.prefix(1).map {
+            KeyFigure("Median latency", $0.summary.p50.phrase, note: "\($0.name); at most \($0.summary.maximum.phrase)")
+        }
+        guard options.consumers > 0 else { return [rate] + latency }
+        return [rate] + latency + [.messagesLost(integrity.lost, note: "of \(integrity.sent.grouped) published")]
+    }
+
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
-        page.heading("Figures")
-        page.table([["figure", "value"]] + figures)
-        for remark in server.benchmarkRemarks { page.paragraph(remark) }
+        if !options.declaresOnly { page.figures(keyFigures) }
         if !confirmedPerSecond.isEmpty {
-            func line(_ name: String, _ colour: Chart.Colour, _ counts: [UInt64]) -> Chart.Line {
+            func line(_ name: String, _ colour: Palette, _ counts: [UInt64]) -> Chart.Line {
                 Chart.Line(name, colour, counts.enumerated().map { (Double($0.offset + 1), Double($0.element)) })
             }
             let lines = [
                 line(options.confirmWindow > 0 ? "confirmed" : "published", .blue, confirmedPerSecond),
-                line("delivered", .orange, deliveredPerSecond),
+                line("delivered", .green, deliveredPerSecond),
             ]
             page.charts([.lines("Throughput over time", lines, x: "seconds after the warm-up", y: "messages/s")])
         }
+        for remark in server.benchmarkRemarks { page.paragraph(remark) }
+        page.section("All figures", isOpen: options.declaresOnly)
+        page.table([["figure", "value"]] + figures)
         if !latencies.isEmpty {
-            page.heading("Latency distribution")
+            page.section("Latency distribution")
             let width = latencies.count == 1 ? Chart.wide : Chart.narrow
             page.charts(latencies.map { $0.summary.chart("Latency, \($0.name)", width: width) })
             page.table(latencyRows)

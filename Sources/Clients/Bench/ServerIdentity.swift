@@ -28,6 +28,8 @@ package struct ServerIdentity: Sendable {
     /// The name with the kind of build, such as `Warren 0.2.0 (quick build)`.
     package var text: String { build.map { "\(name) (\($0) build)" } ?? name }
 
+    package var isSlowBuild: Bool { [.demo, .debug].contains(build.flatMap(BuildKind.init)) }
+
     /// Says what kind of build Warren is, and how to make a faster one.
     package var buildRemark: String? { build.flatMap(BuildKind.init)?.remark() }
 

@@ -115,14 +115,13 @@ extension RunReview {
             title: "Review of an application", result: "The command \(end). \(headline)",
             isClean: outcome.status == 0 && objections(isStrict: true, minimumFaults: nil).isEmpty)
         for remark in remarks { page.warning(remark) }
-        func band(_ name: String, _ colour: Chart.Colour, _ from: Double, _ to: Double?, _ detail: String) -> Chart.Band
-        {
+        func band(_ name: String, _ colour: Palette, _ from: Double, _ to: Double?, _ detail: String) -> Chart.Band {
             Chart.Band(name, colour, from: from - run.began, to: (to ?? run.ended) - run.began, detail: detail)
         }
-        let faults = run.faults.map { band("fault", .purple, $0.began, $0.ended, $0.text) }
+        let faults = run.faults.map { band("fault", .grey, $0.began, $0.ended, $0.text) }
         let lanes = shownClients.map(\.history).map { history in
             let waits = history.recoveries.filter { !$0.lost.isEmpty }
-                .map { band("cut off", .orange, $0.time, $0.successor?.opened, "after: \($0.fault.text)") }
+                .map { band("cut off", .red, $0.time, $0.successor?.opened, "after: \($0.fault.text)") }
             let spans = history.spans(until: run.ended, joiningWithin: (run.ended - run.began) / 1_000)
             return (history.name, spans.map { band("connected", .blue, $0.from, $0.to, "node \($0.node)") } + waits)
         }
@@ -130,13 +129,13 @@ extension RunReview {
             .spans("Faults and connections", [("Faults", faults)] + lanes, until: run.ended - run.began, x: "seconds")
         ])
         for client in shownClients {
-            page.heading(client.history.name)
+            page.section(client.history.name)
             page.paragraph(client.history.summary)
             for finding in client.findings { page.warning(finding.text) }
             page.list(client.unobserved.map { "Not observed: \($0)" })
             if !client.history.recoveries.isEmpty { page.table(table(client.history.recoveries)) }
         }
-        page.heading("Faults")
+        page.section("Faults")
         let rows = run.faults.map {
             ["\(($0.began - run.began).fixed(1)) s", $0.text, hits[$0.id, default: []].summary(for: $0)]
         }

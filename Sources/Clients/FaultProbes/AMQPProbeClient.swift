@@ -16,6 +16,8 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     private(set) var violation: String?
     private(set) var repeatedConfirms: UInt64 = 0
     private(set) var lastError: String?
+    /// Whether the last connection ended because its queue does not exist.
+    private(set) var lacksQueue = false
 
     var onOpen: (AMQPChannel) -> Void = { _ in }
     var onLoss: () -> Void = {}
@@ -113,6 +115,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     private func lost(_ error: ClientError) {
         if case .protocolViolation = error { violation = violation ?? "\(error)" }
         lastError = "\(error)"
+        if case .channelClosed(let reason) = error { lacksQueue = reason.code == 404 } else { lacksQueue = false }
         guard let old = channel.take() else { return }
         repeatedConfirms += old.repeatedConfirms
         losses += 1

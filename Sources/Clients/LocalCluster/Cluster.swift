@@ -42,6 +42,17 @@ package struct Cluster: Sendable {
         return Cluster(directory: directory, portsIfNew: ports)
     }
 
+    /// For a measurement of another cluster, whose marks need a directory even where no local cluster could be.
+    package static func forAnnouncements() -> Cluster {
+        if let cluster = try? current(), let parent = Files.ancestors(of: cluster.directory).first(where: Files.exists),
+            faccessat(AT_FDCWD, parent, W_OK, AT_EACCESS) == 0
+        {
+            return cluster
+        }
+        let directory = FileManager.default.temporaryDirectory.appending(path: "warren-\(UUID())").path
+        return Cluster(directory: directory, portsIfNew: Ports(offset: 0))
+    }
+
     /// The same cluster, unless it is missing, has been shut down, or has not run since the machine started. A fault
     /// may have ended all of its nodes.
     package static var running: Cluster? {

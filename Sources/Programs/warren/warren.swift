@@ -25,8 +25,8 @@ struct Warren: AsyncParsableCommand {
             CommandGroup(
                 name: "Failure testing",
                 subcommands: [
-                    DemoCommand.self, LocalCommands.self, FailoverCommand.self, ChaosCommands.self, StormCommand.self,
-                    BenchCommand.self, SimulateCommand.self,
+                    DemoCommand.self, LocalCommands.self, FailoverCommand.self, MeasureCommand.self, ChaosCommands.self,
+                    StormCommand.self, CompareCommand.self, BenchCommand.self, SimulateCommand.self,
                 ]),
             CommandGroup(
                 name: "Node and cluster",
@@ -90,11 +90,12 @@ struct Warren: AsyncParsableCommand {
     /// it or use its login, and neither must the commands that they start.
     private static func choosesItsOwnCluster(_ command: any ParsableCommand) -> Bool {
         command is any LocalSubcommand || command is any MeasuringCommand || command is ChaosRunCommand
+            || (command as? MeasureCommand)?.isLocal == true
     }
 
     /// The scripts answer wrong arguments with one line and the status 1, except for those that measure.
     private static var reportsUsageAsScript: Bool {
-        Invocation.script != nil && !["failover", "storm"].contains(CommandLine.arguments.dropFirst().first)
+        Invocation.script != nil && !["failover", "measure", "storm"].contains(CommandLine.arguments.dropFirst().first)
     }
 
     private static func report(_ message: String, isHelp: Bool) {

@@ -42,7 +42,7 @@ import Testing
         #expect(comparison.isFine)
         #expect(
             comparison.text.hasPrefix("Fault kill compared with the baseline (tolerance for the median: 25 % + 5 ms)"))
-        #expect(comparison.text.contains("unavailable, median: 30.0 ms before, 30.0 ms now (+0 %), limit 42.5 ms"))
+        #expect(comparison.text.contains("failover time, median: 30.0 ms before, 30.0 ms now (+0 %), limit 42.5 ms"))
         #expect(!comparison.text.contains("REGRESSION") && !comparison.text.contains("elections"))
     }
 

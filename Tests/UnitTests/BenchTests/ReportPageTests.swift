@@ -62,7 +62,7 @@ import Testing
 
         var storm = StormReport(options: StormOptions(addresses: addresses, commands: .scripts(".")))
         (storm.server, storm.problems) = (load.server, [Self.hostile])
-        storm.timeline = StormTimeline(start: .zero)
+        storm.timeline = ConfirmTimeline(start: .zero)
         storm.history = [StormRoundRecord(faults: Self.hostile, began: .zero, ended: .seconds(1), outage: .seconds(1))]
         expectOnlyText(storm.html(environment))
     }
@@ -74,7 +74,7 @@ import Testing
         for _ in 0..<count { latencies.record(.milliseconds(1)) }
         var load = LoadReport(options: LoadOptions(addresses: addresses))
         load.confirmLatency = latencies.summary
-        for text in [report.text, report.html(environment), load.text, load.html(environment)] {
+        for text in [report.text(hasDetails: true), report.html(environment), load.text, load.html(environment)] {
             #expect(text.contains("p90") == hasP90 && text.contains("p99") == hasP99 && !text.contains("p99.9"))
         }
     }
@@ -90,7 +90,9 @@ import Testing
         first.trials[0].problems = [name + " " + name]
         var report = FailoverSuiteReport(runs: [first, run(trials: 2, server: name, isCompared: true)])
         report.skipped = [SkippedFault(.stall, reason: name)]
-        #expect(fits(report.text) && fits(first.trials[0].heading) && fits(first.trials[0].text(of: 1_000)))
+        #expect(
+            fits(report.text(hasDetails: true)) && fits(first.trials[0].heading)
+                && fits(first.trials[0].text(of: 1_000)))
     }
 
     @Test func theResultNamesBothClustersAndTheExtremeFaults() {
@@ -117,12 +119,16 @@ import Testing
     @Test func theMedianTrialShowsTheFailoverThatItsFaultCaused() {
         let failovers = [("a", 10_000), ("c", 50_100), ("a", 50_500), ("a", 90_000)].map(failover)
         var run = run(trials: 3)
-        #expect(!FailoverSuiteReport(runs: [run]).text.contains("Timeline") && run.json.contains("\"timeline\":null"))
+        #expect(
+            !FailoverSuiteReport(runs: [run]).text(hasDetails: true).contains("Timeline")
+                && run.json.contains("\"timeline\":null"))
         run.trials[1].timeline = TrialTimeline(among: failovers, leader: "a", fault: 50_000)
         let report = FailoverSuiteReport(runs: [run])
-        #expect(report.json.contains("\"timeline\":{\"began\":50500") && fits(report.text))
-        #expect(report.text.contains("clock uncertainty 0.12 ms:\n  a  -19.5 last heartbeat\n  b  … → 1.5 asks for"))
-        #expect(report.text.contains("3.5 is elected\n  c  no events"))
+        #expect(report.json.contains("\"timeline\":{\"began\":50500") && fits(report.text(hasDetails: true)))
+        #expect(
+            report.text(hasDetails: true).contains(
+                "clock uncertainty 0.12 ms:\n  a  -19.5 last heartbeat\n  b  … → 1.5 asks for"))
+        #expect(report.text(hasDetails: true).contains("3.5 is elected\n  c  no events"))
         let page = report.html(environment)
         #expect(page.contains(">a, old leader, as others saw it<") && page.contains(">3.5 ms: wins<"))
         expectOnlyText(page)
@@ -146,7 +152,7 @@ import Testing
         run.failureTimeouts = [200, 1_000]
         run.trials[0].load = MachineLoad(samples: runnable.map { "9.00 9.00 9.00 \($0)/400 77\n" }, processors: 2)
         let report = FailoverSuiteReport(runs: [run])
-        for text in [report.text, report.html(environment)] {
+        for text in [report.text(hasDetails: true), report.html(environment)] {
             #expect(text.contains("cluster.failure_timeout is 200 to 1,000 ms") && text.contains("overloaded") == warns)
             #expect(text.contains("1 of 3 trials, with up to 27 busy threads on 2 CPUs") == warns)
         }
@@ -191,12 +197,20 @@ import Testing
         #expect(points.first?.x == -600 && points.last?.y == 1)
     }
 
+    @Test func aTimeWithoutConfirmsShowsAsAGrowingWait() {
+        var timeline = ConfirmTimeline(start: .zero)
+        for second: UInt64 in [0, 10] { timeline.record(.milliseconds(1), at: .zero + .seconds(second)) }
+        #expect(timeline.waits(during: [(0, 10)]).map(\.y).max()?.rounded() == 9_950)
+        let ages = Chart.ages(of: [(-2, 1), (-1, 201), (0, 200), (1, 199)])
+        #expect(ages.max { $0.y < $1.y }?.x == 200 && ages.allSatisfy { $0.x > 0 || $0.y <= 1 })
+    }
+
     @Test func theTimelineOfALongStormIsBounded() {
-        var timeline = StormTimeline(start: .zero)
+        var timeline = ConfirmTimeline(start: .zero)
         for second in 0..<10_000 as Range<UInt64> {
             timeline.record(.milliseconds(second == 7 ? 900 : 1), at: .zero + .seconds(second))
         }
-        #expect(timeline.slowest.count <= 512 && timeline.slowest.first?.y == 900)
+        #expect(timeline.waits(during: []).count <= 512 && timeline.waits(during: []).first?.y == 900)
         #expect(timeline.summary.count == 10_000 && abs(timeline.rates[1].y - 1) < 0.1)
     }
 }

@@ -42,23 +42,28 @@ import Testing
         return report
     }
 
-    @Test func theSummaryLeadsWithTheResult() {
+    private func words(_ text: String) -> String { text.split(separator: " ").joined(separator: " ") }
+
+    @Test func theSummaryBeginsWithTheFiguresAndEndsWithTheVerdict() {
         let clean = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
         #expect(clean.isClean)
         #expect(
             clean.result == """
-                When its leader was killed, the queue was unavailable for a median of 50.0 ms on Warren 0.2.0, and no \
-                confirmed message was lost in 2 trials. Messages at risk: 0. From the fault until after the node's \
-                return, the clients of surviving nodes waited at most 59.0 ms for a confirm or a delivery.
+                When its leader was killed, the queue failed over in a median of 50.0 ms on Warren 0.2.0, and no \
+                confirmed message was lost in 2 trials.
                 """)
-        #expect(clean.text.hasPrefix(TerminalText.wrap(clean.result)))
-        #expect(clean.text.hasSuffix("lost 0, duplicates 0, reordered 0"))
+        let figures = clean.text(hasDetails: false).split(separator: "\n").prefix(3).map { words(String($0)) }
+        #expect(
+            figures[0] == "Failover time 50.0 ms median of 2 trials" && figures[1].hasPrefix("Longest wait 59.0 ms"))
+        #expect(clean.verdictText.hasPrefix(TerminalText.wrap(clean.result)))
+        #expect(clean.verdictText.hasSuffix("lost 0, duplicates 0, reordered 0"))
         #expect(member("server", of: clean.json) == "Warren 0.2.0")
         let unavailability = member("summary", "unavailability_ms", of: clean.json)
         #expect(["n", "min", "p50"].map { unavailability?[$0]?.double } == [2, 40, 50])
         #expect(member("summary", "ok", of: clean.json) == true)
         #expect(clean.svg.hasPrefix("<svg ") && clean.svg.hasSuffix("</svg>\n"))
-        #expect(clean.svg.contains("40–42 ms: 1"))
+        #expect(clean.svg.contains("from fastest to slowest") && !clean.svg.contains("Distribution"))
+        #expect(report((1...10).map { trial($0, unavailable: 40) }).svg.contains("40–41 ms: 10"))
     }
 
     @Test func stagesHaveTheSameNamesInAllForms() {
@@ -68,11 +73,11 @@ import Testing
         staged.stages?.elected = .milliseconds(18)
         staged.stages?.committed = .milliseconds(19)
         let told = report([staged, staged])
-        func words(_ text: String) -> String { text.split(separator: " ").joined(separator: " ") }
-        #expect(words(staged.heading).contains("unavailable detection election recovery"))
+        #expect(words(staged.heading).contains("failover time detection election recovery"))
         #expect(words(staged.text(of: 2)) == "1/2 node 0 40.0 ms 3.00 ms 15.0 ms 22.0 ms 2 0 ok")
         #expect(
-            words(told.text).contains("worst detection election recovery\n kill Warren 0.2.0 2 40.0 40.0 3.0 15.0 22.0")
+            words(told.text(hasDetails: true)).contains(
+                "worst detection election recovery\n kill Warren 0.2.0 2 40.0 40.0 3.0 15.0 22.0")
         )
         let detection = member("summary", "detection_ms", of: told.json)
         #expect(["n", "min"].map { detection?[$0]?.double } == [2, 3])
@@ -83,7 +88,7 @@ import Testing
         #expect(told.svg.contains("<title>election 15.0 ms</title>"))
         // A broker without an event journal has no stages.
         let silent = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
-        #expect(!silent.text.contains("detection") && silent.json.contains(#""detection_ms":null"#))
+        #expect(!silent.text(hasDetails: true).contains("detection") && silent.json.contains(#""detection_ms":null"#))
         #expect(!silent.svg.contains("detection"))
     }
 

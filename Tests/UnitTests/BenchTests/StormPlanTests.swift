@@ -91,7 +91,7 @@ import Testing
         var report = report
         report.faults = [.kill: 2, .ring: 1]
         #expect(report.faultCount == 3)
-        #expect(report.text.contains("3 faults in 0.0 s, seed 1: kill 2, ring 1"))
+        #expect(report.text(hasDetails: false).contains("3 faults in 0.0 s, seed 1: kill 2, ring 1"))
         #expect(member("faults", of: report.json)?.integer == 3)
         #expect(["kill", "kill-all"].map { member("faults_by_kind", $0, of: report.json)?.integer } == [2, 0])
     }

@@ -35,6 +35,14 @@ import Testing
         #expect(ledger.totals(at: .zero).lost == 0 && ledger.isSettled)
     }
 
+    @Test func lostMessagesDoNotStopTheLoad() {
+        var ledger = LoadLedger()
+        while ledger.hasCapacity { ledger.confirm(ledger.send(at: .zero), at: .zero) }
+        let count = ledger.totals(at: .zero).pending
+        ledger.deliver(ledger.send(at: .zero))
+        #expect(ledger.totals(at: .zero).lost == count && ledger.hasCapacity && ledger.totals(at: .zero).lost == count)
+    }
+
     @Test func aResentMessageCountsOnce() {
         var ledger = LoadLedger()
         let number = ledger.send(at: .zero)

@@ -39,7 +39,9 @@ enum Arrows {
             "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "MQTT", "STOMP", "StreamLog",
             "StreamProtocol",
         ],
-        "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT"],
+        "FaultProbes": [
+            "Primitives", "ManagementClient", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT",
+        ],
         "ChaosRun": ["Bench", "FaultProbes", "LocalCluster", "ManagementClient", "ManagementFormat", "Primitives"],
         "LocalCluster": ["AMQP", "CCrypto", "ManagementClient", "ManagementFormat", "Primitives"],
     ]

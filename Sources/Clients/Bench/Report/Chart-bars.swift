@@ -2,13 +2,15 @@ extension Chart {
     package struct Segment: Sendable {
         /// The name in the legend; empty for none.
         let name: String
-        let colour: Colour
+        let colour: Palette
         let value: Double
+        let opacity: Double
 
-        package init(_ name: String, _ colour: Colour, _ value: Double) {
+        package init(_ name: String, _ colour: Palette, _ value: Double, opacity: Double = 1) {
             self.name = name
             self.colour = colour
             self.value = value
+            self.opacity = opacity
         }
     }
 
@@ -28,11 +30,15 @@ extension Chart {
     }
 
     /// A chart of horizontal stacked bars on one scale.
-    package static func bars(_ caption: String, _ bars: [Bar], unit: String, width: Int = wide) -> Chart {
+    ///
+    /// - Parameter start: where the bars begin. If that is below 0, a line marks 0.
+    package static func bars(
+        _ caption: String, _ bars: [Bar], unit: String, from start: Double = 0, width: Int = wide
+    ) -> Chart {
         Chart(caption, width: width) { chart in
             let step = bars.count > 10 ? 16.0 : 24.0
             let keys = bars.flatMap(\.segments).filter { !$0.name.isEmpty }
-            let top = chart.legend(keys.map { ($0.name, $0.colour, 1) }) + 6
+            let top = chart.legend(keys.map { ($0.name, $0.colour, $0.opacity) }) + 6
             let labelWidth = bars.map { Self.width(of: $0.label) }.max() ?? 0
             // On a phone, long labels go above their bars.
             let isStacked = chart.isForPhone && labelWidth > 90
@@ -41,7 +47,9 @@ extension Chart {
             chart.height = Int(bottom) + 40
             let left = isStacked ? 12 : labelWidth + 12
             let right = Double(chart.width) - (bars.map { Self.width(of: $0.note) }.max() ?? 0) - 14
-            let x = Axis(0, bars.map(\.length).max() ?? 1, from: left, to: right, ticks: max(2, (right - left) / 60))
+            let x = Axis(
+                start, start + (bars.map(\.length).max() ?? 1), from: left, to: right,
+                ticks: max(2, (right - left) / 60), roundsUp: start == 0)
             for tick in x.ticks {
                 chart.rule(x1: tick.position, y1: top, x2: tick.position, y2: bottom)
                 chart.text(tick.label, x: tick.position, y: bottom + 15, anchor: "middle")
@@ -53,13 +61,15 @@ extension Chart {
                     chart.text(line, x: left, y: y - 2)
                 }
                 if !isStacked { chart.text(bar.label, x: left - 8, y: y + step / 2 + 4, anchor: "end") }
-                var sum = 0.0
+                var sum = start
                 for segment in bar.segments where segment.value > 0 {
                     chart.box(
-                        x: x.position(sum), y: y + 3, width: max(1, x.position(sum + segment.value) - x.position(sum)),
-                        height: step - 6, segment.colour, title: "\(segment.name) \(segment.value.fixed(1)) \(unit)")
+                        x: x.position(sum), y: y + 3, width: max(2, x.position(sum + segment.value) - x.position(sum)),
+                        height: step - 6, segment.colour, opacity: segment.opacity,
+                        title: start < 0 ? segment.name : "\(segment.name) \(segment.value.fixed(1)) \(unit)")
                     sum += segment.value
                 }
+                if start < 0 { chart.dashes(x: x.position(0), from: y, to: y + step) }
                 chart.text(bar.note, x: x.position(sum) + 6, y: y + step / 2 + 4)
                 y += step
             }
@@ -81,7 +91,7 @@ extension Chart {
             for bin in 0...counts.count {
                 let x = left + slot * Double(bin)
                 let edge = first + UInt64(bin) * binWidth
-                chart.rule(x1: x, y1: bottom, x2: x, y2: bottom + 4, colour: Colour.grey.rawValue)
+                chart.rule(x1: x, y1: bottom, x2: x, y2: bottom + 4, colour: .grey)
                 if bin % labelEvery == 0 { chart.text(edge.grouped, x: x, y: bottom + 17, anchor: "middle") }
                 guard bin < counts.count, counts[bin] > 0 else { continue }
                 let height = Double(counts[bin]) / most * 108
@@ -90,7 +100,7 @@ extension Chart {
                     title: "\(edge)–\(edge + binWidth) ms: \(counts[bin])")
                 chart.text("\(counts[bin])", x: x + slot / 2, y: bottom - height - 5, anchor: "middle")
             }
-            chart.rule(x1: 20, y1: bottom, x2: Double(chart.width) - 20, y2: bottom, colour: Colour.grey.rawValue)
+            chart.rule(x1: 20, y1: bottom, x2: Double(chart.width) - 20, y2: bottom, colour: .grey)
             chart.text(xLabel, x: Double(chart.width) / 2, y: bottom + 35, anchor: "middle")
         }
     }

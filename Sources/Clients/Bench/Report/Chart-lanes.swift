@@ -27,11 +27,11 @@ extension Chart {
                     x: x.position(band.from), y: top, width: max(1, x.position(band.to) - x.position(band.from)),
                     height: bottom - top, band.colour, opacity: 0.2, title: band.detail)
             }
-            chart.rule(x1: 0, y1: bottom, x2: right, y2: bottom, colour: Colour.grey.rawValue)
+            chart.rule(x1: 0, y1: bottom, x2: right, y2: bottom, colour: .grey)
             for middle in x.breaks {
-                chart.shapes.add("<path d=\"M\(middle) \(top)V\(bottom + 1)\" stroke=\"#fff\" stroke-width=\"6\"/>\n")
+                chart.box(x: middle - 3, y: top, width: 6, height: bottom - top + 1, .panel, title: "a shortened wait")
                 for edge in [middle - 3, middle + 3] {
-                    chart.rule(x1: edge - 3, y1: bottom + 6, x2: edge + 3, y2: bottom - 6, colour: Colour.ink.rawValue)
+                    chart.rule(x1: edge - 3, y1: bottom + 6, x2: edge + 3, y2: bottom - 6, colour: .ink)
                 }
             }
             chart.shapes.add(front.shapes)
@@ -68,7 +68,7 @@ extension Chart {
 
     /// - Returns: the lane's lower edge.
     private mutating func draw(_ lane: Lane, x axis: BrokenAxis, top: Double) -> Double {
-        rule(x1: 0, y1: top, x2: Double(width), y2: top, colour: Colour.grey.rawValue)
+        rule(x1: 0, y1: top, x2: Double(width), y2: top, colour: .grey)
         var y = top + 2
         for line in wrap(lane.name, within: Double(width) * 0.9) {
             y += 15

@@ -2,14 +2,14 @@ extension Chart {
     /// A line through points in ascending order of x.
     package struct Line: Sendable {
         let name: String
-        let colour: Colour
+        let colour: Palette
         let points: [(x: Double, y: Double)]
 
         /// The most points that are drawn.
         private static let limit = 600
 
         /// A long series is thinned by keeping the highest point of each stretch.
-        package init(_ name: String, _ colour: Colour, _ points: [(x: Double, y: Double)]) {
+        package init(_ name: String, _ colour: Palette, _ points: [(x: Double, y: Double)]) {
             self.name = name
             self.colour = colour
             let bucketSize = points.count / Self.limit + 1
@@ -19,16 +19,33 @@ extension Chart {
         }
     }
 
+    /// Turns latencies by the time of sending into the age of the oldest unanswered message, which rises during an
+    /// outage and not before it. Both coordinates must have the same unit.
+    package static func ages(of latencies: [(x: Double, y: Double)]) -> [(x: Double, y: Double)] {
+        guard let first = latencies.first, let last = latencies.last else { return [] }
+        let spacing = (last.x - first.x) / Double(latencies.count)
+        var points: [(x: Double, y: Double)] = []
+        for (sent, latency) in latencies {
+            let answered = points.last?.x ?? sent
+            guard sent + latency > answered else { continue }
+            if max(latency, points.last?.y ?? 0) > 3 * spacing {
+                points.append((max(sent, answered), max(0, answered - sent)))
+            }
+            points.append((sent + latency, latency))
+        }
+        return points
+    }
+
     /// A shaded range of x.
     package struct Band: Sendable {
         let name: String
-        let colour: Colour
+        let colour: Palette
         let from: Double
         let to: Double
         let detail: String
 
         /// `name` appears in the legend and `detail` in the tooltip.
-        package init(_ name: String, _ colour: Colour, from: Double, to: Double, detail: String) {
+        package init(_ name: String, _ colour: Palette, from: Double, to: Double, detail: String) {
             self.name = name
             self.colour = colour
             self.from = from
@@ -44,7 +61,7 @@ extension Chart {
         _ caption: String, _ lines: [Line], bands: [Band] = [], marks: [(x: Double, label: String)] = [],
         x xLabel: String, y yLabel: String, width: Int = wide
     ) -> Chart {
-        var keys: [(name: String, colour: Colour, opacity: Double)] = []
+        var keys: [(name: String, colour: Palette, opacity: Double)] = []
         if lines.count > 1 { keys += lines.map { ($0.name, $0.colour, 1) } }
         keys += bands.map { ($0.name, $0.colour, 0.4) }
         return Chart(caption, width: width) { chart in
@@ -71,15 +88,14 @@ extension Chart {
             var free = 0.0
             for mark in marks {
                 let (at, half) = (x.position(mark.x), Self.width(of: mark.label) / 2)
-                chart.shapes.add(
-                    "<path d=\"M\(at) \(top - 4)V\(bottom)\" stroke=\"#c53030\" stroke-dasharray=\"4 3\"/>\n")
+                chart.dashes(x: at, from: top - 4, to: bottom)
                 // Labels move aside rather than overlap.
                 let middle = min(max(at, free + half), Double(chart.width) - half)
                 chart.text(mark.label, x: middle, y: top - 8, anchor: "middle")
                 free = middle + half + 6
             }
-            for line in lines { chart.draw(line, x: x, y: y) }
-            chart.rule(x1: left, y1: bottom, x2: right, y2: bottom, colour: Colour.grey.rawValue)
+            for line in lines { chart.draw(line, x: x.position, y: y.position) }
+            chart.rule(x1: left, y1: bottom, x2: right, y2: bottom, colour: .grey)
             chart.text(xLabel, x: (left + right) / 2, y: bottom + 35, anchor: "middle")
             chart.shapes.add(
                 "<text transform=\"translate(11 \((top + bottom) / 2)) rotate(-90)\" text-anchor=\"middle\">")
@@ -87,12 +103,12 @@ extension Chart {
         }
     }
 
-    private mutating func draw(_ line: Line, x: Axis, y: Axis) {
+    mutating func draw(_ line: Line, x: (Double) -> Double, y: (Double) -> Double) {
         // The round cap of a repeated first point makes a series of one point visible.
         shapes.add("<polyline fill=\"none\" stroke-linejoin=\"round\" stroke-linecap=\"round\" ")
-        shapes.add("stroke-width=\"\(line.points.count == 1 ? 6 : 1.5)\" stroke=\"\(line.colour.rawValue)\" points=\"")
+        shapes.add("stroke-width=\"\(line.points.count == 1 ? 6 : 1.5)\" stroke=\"\(line.colour.code)\" points=\"")
         for point in line.points.prefix(1) + line.points {
-            shapes.add("\(x.position(point.x)),\(y.position(point.y)) ")
+            shapes.add("\(x(point.x)),\(y(point.y)) ")
         }
         shapes.add("\"/>\n")
     }

@@ -2,20 +2,10 @@ import Primitives
 
 /// A chart as SVG. It uses no style sheet, so it looks the same inside a page and as a file.
 package struct Chart: Sendable {
-    /// The colours of all reports. They remain distinct with the common kinds of colour blindness.
-    package enum Colour: String, Sendable {
-        case blue = "#2b6cb0"
-        case orange = "#dd7a1f"
-        case green = "#2f9e77"
-        case purple = "#9467bd"
-        case grey = "#7b8794"
-        case ink = "#1f2933"
-    }
-
     /// The width of a chart that spans the page.
-    package static let wide = 960
+    package static let wide = 1_040
     /// The width of a chart that shares its row with another.
-    package static let narrow = 470
+    package static let narrow = 510
     /// The width of the second drawing, which a small screen shows instead of shrinking the text.
     private static let phone = 350
 
@@ -44,7 +34,7 @@ package struct Chart: Sendable {
     private var element: Markup {
         """
         <svg class="\(isForPhone ? "phone" : "full")" viewBox="0 0 \(width) \(height)" role="img" \
-        aria-label="\(caption)" font-size="12" fill="#3e4c59">
+        aria-label="\(caption)" font-size="12" fill="\(Palette.faint.code)">
         \(markup: shapes)</svg>
         """
     }
@@ -64,7 +54,7 @@ package struct Chart: Sendable {
         }
         let document: Markup = """
             <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 \(wide + 40) \(y + 20)" font-family="sans-serif" \
-            font-size="12" fill="#3e4c59">
+            font-size="12" fill="\(Palette.faint.code)">
             <rect width="100%" height="100%" fill="#fff"/>
             \(markup: body)</svg>
 
@@ -87,14 +77,18 @@ package struct Chart: Sendable {
         shapes.add(">\(text)</text>\n")
     }
 
-    mutating func rule(x1: Double, y1: Double, x2: Double, y2: Double, colour: String = "#e4e7eb") {
-        shapes.add("<path d=\"M\(x1) \(y1)L\(x2) \(y2)\" stroke=\"\(colour)\"/>\n")
+    mutating func rule(x1: Double, y1: Double, x2: Double, y2: Double, colour: Palette = .line) {
+        shapes.add("<path d=\"M\(x1) \(y1)L\(x2) \(y2)\" stroke=\"\(colour.code)\"/>\n")
+    }
+
+    mutating func dashes(x: Double, from top: Double, to bottom: Double) {
+        shapes.add("<path d=\"M\(x) \(top)V\(bottom)\" stroke=\"\(Palette.ink.code)\" stroke-dasharray=\"4 3\"/>\n")
     }
 
     mutating func box(
-        x: Double, y: Double, width: Double, height: Double, _ colour: Colour, opacity: Double = 1, title: String
+        x: Double, y: Double, width: Double, height: Double, _ colour: Palette, opacity: Double = 1, title: String
     ) {
-        shapes.add("<rect x=\"\(x)\" y=\"\(y)\" width=\"\(width)\" height=\"\(height)\" fill=\"\(colour.rawValue)\"")
+        shapes.add("<rect x=\"\(x)\" y=\"\(y)\" width=\"\(width)\" height=\"\(height)\" fill=\"\(colour.code)\"")
         if opacity < 1 { shapes.add(" fill-opacity=\"\(opacity)\"") }
         // A touch screen shows no tooltips.
         shapes.add(isForPhone ? "/>\n" : "><title>\(title)</title></rect>\n")
@@ -102,13 +96,13 @@ package struct Chart: Sendable {
 
     mutating func draw(ticks: [(position: Double, label: String)], below y: Double) {
         for tick in ticks {
-            rule(x1: tick.position, y1: y, x2: tick.position, y2: y + 4, colour: Colour.grey.rawValue)
+            rule(x1: tick.position, y1: y, x2: tick.position, y2: y + 4, colour: .grey)
             text(tick.label, x: tick.position, y: y + 17, anchor: "middle")
         }
     }
 
     /// Draws rows of colour keys along the top edge, and returns their height. Repeated names appear once.
-    mutating func legend(_ keys: [(name: String, colour: Colour, opacity: Double)]) -> Double {
+    mutating func legend(_ keys: [(name: String, colour: Palette, opacity: Double)]) -> Double {
         var (x, bottom) = (Double.infinity, 0.0)
         var seen: Set<String> = []
         for key in keys where seen.insert(key.name).inserted {

@@ -1,10 +1,11 @@
-/// A self-contained HTML report: a title, a one-sentence result, sections, and the conditions of the run. The page has
-/// no scripts and loads nothing.
+/// A self-contained HTML report. The verdict and whatever is added before the first section make up the first screen,
+/// and the sections are folded. The page has no scripts and loads nothing.
 package struct ReportPage: Sendable {
     private let title: String
     private let result: String
     private let isClean: Bool
     private var body: Markup = ""
+    private var isInSection = false
 
     private static let listLimit = 50
 
@@ -14,7 +15,27 @@ package struct ReportPage: Sendable {
         self.isClean = isClean
     }
 
-    package mutating func heading(_ text: String) { body.add("<h2>\(text)</h2>\n") }
+    package mutating func figures(_ figures: [KeyFigure]) {
+        body.add("<div class=\"figures\">")
+        for figure in figures {
+            guard figure.values.isEmpty else {
+                body.add("<div>\(figure.label)")
+                for (run, value) in figure.values { body.add("<p><b>\(value)</b> <span>\(run)</span></p>") }
+                body.add("</div>")
+                continue
+            }
+            let style = (figure.isBad ? "bad" : "") + (figure.value.count > 12 ? " long" : "")
+            body.add("<div>\(figure.label)<b class=\"\(style)\">\(figure.value)</b><span>\(figure.note)</span></div>")
+        }
+        body.add("</div>\n")
+    }
+
+    /// Begins a section, which ends with the next one.
+    package mutating func section(_ heading: String, isOpen: Bool = false) {
+        if isInSection { body.add("</details>\n") }
+        isInSection = true
+        body.add("<details class=\"section\"\(isOpen ? " open" : "")><summary><h2>\(heading)</h2></summary>\n")
+    }
 
     package mutating func subheading(_ text: String) { body.add("<h3>\(text)</h3>\n") }
 
@@ -54,7 +75,8 @@ package struct ReportPage: Sendable {
             let tag = number == 0 ? "th" : "td"
             body.add("<tr>")
             for (column, cell) in row.enumerated() {
-                body.add(column < labels ? "<\(tag) class=\"text\">" : "<\(tag)>")
+                let style = cell.count < 14 ? "text short" : "text"
+                body.add(column < labels ? "<\(tag) class=\"\(style)\">" : "<\(tag)>")
                 body.add("\(cell)</\(tag)>")
             }
             body.add("</tr>\n")
@@ -66,7 +88,7 @@ package struct ReportPage: Sendable {
     /// Adds the section that accounts for every message. All accounts must have the same lines.
     package mutating func accounts(_ columns: [(heading: String, account: MessageAccount)], explanation: String) {
         guard let lines = columns.first?.account.lines else { return }
-        heading("What happened to every message")
+        section("What happened to every message")
         paragraph("Each bold line is the sum of the indented lines below it. " + explanation)
         body.add("<div class=\"table\"><table class=\"account\">\n<tr><th></th>")
         for column in columns { body.add("<th>\(column.heading)</th>") }
@@ -84,7 +106,8 @@ package struct ReportPage: Sendable {
     }
 
     /// - Parameter facts: what was measured and under which load, for the last section.
-    package func html(facts: [(name: String, value: String)], environment: RunEnvironment) -> String {
+    package consuming func html(facts: [(name: String, value: String)], environment: RunEnvironment) -> String {
+        section("Conditions")
         var conditions: Markup = ""
         for fact in facts + environment.facts { conditions.add("<dt>\(fact.name)</dt><dd>\(fact.value)</dd>\n") }
         let page: Markup = """
@@ -93,59 +116,68 @@ package struct ReportPage: Sendable {
             <meta name="viewport" content="width=device-width, initial-scale=1">
             <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
             <title>\(title), \(environment.date)</title>
-            <style>\(markup: Self.style)</style></head><body>
-            <h1>\(title)</h1>
-            <p class="when">\(environment.date) · \(environment.hardware)</p>
+            <style>\(markup: Palette.style)\(markup: Self.style)</style></head><body>
+            <header><h1>\(title)</h1><p>Warren · \(environment.date)</p></header>
             <p class="result \(isClean ? "passed" : "failed")">\(result)</p>
-            \(markup: body)<h2>Conditions</h2>
-            <dl>\(markup: conditions)<dt>Command</dt><dd><code>\(environment.command)</code></dd></dl>
-            </body></html>
+            \(markup: body)<dl>\(markup: conditions)<dt>Command</dt><dd><code>\(environment.command)</code></dd></dl>
+            </details></body></html>
 
             """
         return page.source
     }
 
     private static let style: Markup = """
-        body { font: 15px/1.5 system-ui, sans-serif; color: #1f2933; background: #fff; max-width: 960px;
-          margin: 32px auto; padding: 0 20px; overflow-wrap: break-word; print-color-adjust: exact }
-        h1 { font-size: 28px; margin: 0 }
-        h2 { font-size: 20px; margin: 36px 0 8px; padding-top: 14px; border-top: 1px solid #cbd2d9 }
-        h3 { font-size: 16px; margin: 22px 0 4px }
-        h2, h3, h2 + p, h3 + p { break-after: avoid }
+        body { font: 15px/1.45 system-ui, sans-serif; color: var(--ink); background: var(--ground); max-width: 1066px;
+          margin: 16px auto 48px; padding: 0 16px; overflow-wrap: break-word; print-color-adjust: exact }
+        header { display: flex; flex-wrap: wrap; gap: 0 16px; align-items: baseline; justify-content: space-between }
+        header p, dt, .figures span { color: var(--faint); margin: 0 }
+        h1 { font-size: 22px; margin: 0 }
+        h2 { font-size: 16px; display: inline }
+        h3 { font-size: 15px; margin: 20px 0 4px; break-after: avoid }
         p { margin: 8px 0 }
-        .when { color: #616e7c; margin: 0 }
-        .result { font-size: 19px; padding: 14px 18px; margin: 20px 0; border-left: 5px solid }
-        .passed { background: #edf8f3; border-color: #2f9e77 }
-        .failed { background: #fdeeee; border-color: #c53030 }
-        .warning { background: #fff6e5; padding: 10px 18px; border-left: 5px solid #dd7a1f }
-        .charts { display: flex; flex-wrap: wrap; gap: 12px 20px; margin: 14px 0; break-inside: avoid }
+        .result, .figures div, figure, .section { background: var(--panel); border: 1px solid var(--line);
+          border-radius: 6px; padding: 10px 12px }
+        .result { font-size: 19px; font-weight: 600; margin: 10px 0; border-left: 6px solid var(--green) }
+        .failed { background: var(--bad-ground); border-left-color: var(--red) }
+        .warning { background: var(--warn-ground); padding: 8px 12px; border-radius: 6px }
+        .figures { display: grid; grid-auto-flow: column; grid-auto-columns: minmax(0, 1fr); gap: 10px }
+        .figures b { display: block; font-size: 40px; line-height: 48px }
+        .figures .long { font-size: 28px }
+        .figures span { font-size: 13px }
+        .figures p { margin: 0 } .figures p b { display: inline; font-size: 26px; line-height: 1.25 }
+        .charts { display: flex; flex-wrap: wrap; gap: 10px; margin: 10px 0; break-inside: avoid }
         figure { flex: 1 1 300px; margin: 0 }
         figcaption { font-size: 13px; font-weight: 600; margin-bottom: 4px }
+        .section { margin: 6px 0 }
+        .section figure { border: 0; padding: 0 }
         svg { display: block; width: 100% }
         svg.phone { display: none; max-width: 420px }
-        .table { overflow-x: auto; margin: 12px 0 }
+        .table { overflow-x: auto; margin: 10px 0 }
         table { border-collapse: collapse; min-width: 60%; font-size: 14px; font-variant-numeric: tabular-nums }
-        th, td { padding: 4px 10px; text-align: right; border-bottom: 1px solid #e4e7eb }
-        th { vertical-align: bottom; white-space: pre-line; border-bottom-color: #7b8794; font-size: 13px }
+        th, td { padding: 4px 10px; text-align: right; border-bottom: 1px solid var(--line) }
+        td:not(.text), td.short { white-space: nowrap }
+        th { vertical-align: bottom; white-space: pre-line; border-bottom-color: var(--grey); font-size: 13px }
         tr, dl, .account { break-inside: avoid }
         .text { text-align: left }
-        .total td { font-weight: 700; background: #f5f7fa }
+        .total td { font-weight: 700; background: var(--ground) }
         .part .text { padding-left: 28px }
-        .good { color: #18734f }
-        .bad { color: #c53030; font-weight: 700 }
-        summary { cursor: pointer; color: #2b6cb0; font-size: 14px }
+        .good { color: var(--good) }
+        .bad { color: var(--bad); font-weight: 700 }
+        summary { cursor: pointer }
         dl { display: grid; grid-template-columns: max-content minmax(0, 1fr); gap: 4px 24px }
-        dt { color: #616e7c }
         dd { margin: 0 }
         code { font-size: 13px }
-        @media screen and (max-width: 840px) {
-          svg.full { display: none } svg.phone { display: block }
-          .result { font-size: 16px } th, td { padding: 4px 6px } td:not(.text) { white-space: nowrap }
-          dl { display: block } dd { margin-bottom: 8px }
+        @media screen and (max-width: 900px) {
+          body { padding: 0 8px } svg.full { display: none } svg.phone { display: block }
+          .result { font-size: 16px } th, td { padding: 4px 6px }
+          .figures { gap: 6px; font-size: 13px } .figures div, figure, .section { padding: 8px }
+          .figures b { font-size: 22px; line-height: 1.3 } .figures .long { font-size: 16px }
+          .figures p b { display: block; font-size: 17px }
+          .figures span { font-size: 12px } dl { display: block } dd { margin-bottom: 8px }
         }
         @media print {
           body { margin: 0; font-size: 12px } table, th { font-size: 10px } th, td { padding: 3px 5px }
-          details:not([open]) { display: none }
+          .section::details-content { content-visibility: visible }
         }
         """
 }

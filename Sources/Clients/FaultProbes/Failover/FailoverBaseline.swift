@@ -1,4 +1,6 @@
 package import Bench
+import ManagementFormat
+import Primitives
 
 /// An earlier run, as its JSON report has it, to compare with.
 package struct FailoverBaseline: Decodable, Sendable {
@@ -58,6 +60,34 @@ package struct FailoverBaseline: Decodable, Sendable {
     package var server_build: String?
     package var network: Network?
     package var summary: Summary
+    /// Older files lack this field.
+    package var interrupted: Bool?
+
+    fileprivate func measures(_ options: FailoverOptions) -> Bool {
+        !options.isCompared && fault == options.fault.rawValue && (target ?? "queue") == options.target.rawValue
+    }
+
+    /// - Throws: `invalidOption` if the conditions differ, or no trial of this run recovered.
+    fileprivate func figures(comparableWith options: FailoverOptions) throws(BenchError) -> Figures {
+        func rate(_ interval: Double) -> String { (1_000 / interval).fixed(2).replacing(".00", with: "") }
+        let (before, now) = (interval_ms.fixed(3), options.interval.inMilliseconds.fixed(3))
+        let pairs = [
+            ("fault", fault, options.fault.rawValue), ("clients", clients, options.clients.rawValue),
+            ("rate", rate(interval_ms), rate(before == now ? interval_ms : options.interval.inMilliseconds)),
+            ("interval", before, now), ("size", "\(size)", "\(options.bodySize)"),
+            ("queues", "\(idle_queues + 1)", "\(options.idleQueues + 1)"),
+            ("backlog", "\(backlog ?? options.backlogCount)", "\(options.backlogCount)"),
+            ("sync-time", (sync_time_ms ?? 0).fixed(3), options.syncTime.inMilliseconds.fixed(3)),
+            ("latency", "\(network?.latency_ms ?? 0)", "\(options.network?.latency ?? 0)"),
+        ]
+        for (name, before, now) in pairs where before != now {
+            throw .invalidOption(
+                "cannot compare with the baseline: --\(name) was \(before) there and is \(now) here; "
+                    + "'warren compare' shows runs with different conditions")
+        }
+        guard let figures = summary.unavailability_ms else { throw FailoverComparison.noRecovery }
+        return figures
+    }
 }
 
 /// Two runs side by side.
@@ -95,28 +125,37 @@ package struct FailoverComparison: Sendable {
     }
 
     let lines: [Line]
-    private let title: String
+    let title: String
     private let tolerance: Tolerance
     /// The differences between the runs that can hide a regression or feign one.
-    private var warnings: [String] = []
+    private(set) var warnings: [String] = []
+
+    fileprivate static let noRecovery = BenchError.invalidOption(
+        "cannot compare with the baseline: one of the runs has no trial that recovered")
+    private static let noCommonFault = BenchError.invalidOption(
+        "the baseline has none of the faults of this run with the same target")
+
+    /// Refuses a baseline that does not fit, before any trial is spent on it.
+    static func checkConditions(of series: [FailoverOptions], against baselines: [FailoverBaseline]) throws(BenchError)
+    {
+        let pairs = series.compactMap { options in baselines.first { $0.measures(options) }.map { ($0, options) } }
+        guard !pairs.isEmpty else { throw noCommonFault }
+        for (baseline, options) in pairs { _ = try baseline.figures(comparableWith: options) }
+    }
 
     /// Compares each fault of the cluster under test with the same fault in the baseline, if the baseline has it.
     ///
     /// - Throws: `invalidOption` if they have no fault in common, or as the initializer.
     package static func all(
-        of report: FailoverSuiteReport, with baselines: [FailoverBaseline], tolerance: Tolerance
+        of report: FailoverSuiteReport, with baselines: [FailoverBaseline]?, tolerance: Tolerance
     ) throws(BenchError) -> [FailoverComparison] {
+        guard let baselines else { return [] }
         var comparisons: [FailoverComparison] = []
-        for run in report.runs where !run.options.isCompared {
-            let same = baselines.first {
-                $0.fault == run.options.fault.rawValue && ($0.target ?? "queue") == run.options.target.rawValue
-            }
-            guard let baseline = same else { continue }
+        for run in report.runs {
+            guard let baseline = baselines.first(where: { $0.measures(run.options) }) else { continue }
             comparisons.append(try FailoverComparison(run, with: baseline, tolerance: tolerance))
         }
-        guard !comparisons.isEmpty else {
-            throw .invalidOption("the baseline has none of the faults of this run with the same target")
-        }
+        guard !comparisons.isEmpty else { throw noCommonFault }
         return comparisons
     }
 
@@ -127,26 +166,14 @@ package struct FailoverComparison: Sendable {
         self.tolerance = tolerance
         let options = report.options
         title = options.title
-        let pairs = [
-            ("fault", baseline.fault, options.fault.rawValue), ("clients", baseline.clients, options.clients.rawValue),
-            ("interval", baseline.interval_ms.fixed(3), options.interval.inMilliseconds.fixed(3)),
-            ("size", "\(baseline.size)", "\(options.bodySize)"),
-            ("queues", "\(baseline.idle_queues + 1)", "\(options.idleQueues + 1)"),
-            ("backlog", "\(baseline.backlog ?? options.backlogCount)", "\(options.backlogCount)"),
-            ("sync-time", (baseline.sync_time_ms ?? 0).fixed(3), options.syncTime.inMilliseconds.fixed(3)),
-            ("latency", "\(baseline.network?.latency_ms ?? 0)", "\(options.network?.latency ?? 0)"),
-        ]
-        for (name, before, now) in pairs where before != now {
-            throw .invalidOption("cannot compare with the baseline: --\(name) was \(before) there and is \(now) here")
-        }
-        guard let before = baseline.summary.unavailability_ms, let now = report.unavailability else {
-            throw .invalidOption("cannot compare with the baseline: one of the runs has no trial that recovered")
-        }
-        var lines = Self.lines("unavailable", before, now, tolerance)
+        let before = try baseline.figures(comparableWith: options)
+        guard let now = report.unavailability else { throw Self.noRecovery }
+        var lines = Self.lines("failover time", before, now, tolerance)
         if options.idleQueues > 0, let before = baseline.summary.all_led_ms, let now = report.allLed {
             lines += Self.lines("all elections", before, now, tolerance)
         }
         self.lines = lines
+        if baseline.interrupted == true { warnings.append("Warning: the baseline's run was interrupted.") }
         if let before = baseline.server_build, let now = report.server.build, before != now {
             warnings.append("Warning: the baseline measured a \(before) build, and this run a \(now) build.")
         }
@@ -174,6 +201,24 @@ package struct FailoverComparison: Sendable {
     }
 
     package var isFine: Bool { !lines.contains(where: \.isWorse) }
+
+    /// The first figure that is worse than its limit, as a clause.
+    var regression: String? {
+        lines.first(where: \.isWorse).map {
+            let (before, now) = (Interval(inSeconds: $0.before / 1_000), Interval(inSeconds: $0.now / 1_000))
+            let name = $0.name.split(separator: ", ").reversed().joined(separator: " ")
+            return "the \(name) of \(title) rose from the baseline's \(before.phrase) to \(now.phrase)"
+        }
+    }
+
+    var json: [JSON] {
+        lines.map {
+            [
+                "series": .string(title), "figure": .string($0.name), "baseline_ms": .rounded($0.before),
+                "now_ms": .rounded($0.now), "limit_ms": .rounded($0.limit), "regression": .bool($0.isWorse),
+            ]
+        }
+    }
 
     /// The tolerance, and a line for each figure.
     package var text: String {

@@ -87,6 +87,8 @@ package struct FailoverOptions: Sendable {
     package var observer: (any ClusterObserver)?
     /// Finds the leader in place of `leaderCommand`.
     package var directory: (any ClusterDirectory)?
+    /// Returns what other commands have done to the cluster since the last call.
+    package var disturbances: @Sendable () -> [String] = { [] }
     /// Nil unless the cluster is the local one.
     package var network: ProbeNetwork?
     /// This is the cluster to compare with. Its restart command runs only for a node whose process has exited.

@@ -19,9 +19,9 @@ package struct FailoverProbe: Sendable {
     }
 
     /// Runs the trials one after the other. When the task is cancelled, the node that is down is brought back and the
-    /// queues are deleted before this returns.
+    /// queues are deleted before this returns the finished trials.
     ///
-    /// - Throws: `BenchError` when a trial cannot be made, `CancellationError`. The broker's faults are in the report.
+    /// - Throws: `BenchError` when a trial cannot be made, and `CancellationError` before the first has finished.
     package func run() async throws -> FailoverReport { try await withEventLoop { try await run(on: $0) } }
 
     private func run(on eventLoop: any EventLoop) async throws -> FailoverReport {
@@ -35,7 +35,9 @@ package struct FailoverProbe: Sendable {
             _ = try await idle.declare(on: eventLoop)
             report.failureTimeouts = await options.observer?.failureTimeouts() ?? []
             for number in 1...options.trials {
-                let (trial, result) = try await self.trial(number, run: run, on: eventLoop)
+                let (trial, measured) = try await self.trial(number, run: run, on: eventLoop)
+                var result = measured
+                result.disturbances = options.disturbances()
                 report.trials.append(result)
                 if number == 1 { progress(.line(result.heading)) }
                 progress(.line((options.isInComparison ? result.withoutTakeover : result).text(of: options.trials)))
@@ -47,7 +49,9 @@ package struct FailoverProbe: Sendable {
             }
         } catch {
             await Task { await idle.delete(on: eventLoop) }.value
-            throw error
+            guard Task.isCancelled, !report.trials.isEmpty else { throw error }
+            report.isInterrupted = true
+            return report
         }
         await idle.delete(on: eventLoop)
         return report
@@ -61,6 +65,7 @@ package struct FailoverProbe: Sendable {
     ) async throws -> (FailoverTrial, FailoverTrialReport) {
         var attempt = 1
         while true {
+            _ = options.disturbances()
             let trial = FailoverTrial(
                 number: number, run: run, options: options, eventLoop: eventLoop, progress: progress)
             do {

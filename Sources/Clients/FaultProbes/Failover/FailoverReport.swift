@@ -9,11 +9,14 @@ package struct FailoverReport: Sendable {
     package var failureTimeouts: Set<Int64> = []
     /// The last trial could not bring its node back.
     var leftNodeDown = false
+    /// A signal ended the run before its last trial.
+    package var isInterrupted = false
 
     package init(options: FailoverOptions) { self.options = options }
 
     /// Every requested trial ran and passed. The exit status depends on this.
     package var isClean: Bool { trials.count == options.trials && trials.allSatisfy(\.isClean) }
+    var disturbedTrials: Int { trials.count { !$0.disturbances.isEmpty } }
 
     /// The counts of all trials.
     package var integrity: Integrity { trials.reduce(Integrity()) { $0 + $1.integrity } }
@@ -54,7 +57,9 @@ package struct FailoverReport: Sendable {
         let stuck = trials.count { $0.unavailability == nil }
         if stuck > 0 { found.append("\(stuck.counted("trial")) without recovery") }
         if let problem = trials.flatMap(\.problems).first { found.append("an error (\(problem))") }
-        if trials.count < options.trials { found.append("\((options.trials - trials.count).counted("trial")) not run") }
+        if trials.count < options.trials && !isInterrupted {
+            found.append("\((options.trials - trials.count).counted("trial")) not run")
+        }
         return found
     }
 
@@ -100,6 +105,7 @@ package struct FailoverReport: Sendable {
         ]
         var summary = figures.mapValues { Spread($0)?.json ?? .null }
         summary["ok"] = .bool(isClean)
+        summary["disturbed_trials"] = .count(disturbedTrials)
         summary["at_risk"] = .count(atRisk)
         summary["longest_waits"] = waits.json
         summary["longest_waits_before_fault"] = waitsBefore.json
@@ -114,7 +120,7 @@ package struct FailoverReport: Sendable {
             "size": .count(options.bodySize), "idle_queues": .count(options.idleQueues),
             "backlog": .count(options.backlogCount), "sync_time_ms": options.syncTime.json,
             "failure_timeout_ms": failureTimeouts.max().map(JSON.integer) ?? .null,
-            "trials": .array(trials.map(\.json)), "summary": .object(summary),
+            "trials": .array(trials.map(\.json)), "summary": .object(summary), "interrupted": .bool(isInterrupted),
         ]
     }
 }

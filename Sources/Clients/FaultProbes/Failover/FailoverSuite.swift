@@ -18,6 +18,9 @@ package struct FailoverSuite: Sendable {
     package var hold: Double?
     /// A fault that cannot be injected is skipped instead of being an error.
     package var skipsUnavailable = false
+    /// The runs of `--baseline`.
+    package var baselines: [FailoverBaseline]?
+    package var tolerance = FailoverComparison.Tolerance()
 
     package init(faults: [FailoverFault], cluster: FailoverOptions) {
         self.faults = faults
@@ -58,12 +61,13 @@ package struct FailoverSuite: Sendable {
             }
         }
         for options in series where !isSkippedForLackOfCommand(options) { try options.validate() }
+        if let baselines { try FailoverComparison.checkConditions(of: series, against: baselines) }
     }
 
-    /// Runs all trials. An error after the first series ends the run and is returned in the report, so that the
-    /// completed series are not lost.
+    /// Runs all trials. A later error or a cancellation ends the run and is returned in the report, so that the
+    /// completed trials are not lost.
     ///
-    /// - Throws: `BenchError` if nothing could be measured, `CancellationError`.
+    /// - Throws: `BenchError` or `CancellationError` if nothing was measured.
     package func run(progress: @escaping @Sendable (FailoverProgress) -> Void) async throws -> FailoverSuiteReport {
         var report = FailoverSuiteReport(runs: [])
         report.isSingle = series.count == 1
@@ -81,7 +85,11 @@ package struct FailoverSuite: Sendable {
                 progress(.line(""))
                 // With a node down, another fault would cost the majority.
                 isEnded = run.leftNodeDown
-            } catch let error as BenchError where !report.runs.isEmpty && !Task.isCancelled {
+                if run.isInterrupted { throw CancellationError() }
+            } catch  where !report.runs.isEmpty && Task.isCancelled {
+                report.isInterrupted = true
+                return report
+            } catch let error as BenchError where !report.runs.isEmpty {
                 report.skipped.append(SkippedFault(options.fault, isCompared: options.isCompared, reason: "\(error)"))
                 report.failure = error
                 isEnded = true
@@ -89,6 +97,11 @@ package struct FailoverSuite: Sendable {
         }
         guard !report.runs.isEmpty else {
             throw BenchError.faultFailed(report.skipped.map(\.text).joined(separator: " "))
+        }
+        do {
+            report.comparisons = try FailoverComparison.all(of: report, with: baselines, tolerance: tolerance)
+        } catch {
+            report.failure = report.failure ?? error
         }
         return report
     }

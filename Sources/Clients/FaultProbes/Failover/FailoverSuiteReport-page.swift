@@ -3,14 +3,18 @@ import Primitives
 
 extension FailoverSuiteReport {
     /// The most trials of one run that a chart or a table shows one by one.
+    private static let laneLimit = 8
     private static let chartLimit = 12
     private static let tableLimit = 50
 
     /// The report as a self-contained HTML page. Its size does not grow beyond the first 50 trials of each run.
     package func html(_ environment: RunEnvironment) -> String {
-        var page = ReportPage(title: "Failover report", result: result, isClean: isClean)
-        if let buildRemark { page.paragraph(buildRemark) }
+        var page = ReportPage(title: "Failover report", result: result, isClean: hasPassed)
+        page.figures(keyFigures)
+        page.charts([outageChart])
         if let overloadWarning { page.warning(overloadWarning) }
+        if let buildRemark, runs[0].server.isSlowBuild { page.paragraph(buildRemark) }
+        addBaseline(to: &page)
         addSummary(to: &page)
         let accounts = runs.map { run in
             (run.options.title + (clusters.count > 1 ? "\n" + broker(run) : ""), MessageAccount(run.integrity))
@@ -25,7 +29,7 @@ extension FailoverSuiteReport {
         var previous: FailoverFault?
         for run in runs {
             if run.options.fault != previous {
-                page.heading("Fault: \(run.options.fault.rawValue)")
+                page.section("Fault: \(run.options.fault.rawValue)")
                 page.paragraph(run.options.fault.explanation)
                 previous = run.options.fault
             }
@@ -70,28 +74,64 @@ extension FailoverSuiteReport {
             label, segments ?? [Chart.Segment("stages not reported", .grey, time.inMilliseconds)], note: time.phrase)
     }
 
+    /// Every trial if there are few, and otherwise the median trial of each series, and its worst if there is room.
+    private var outageChart: Chart {
+        var lanes: [(name: String, began: Double, length: Double?)] = []
+        for run in runs {
+            let series = run.options.title + (clusters.count > 1 ? " on " + broker(run) : "")
+            var shown = run.trials.map { (trial: $0, name: "trial \($0.number)") }
+            if trialCount > Self.laneLimit {
+                let worst = run.trials.first { $0.unavailability == nil } ?? run.rankedTrials.last
+                let hasRoom = 2 * runs.count <= Self.laneLimit && run.trials.count > 1 || worst?.unavailability == nil
+                shown = [run.typicalTrial, hasRoom ? worst.map { ($0, "the worst trial") } : nil].compactMap(\.self)
+            }
+            for (trial, name) in shown {
+                let label =
+                    "\(series), node \(trial.leader), \(trial.disturbances.isEmpty ? name : name + ", disturbed")"
+                lanes.append((label, trial.outageBegan.inMilliseconds, trial.unavailability?.inMilliseconds))
+            }
+            guard !run.options.isCompared, let baseline = comparisons.first(where: { $0.title == run.options.title })
+            else { continue }
+            lanes.append(("\(series), the baseline's median", 0, baseline.lines[0].before))
+        }
+        return .outages("Service around each fault of the queue's leader", lanes)
+    }
+
+    private func addBaseline(to page: inout ReportPage) {
+        guard !comparisons.isEmpty else { return }
+        page.section("Comparison with the baseline", isOpen: !hasPassed)
+        let rows = comparisons.flatMap { comparison in
+            comparison.lines.map {
+                [comparison.title, $0.name] + [$0.before, $0.now, $0.limit].map { "\($0.fixed(1)) ms" }
+                    + [$0.isWorse ? "REGRESSION" : "ok"]
+            }
+        }
+        page.table([["fault", "figure", "baseline", "this run", "limit", "result"]] + rows, labels: 2)
+        page.list(Set(comparisons.flatMap(\.warnings)).sorted())
+    }
+
     private var summaryChart: Chart {
         let bars = runs.compactMap { run in
             let label = run.options.title + (clusters.count > 1 ? ", " + broker(run) : "")
             return run.unavailability.map { Self.bar(label, $0.median, run.medianStages) }
         }
-        return .bars("Median time unavailable", bars, unit: "ms")
+        return .bars("Median failover time", bars, unit: "ms")
     }
 
     private func addSummary(to page: inout ReportPage) {
-        page.heading("Summary")
+        page.section("Failover time and its stages")
         page.paragraph(
             """
             Each trial publishes to a replicated queue at a fixed rate and injects a fault into the node that leads \
-            the queue. The queue counts as unavailable for the longest time in which clients then receive no confirm \
-            or no delivery. The table gives times in milliseconds.
+            the queue. The failover time is the longest time in which clients then receive no confirm or no \
+            delivery. The table gives times in milliseconds.
             """)
         page.charts([summaryChart])
         page.table(summaryRows, labels: 2)
         if let timeoutRemark { page.paragraph(timeoutRemark) }
         page.list(skipped.map(\.text))
         if runs.contains(where: { $0.medianStages != nil }) { explainStages(on: &page) }
-        page.heading("Longest waits")
+        page.section("Longest waits")
         page.paragraph(
             """
             These are the longest waits of a client in milliseconds, from the fault until after the node's return, and \
@@ -127,6 +167,10 @@ extension FailoverSuiteReport {
         page.list(
             run.trials.filter { !$0.isClean }.map { "Trial \($0.number) ended with \($0.violations.listed())." },
             isWarning: true)
+        page.list(
+            run.trials.filter { !$0.disturbances.isEmpty }.map {
+                "Another command disturbed trial \($0.number): \($0.disturbances.listed())."
+            }, isWarning: true)
         var shown = [run.typicalTrial].compactMap(\.self)
         if ranked.count > 1 { shown.append((ranked[ranked.count - 1], "the worst trial")) }
         let width = shown.count > 1 ? Chart.narrow : Chart.wide
@@ -160,7 +204,7 @@ extension FailoverSuiteReport {
         var bands: [Chart.Band] = []
         var start = trial.outageBegan.inMilliseconds
         let length = trial.unavailability ?? .zero
-        for stage in trial.outageStages?.all ?? [("unavailable", .grey, length)] {
+        for stage in trial.outageStages?.all ?? [("outage", .red, length)] {
             let end = start + stage.length.inMilliseconds
             let label = "\(stage.name) \(stage.length.phrase)"
             bands.append(Chart.Band(label, stage.colour, from: start, to: end, detail: label))
@@ -171,21 +215,19 @@ extension FailoverSuiteReport {
 
     private func latencyChart(of trial: FailoverTrialReport, _ name: String, width: Int) -> Chart {
         .lines(
-            "Confirm latency in \(name): unavailable for \((trial.unavailability ?? .zero).phrase)",
-            [Chart.Line("confirm latency", .ink, trial.curves.aroundOutage)], bands: bands(of: trial),
-            marks: [(0, "fault")],
-            x: "time of publishing (ms after the fault)", y: "confirm latency (ms)", width: width)
+            "Waits in \(name), with a failover time of \((trial.unavailability ?? .zero).phrase)",
+            [Chart.Line("", .ink, Chart.ages(of: trial.curves.aroundOutage))], bands: bands(of: trial),
+            marks: [(0, "fault")], x: "ms after the fault", y: "wait for a confirm (ms)", width: width)
     }
 
     private func wholeChart(of trial: FailoverTrialReport, isOneOfSeveral: Bool) -> Chart {
-        let points = trial.curves.wholeTrial.map { (x: $0.x / 1_000, y: $0.y) }
+        let points = Chart.ages(of: trial.curves.wholeTrial).map { (x: $0.x / 1_000, y: $0.y) }
         var marks = [(x: 0.0, label: "fault"), (x: trial.restart.began.inSeconds, label: "return")]
         if let caughtUp = trial.restart.caughtUp { marks.append((caughtUp.inSeconds, "caught up")) }
         return .lines(
-            "Confirm latency over the whole of trial \(trial.number)"
+            "Waits over the whole of trial \(trial.number)"
                 + (isOneOfSeveral ? ", which had the longest wait" : ""),
-            [Chart.Line("confirm latency", .ink, points)], marks: marks, x: "time of publishing (s after the fault)",
-            y: "confirm latency (ms)")
+            [Chart.Line("", .ink, points)], marks: marks, x: "s after the fault", y: "wait for a confirm (ms)")
     }
 
     private func distribution(of run: FailoverReport, prefix: String, width: Int) -> [Chart] {
@@ -197,10 +239,11 @@ extension FailoverSuiteReport {
             return Self.bar("trial \(trial.number)", trial.unavailability ?? .zero, trial.outageStages)
         }
         let caption = shown < ranked.count ? "\(shown) of \(ranked.count.grouped) trials, evenly" : "Every trial,"
-        return [
-            spread.chart(
-                prefix + "Distribution of \(ranked.count.counted("trial"))", x: "time unavailable (ms)", width: width),
-            .bars(prefix + caption + " from fastest to slowest", bars, unit: "ms", width: width),
-        ]
+        let trials = Chart.bars(
+            prefix + caption + " from fastest to slowest", bars, unit: "ms",
+            width: spread.supports(90) ? width : Chart.wide)
+        guard spread.supports(90) else { return [trials] }
+        let title = prefix + "Distribution of \(ranked.count.counted("trial"))"
+        return [spread.chart(title, x: "failover time (ms)", width: width), trials]
     }
 }

@@ -28,11 +28,18 @@ package struct FailoverSuiteReport: Sendable {
     package var isSingle = false
     /// The limit for a stream's median unavailability as a multiple of the queue's, on the cluster under test.
     package var maximumRatio: Double?
+    /// With `--baseline`, one for each series that the baseline has too.
+    package var comparisons: [FailoverComparison] = []
+    /// A signal ended the run.
+    package var isInterrupted = false
 
     package init(runs: [FailoverReport]) { self.runs = runs }
 
     /// Every trial passed and the run was not cut short.
-    package var isClean: Bool { failure == nil && runs.allSatisfy(\.isClean) && slowStreams.isEmpty }
+    package var isClean: Bool { failure == nil && !isInterrupted && runs.allSatisfy(\.isClean) && slowStreams.isEmpty }
+
+    /// The run is clean, and no slower than its baseline.
+    package var hasPassed: Bool { isClean && comparisons.allSatisfy(\.isFine) }
 
     /// Returns a stream's median unavailability divided by the queue's, for the same fault on the same cluster.
     func ratioToQueue(_ run: FailoverReport) -> Double? {
@@ -82,12 +89,12 @@ package struct FailoverSuiteReport: Sendable {
         return report
     }
 
-    /// The result in a few sentences.
+    /// The verdict in one sentence.
     package var result: String {
-        var failures = runs.filter { !$0.isClean }.map {
+        var failures = runs.filter { !$0.violations.isEmpty }.map {
             "the \($0.options.title) trials on \(broker($0)) ended with \($0.violations.listed())"
         }
-        failures += slowStreams
+        failures += slowStreams + comparisons.compactMap(\.regression)
         guard failures.isEmpty else { return "FAILED: " + failures.joined(separator: "; ") + "." }
         if let failure { return "INCOMPLETE: the run ended early (\(failure))." }
         let faults = Set(runs.map(\.options.fault))
@@ -97,26 +104,48 @@ package struct FailoverSuiteReport: Sendable {
             let times = clusters.map { $0.filter { $0.options.target == target } }.filter { !$0.isEmpty }
                 .map { "\(range(of: $0, namesFaults: faults.count > 1)) on \(broker($0[0]))" }
             guard !times.isEmpty else { return nil }
-            return "\(target.phrase) was unavailable for \(median)\(times.joined(separator: " against "))"
+            return "\(target.phrase) failed over in \(median)\(times.joined(separator: " against "))"
         }
-        let trials = runs.reduce(0) { $0 + $1.trials.count }
+        let disturbed = runs.reduce(0) { $0 + $1.disturbedTrials }
+        let caveat = disturbed > 0 ? ", but another command disturbed \(disturbed.grouped) of them" : ""
         return """
-            When \(cause), \(outages.joined(separator: ", ")), and no \
-            confirmed message was lost in \(trials.counted("trial")). \(riskAndWait)
+            \(isInterrupted ? "INTERRUPTED: when" : "When") \(cause), \(outages.joined(separator: ", ")), and no \
+            confirmed message was lost in \(trialCount.counted("trial"))\(caveat).
             """
     }
 
-    private var riskAndWait: String {
-        let waits = clusters.map { runs in
-            ClientWaits.longest(of: runs.map(\.waits)).forMessage.phrase
-                + (clusters.count > 1 ? " on \(broker(runs[0]))" : "")
+    var trialCount: Int { runs.reduce(0) { $0 + $1.trials.count } }
+
+    /// The figures of the cluster under test. Their notes have those of a compared cluster.
+    var keyFigures: [KeyFigure] {
+        let (own, other) = (clusters[0], clusters.dropFirst().first)
+        func times(_ runs: [FailoverReport]) -> String {
+            let medians = Set(runs.compactMap(\.unavailability?.median))
+            guard let low = medians.min(), let high = medians.max() else { return "no recovery" }
+            return low == high ? low.phrase : "\(low.phrase) – \(high.phrase)"
         }
-        let placement = runs[0].options.clients == .leader ? "the failed node" : "surviving nodes"
-        return """
-            Messages at risk: \(runs.reduce(0) { $0 + $1.atRisk }.grouped). From the fault until after the node's \
-            return, the clients of \(placement) waited at most \(waits.joined(separator: " against ")) for a confirm \
-            or a delivery.
-            """
+        func wait(_ runs: [FailoverReport]) -> String { ClientWaits.longest(of: runs.map(\.waits)).forMessage.phrase }
+        func lost(_ runs: [FailoverReport]) -> UInt64 { runs.reduce(0) { $0 + $1.integrity.lost } }
+        func note(_ plain: String, _ figure: ([FailoverReport]) -> String) -> String {
+            other.map { "\(figure($0)) on \(broker($0[0]))" } ?? plain
+        }
+        let basis =
+            own.count > 1
+            ? "the median of each fault" : trialCount > 1 ? "median of \(trialCount.grouped) trials" : "one trial"
+        let baseline = own.count == 1 ? comparisons.first.map { "; baseline \($0.lines[0].before.fixed(1)) ms" } : nil
+        let placement = own[0].options.clients == .leader ? "the failed node" : "a surviving node"
+        let (confirmed, atRisk) = own.reduce((UInt64(0), UInt64(0))) {
+            ($0.0 + $1.integrity.confirmed, $0.1 + $1.atRisk)
+        }
+        let counts = "\(confirmed.grouped) confirmed; \(atRisk.grouped) at risk"
+        return [
+            .failoverTime(
+                times(own), note: note(basis + (baseline ?? ""), times),
+                isBad: !slowStreams.isEmpty || !comparisons.allSatisfy(\.isFine)
+                    || own.contains { $0.unavailability == nil }),
+            .longestWait(wait(own), note: note("of a client on \(placement)", wait)),
+            .messagesLost(lost(own), note: note(counts) { lost($0).grouped }),
+        ]
     }
 
     private func range(of runs: [FailoverReport], namesFaults: Bool) -> String {
@@ -186,49 +215,16 @@ package struct FailoverSuiteReport: Sendable {
         return [["fault", "broker", ""] + ClientWaits.Kind.allCases.map(\.rawValue)] + rows
     }
 
-    /// The few lines with which the demo ends.
-    package var brief: String {
-        let trials = runs.reduce(0) { $0 + $1.trials.count }.counted("trial")
-        let network = runs[0].options.network?.remark(hasCuts: false).map { " " + $0 } ?? ""
-        let verdict = "The clients used the other nodes, and no confirmed message was lost in \(trials).\(network)"
-        let remarks = [verdict, buildRemark, overloadWarning].compactMap(\.self).map { TerminalText.wrap($0) }
-        return ([""] + remarks).joined(separator: "\n")
-    }
-
-    /// The summary for a terminal: the result, the figures, the message accounts, and the verdict last.
-    package var text: String {
-        var lines = [TerminalText.wrap(result), ""]
-        for case let remark? in [buildRemark, overloadWarning] { lines += [TerminalText.wrap(remark), ""] }
-        let hasStages = runs.contains { $0.medianStages != nil }
-        lines.append("Time unavailable in ms" + (hasStages ? "; the three stages add up to the median:" : ":"))
-        lines.append(TerminalText.table(summaryRows, labels: 2))
-        lines.append("Longest wait of a client in ms, after the fault and before it:")
-        lines.append(TerminalText.table(waitRows, labels: 3))
-        lines.append(TerminalText.wrap(runs[0].options.conditions, indent: 2))
-        for run in runs {
-            let name = run.options.title + (clusters.count > 1 ? " on \(broker(run))" : "")
-            lines += remarks(on: run).map { TerminalText.wrap("\(name): \($0)", indent: 2) }
-        }
-        lines += skipped.map { TerminalText.wrap($0.text, indent: 2) }
-        if let timeoutRemark { lines.append(TerminalText.wrap(timeoutRemark, indent: 2)) }
-        for run in runs {
-            guard let (trial, name) = run.typicalTrial, let timeline = trial.timeline else { continue }
-            let heading = "Timeline of \(name) (\(run.options.title)) in ms after the fault; \(timeline.uncertainty):"
-            lines += ["", TerminalText.wrap(heading), timeline.text]
-        }
-        if runs.count == 1, let spread = runs[0].unavailability, spread.supports(90) {
-            lines += ["", "Trials by time unavailable:", spread.terminalHistogram]
-        }
-        for cluster in clusters {
-            let counts = cluster.reduce(Integrity()) { $0 + $1.integrity }
-            lines += ["", TerminalText.wrap("Messages on \(broker(cluster[0])):"), MessageAccount(counts).text]
-            lines.append(TerminalText.wrap(counts.verdict, indent: 2))
-        }
-        return lines.joined(separator: "\n")
-    }
-
     package var json: String {
-        if isSingle, let run = runs.first { return run.json }
+        let extras: [String: JSON] = [
+            "interrupted": .bool(isInterrupted), "verdict": .string(result),
+            "baseline": .array(comparisons.flatMap(\.json)),
+        ]
+        guard case .object(let members) = isSingle ? runs[0].document : document else { return "{}" }
+        return JSON.object(members.merging(extras) { $1 }).description
+    }
+
+    private var document: JSON {
         let omitted: [JSON] = skipped.map {
             ["fault": .string($0.fault.rawValue), "compared": .bool($0.isCompared), "reason": .string($0.reason)]
         }
@@ -239,10 +235,9 @@ package struct FailoverSuiteReport: Sendable {
                 "compared": .bool(run.options.isCompared), "ratio": .rounded(ratio),
             ]
         }
-        let document: JSON = [
+        return [
             "ok": .bool(isClean), "runs": .array(runs.map(\.document)), "skipped": .array(omitted),
             "ratios_to_queue": .array(ratios),
         ]
-        return document.description
     }
 }

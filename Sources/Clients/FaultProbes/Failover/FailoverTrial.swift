@@ -38,6 +38,8 @@ final class FailoverTrial: @unchecked Sendable {
         report.target = options.target
     }
 
+    private var limitText: String { options.maximumOutage.fixed(3).replacing(#/\.?0+$/#, with: "") + " s" }
+
     private func step(_ activity: String) {
         progress(.step("\(options.title), trial \(number) of \(options.trials): \(activity)"))
     }
@@ -180,7 +182,7 @@ final class FailoverTrial: @unchecked Sendable {
         if recovered {
             try await awaitTakeover(watch, since: faultAt)
         } else {
-            report.problems.append("no recovery within \(options.maximumOutage.fixed(0)) s")
+            report.problems.append("no recovery within \(limitText)")
         }
         try await awaitLeaders(watch)
         try await pause(seconds: max(0, options.hold - (Instant.now() - faultAt).inSeconds))
@@ -214,7 +216,7 @@ final class FailoverTrial: @unchecked Sendable {
         let now = Instant.now()
         if try await !wait(on: eventLoop, seconds: options.maximumOutage, until: { board.ledger.isServed(since: now) })
         {
-            report.problems.append("no recovery within \(options.maximumOutage.fixed(0)) s")
+            report.problems.append("no recovery within \(limitText)")
         }
     }
 
@@ -241,7 +243,7 @@ final class FailoverTrial: @unchecked Sendable {
             let stages = try await watch.stages(of: queue, fault: fault)
             if stages.committed != nil || stages.isIncomplete { return }
             guard (Instant.now() - faultAt).inSeconds < options.maximumOutage else {
-                report.problems.append("no other node led the queue within \(options.maximumOutage.fixed(0)) s")
+                report.problems.append("no other node led the queue within \(limitText)")
                 return
             }
             try await pause(seconds: 0.05)
@@ -254,7 +256,7 @@ final class FailoverTrial: @unchecked Sendable {
         let deadline = Instant.now() + Interval(inSeconds: options.maximumOutage)
         while try await !watch.isAllLed() {
             guard Instant.now() < deadline else {
-                report.problems.append("some queues had no leader after \(options.maximumOutage.fixed(0)) s")
+                report.problems.append("some queues had no leader after \(limitText)")
                 return
             }
             try await pause(seconds: 0.1)

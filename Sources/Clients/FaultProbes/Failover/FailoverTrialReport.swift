@@ -87,6 +87,8 @@ package struct FailoverTrialReport: Sendable {
     package var nacks: UInt64 = 0
     package var connections = Connections()
     package var problems: [String] = []
+    /// What other commands did to the cluster during the trial, whose times are then not those of its fault.
+    package var disturbances: [String] = []
 
     package init(number: Int, queue: String) {
         self.number = number
@@ -169,20 +171,21 @@ package struct FailoverTrialReport: Sendable {
     // MARK: The table of trials
 
     static let columns = [
-        "trial", "leader", "unavailable", "detection", "election", "recovery", "published", "lost", "result",
+        "trial", "leader", "failover time", "detection", "election", "recovery", "published", "lost", "result",
     ]
-    private static let widths = [9, 7, 11, 9, 9, 9, 10, 7, 6]
+    private static let widths = [9, 7, 13, 9, 9, 9, 10, 7, 9]
 
     /// The trial's cells under `columns`.
     func cells(of total: Int) -> [String] {
         let stages = outageStages?.all.map(\.length.phrase) ?? ["–", "–", "–"]
         let start = ["\(number)/\(total)", "node \(leader)", unavailability?.phrase ?? "throughout"]
-        return start + stages + [integrity.sent.grouped, integrity.lost.grouped, isClean ? "ok" : "FAILED"]
+        let result = !isClean ? "FAILED" : disturbances.isEmpty ? "ok" : "disturbed"
+        return start + stages + [integrity.sent.grouped, integrity.lost.grouped, result]
     }
 
-    private static let briefWidths = [21, 5, 11, 12, 7, 4]
+    private static let briefWidths = [21, 5, 13, 12, 7, 4]
     package static let briefHeading = TerminalText.row(
-        ["", "trial", "unavailable", "longest wait", "at risk", "lost"], widths: briefWidths, labels: 1)
+        ["", "trial", "failover time", "longest wait", "at risk", "lost"], widths: briefWidths, labels: 1)
 
     func briefRow(of total: Int) -> String {
         let cells = [
@@ -203,6 +206,7 @@ package struct FailoverTrialReport: Sendable {
     /// The trial's row in a terminal, followed by anything that went wrong.
     package func text(of total: Int) -> String {
         var notes = isClean ? [] : ["The trial ended with \(violations.listed())."]
+        if !disturbances.isEmpty { notes.append("Another command disturbed it: \(disturbances.listed()).") }
         if let violation = integrity.offsets?.firstViolation { notes.append("First offset violation: \(violation).") }
         if stages?.isIncomplete == true { notes.append("The nodes' event journals had dropped some events.") }
         if !connections.losses.isEmpty {
@@ -220,7 +224,7 @@ package struct FailoverTrialReport: Sendable {
             "unavailability_ms": optional(unavailability), "stages": stages?.json ?? .null,
             "outage_began_ms": unavailability == nil ? .null : outageBegan.json,
             "outage_stages": outageStages?.json ?? .null, "timeline": timeline?.json ?? .null,
-            "overloaded": .bool(load?.isOverloaded ?? false),
+            "overloaded": .bool(load?.isOverloaded ?? false), "disturbed_by": .array(disturbances.map(JSON.string)),
             "clients_ms": optional(clients), "first_new_confirm_ms": optional(firstConfirm),
             "first_new_delivery_ms": optional(firstDelivery), "longest_confirm_gap_ms": longestConfirmGap.json,
             "longest_delivery_gap_ms": longestDeliveryGap.json,

@@ -31,8 +31,8 @@ package struct OutageStages: Hashable, Sendable {
     }
 
     /// The stages in order, with the name and colour that every report uses.
-    var all: [(name: String, colour: Chart.Colour, length: Interval)] {
-        [("detection", .orange, detection), ("election", .purple, election), ("recovery", .green, recovery)]
+    var all: [(name: String, colour: Palette, length: Interval)] {
+        [("detection", .orange, detection), ("election", .violet, election), ("recovery", .green, recovery)]
     }
 
     var json: JSON {

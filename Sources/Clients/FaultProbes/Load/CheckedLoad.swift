@@ -3,11 +3,11 @@ import Bench
 import NIOCore
 import Primitives
 
-/// A light load that runs until it is stopped: one publisher with confirms and one consumer, which both move to the
-/// next node when theirs fails. It lives on its event loop.
+/// A load that runs until it is stopped: one publisher with confirms and one consumer, which both move to the next
+/// address when theirs fails. It lives on its event loop.
 ///
-/// The consumer stays a second behind, so that every fault finds confirmed messages both ready and unacknowledged. A
-/// message counts as delivered only when it is acknowledged, so the broker has to keep both kinds.
+/// The consumer stays behind, so that every fault finds confirmed messages both ready and unacknowledged. A message
+/// counts as delivered only when it is acknowledged, so the broker has to keep both kinds.
 package final class CheckedLoad: @unchecked Sendable {
     /// The account of a load that has stopped.
     package struct Checkpoint: Codable, Sendable {
@@ -17,85 +17,74 @@ package final class CheckedLoad: @unchecked Sendable {
 
     package enum Order { case run, pause, stop }
 
-    package static let rate = 200
-    /// The number of confirmed messages that stay in the queue. The consumer holds half of them.
-    package static let backlog = rate
-    /// How long the publisher waits for a confirm before it tries the next node.
-    private static let confirmTimeout = Interval.seconds(2)
-    /// The most unconfirmed messages.
-    private static let window = 1_000
-    /// After this many confirms without a delivery, the consumer tries the next node, because its own may be cut off.
-    private static let starvationLimit = 2 * rate
+    /// Gets each time in which a client had something to wait for, and got nothing.
+    var onWait: (OutageLog.Wait) -> Void = { _ in }
+    /// Gets the latency of each confirm.
+    var onConfirm: (Interval, Instant) -> Void = { _, _ in }
+    var order = Order.run {
+        didSet { if order == .stop && oldValue != .stop { beginDrain() } }
+    }
+    /// Set when the broker says that the queue does not exist.
+    var lacksQueue = false
+    private(set) var server: ServerIdentity?
+    private(set) var lastConfirm = Instant.now()
 
     private let eventLoop: any EventLoop
+    private let shape: LoadShape
+    private let bodies: LoadBodies
     private let route: PublishRoute
-    /// Tells this account's messages from those of earlier ones and of other publishers.
-    private let prefix: String
     private let publisher: AMQPProbeClient
-    private let consumer: AMQPProbeClient
+    private let consumer: LaggingConsumer
     private var ledger: LoadLedger
     private var gaps = ConfirmGaps()
-    private var serverBuild: String?
-    private var confirmsSinceDelivery = 0
     /// The unconfirmed messages of the present channel, by their publish numbers.
     private var unconfirmed: [UInt64: UInt64] = [:]
     private var toResend: [UInt64]
+    /// The messages that are due and have not been numbered.
+    private var due = 0.0
+    private var lastTick = Instant.now()
+    private var nextTick = Instant.distantFuture
+    /// The latest time in which this program did not run.
+    private var lastPause = Instant.zero..<Instant.zero
+    private(set) var longestPause = Interval.zero
     /// Nil while the publisher has no channel in confirm mode.
     private var lastProgress: Instant?
-    /// The deliveries of the present channel that have not been acknowledged.
-    private var held = Ring<(tag: UInt64, number: UInt64)>()
-    private var order = Order.run
-    /// Once the account is closed, deliveries are left to the next load.
-    private var isFinished = false
+    private var hasLostConnection = false
+    /// After a refusal, one message at a time is tried, so that a full queue is not flooded.
+    private var isRefused = false
 
-    private init(queue: LoadQueue, from checkpoint: Checkpoint?, eventLoop: any EventLoop) throws {
-        prefix = checkpoint?.prefix ?? "load \(String(UInt32.random(in: 0 ... .max), radix: 16)) message "
-        ledger = checkpoint.map { LoadLedger($0.ledger, at: .now()) } ?? LoadLedger()
-        toResend = ledger.unconfirmed
+    init(queue: LoadQueue, shape: LoadShape, from checkpoint: Checkpoint? = nil, eventLoop: any EventLoop) throws {
         self.eventLoop = eventLoop
+        self.shape = shape
+        bodies = LoadBodies(prefix: checkpoint?.prefix, size: shape.bodySize)
+        ledger =
+            checkpoint.map { LoadLedger($0.ledger, at: .now()) } ?? LoadLedger(rate: shape.rate, backlog: shape.backlog)
+        toResend = ledger.unconfirmed
         route = try queue.route()
-        publisher = AMQPProbeClient(storm: queue.addresses, first: 1, name: "load publisher", eventLoop: eventLoop)
-        consumer = AMQPProbeClient(storm: queue.addresses, first: 2, name: "load consumer", eventLoop: eventLoop)
+        publisher = queue.client("publisher", first: 1, shape: shape, eventLoop: eventLoop)
+        consumer = LaggingConsumer(of: queue, shape: shape, bodies: bodies, eventLoop: eventLoop)
         publisher.onOpen = { [self] channel in
-            serverBuild = publisher.server?.build
+            server = publisher.server
             channel.onConfirm = { [self] in if channel === publisher.channel { confirmed($0, isPositive: $1) } }
+            channel.onReturn = { [self] in if channel === publisher.channel { returned($1.body) } }
             channel.confirmSelect(publisher.then { [self] in lastProgress = .now() })
         }
         publisher.onLoss = { [self] in
             toResend = (toResend + unconfirmed.values).sorted()
-            unconfirmed = [:]
-            lastProgress = nil
+            (unconfirmed, lastProgress, hasLostConnection) = ([:], nil, true)
         }
-        consumer.onOpen = { [self] channel in
-            consumer.consume(queue.name, prefetch: UInt16(CheckedLoad.backlog / 2)) { [self] delivery in
-                guard !isFinished else { return }
-                confirmsSinceDelivery = 0
-                let text = String(decoding: delivery.body, as: UTF8.self)
-                guard text.hasPrefix(prefix), let number = UInt64(text.dropFirst(prefix.count)) else {
-                    return channel.ack(delivery.deliveryTag)
-                }
-                held.append((delivery.deliveryTag, number))
-                acknowledge()
-            }
+        consumer.onDelivery = { [self] wait in
+            if let wait { report(wait) }
+            acknowledge()
         }
-        consumer.onLoss = { [self] in
-            held.removeAll()
+        consumer.client.onLoss = { [self] in
+            consumer.noteLoss()
             ledger.noteDisconnectedConsumer()
+            if consumer.client.lacksQueue { lacksQueue = true }
         }
     }
 
-    private func acknowledge() {
-        guard let channel = consumer.channel, !isFinished else { return }
-        let due = ledger.newestConfirmed - min(ledger.newestConfirmed, UInt64(CheckedLoad.backlog))
-        // A number that was never sent would otherwise hold up those behind it.
-        while let (tag, number) = held.first, number <= due || order == .stop || !ledger.wasSent(number) {
-            held.popFirst()
-            ledger.deliver(number)
-            channel.ack(tag)
-        }
-    }
-
-    /// Runs the load on a queue that exists. At the end it waits up to three seconds for what is on its way.
+    /// Runs the light load on a queue that exists. At the end it waits up to three seconds for what is on its way.
     ///
     /// - Parameters:
     ///   - checkpoint: the account to continue.
@@ -106,7 +95,7 @@ package final class CheckedLoad: @unchecked Sendable {
         save: (Checkpoint) throws -> Void
     ) async throws {
         try await withEventLoop { eventLoop in
-            let load = try CheckedLoad(queue: queue, from: checkpoint, eventLoop: eventLoop)
+            let load = try CheckedLoad(queue: queue, shape: .light, from: checkpoint, eventLoop: eventLoop)
             eventLoop.execute { load.start() }
             while true {
                 let order = try report(try await eventLoop.submit({ load.totals() }).get())
@@ -125,73 +114,168 @@ package final class CheckedLoad: @unchecked Sendable {
         }
     }
 
-    private func start() {
+    func start() {
         publisher.start()
-        consumer.start()
+        consumer.client.start()
         tick()
     }
 
-    private func totals() -> LoadTotals {
+    /// Whether the backlog is in the queue, and the consumer has begun.
+    var isFilled: Bool { ledger.newestConfirmed >= shape.backlog && due < 2 && consumer.hasReceived }
+    var hasUnconfirmed: Bool { !unconfirmed.isEmpty || !toResend.isEmpty }
+    var sent: UInt64 { ledger.sent }
+
+    var placement: String {
+        let (sender, receiver) = (publisher.channel?.connection.settings, consumer.client.channel?.connection.settings)
+        guard let sender, let receiver, "\(sender)" != "\(receiver)" else { return "" }
+        return " The publisher begins at \(sender), and the consumer at \(receiver)."
+    }
+
+    /// Why it is not getting on, as far as it knows.
+    var obstacle: String? {
+        if isRefused { return "the broker refuses the messages" }
+        if publisher.channel == nil { return publisher.lastError }
+        return consumer.hasReceived && consumer.client.channel != nil ? nil : consumer.client.lastError
+    }
+
+    /// The waits that have not ended.
+    func currentWaits(at now: Instant) -> [OutageLog.Wait] {
+        let confirm = gaps.waitingSince.map {
+            OutageLog.Wait(
+                .confirm, from: Instant(nanoseconds: $0 * 1_000), to: now, hasLostConnection: hasLostConnection)
+        }
+        return [confirm, consumer.wait(until: now)].compactMap(\.self)
+    }
+
+    /// The time until which the broker may keep messages for a lost connection of the consumer.
+    var heldUntil: Instant? { consumer.lastLoss.map { $0 + LoadLedger.holdTime } }
+
+    func totals() -> LoadTotals {
         let now = Instant.now()
         // The totals of a paused load stay the same, so that nobody has to store them again.
         if order != .pause { gaps.measuredAt = now.nanoseconds / 1_000 }
+        if let heldUntil, now > heldUntil, now - lastConfirm < .seconds(1) { ledger.noteReturnedMessages() }
         var totals = ledger.totals(at: now)
         totals.gaps = gaps
-        totals.serverBuild = serverBuild
-        (totals.publisherPort, totals.consumerPort) = (publisher.port, consumer.port)
+        totals.serverBuild = server?.build
+        (totals.publisherPort, totals.consumerPort) = (publisher.port, consumer.client.port)
         return totals
     }
 
-    private func finish() -> (LoadTotals, Checkpoint) {
-        isFinished = true
+    /// Closes the account. Later deliveries are left to the next load.
+    func finish() -> (totals: LoadTotals, checkpoint: Checkpoint) {
+        consumer.isFinished = true
         var totals = totals()
         (totals.gaps, totals.publisherPort, totals.consumerPort) = (nil, nil, nil)
-        return (totals, Checkpoint(prefix: prefix, ledger: ledger.checkpoint))
+        return (totals, Checkpoint(prefix: bodies.prefix, ledger: ledger.checkpoint))
     }
 
-    private func close() async {
-        for client in [publisher, consumer] {
+    func close() async {
+        for client in [publisher, consumer.client] {
             await withCheckedContinuation { done in eventLoop.execute { client.close { _ in done.resume() } } }
         }
     }
 
+    /// Sends one more message after the stop. Once it arrives, those before it that have not arrived are lost.
+    func sendLastMessage() { if !hasUnconfirmed { toResend.append(ledger.send(at: .now())) } }
+
+    private func beginDrain() {
+        due = 0
+        consumer.beginDrain()
+    }
+
+    private func acknowledge() {
+        let limit = ledger.newestConfirmed - min(ledger.newestConfirmed, UInt64(shape.backlog))
+        // A number that was never sent would otherwise hold up those behind it.
+        while let number = consumer.acknowledge(if: { $0 <= limit || order == .stop || !ledger.wasSent($0) }) {
+            ledger.deliver(number)
+        }
+        consumer.expect(through: ledger.newestConfirmed)
+    }
+
+    private func notePause(at now: Instant) {
+        guard now - nextTick > .milliseconds(20) else { return }
+        lastPause = nextTick..<now
+        longestPause = max(longestPause, now - nextTick)
+    }
+
+    /// An answer that is read right after this program's own pause may have arrived at the start of that pause.
+    private func earliestArrival(of now: Instant) -> Instant {
+        notePause(at: now)
+        return now - lastPause.upperBound < .milliseconds(5) ? lastPause.lowerBound : now
+    }
+
+    private func report(_ wait: OutageLog.Wait) {
+        let end = earliestArrival(of: wait.to)
+        onWait(OutageLog.Wait(wait.kind, from: wait.from, to: end, hasLostConnection: wait.hasLostConnection))
+    }
+
     private func tick() {
         guard !publisher.isClosed else { return }
-        let period = order == .pause ? 100 : Int64(1_000 / CheckedLoad.rate)
-        eventLoop.scheduleTask(in: .milliseconds(period)) { self.tick() }
-        acknowledge()
+        let isIdle = order == .pause || order == .run && due < 1 && !hasUnconfirmed
+        let period = order == .pause ? .idlePeriod : min(shape.interval, isIdle ? .idlePeriod : .milliseconds(5))
+        eventLoop.scheduleTask(in: .nanoseconds(Int64(max(period.nanoseconds, 1_000_000)))) { self.tick() }
         let now = Instant.now()
-        // A message that is due while there is no connection waits too, so that the outage shows.
-        if order == .run && ledger.hasCapacity && unconfirmed.count + toResend.count < CheckedLoad.window {
-            // The first messages fill the backlog at once.
-            for _ in 0..<(ledger.isSettled ? CheckedLoad.backlog : 1) { toResend.append(ledger.send(at: now)) }
-        }
+        notePause(at: now)
+        nextTick = now + period
+        acknowledge()
+        if order == .run { number(at: now) }
+        lastTick = now
         if !toResend.isEmpty { gaps.sent(at: now.nanoseconds / 1_000) }
         guard let progress = lastProgress, let channel = publisher.channel, channel.isOpen else { return }
         if unconfirmed.isEmpty {
             lastProgress = now
-        } else if now - progress > CheckedLoad.confirmTimeout {
+        } else if now - progress > shape.patience {
             return publisher.drop("no confirm")
         }
-        for number in toResend {
-            Bytes("\(prefix)\(number)").withUnsafeBytes { unconfirmed[channel.publish(route, body: $0)] = number }
+        let count = !isRefused ? toResend.count : unconfirmed.isEmpty ? min(1, toResend.count) : 0
+        for number in toResend.prefix(count) {
+            bodies.body(number).withUnsafeBytes { unconfirmed[channel.publish(route, body: $0)] = number }
         }
-        toResend = []
+        toResend.removeFirst(count)
         channel.flush()
+    }
+
+    /// A message that is due while there is no connection waits too, so that the outage shows.
+    private func number(at now: Instant) {
+        let room = ledger.hasCapacity ? shape.window - unconfirmed.count - toResend.count : 0
+        if room > 0 { due += min(now - lastTick, .idlePeriod * 2).inSeconds * shape.rate }
+        // The first messages fill the backlog at once.
+        if ledger.isSettled { due = max(due, Double(shape.backlog)) }
+        let count = max(0, min(room, Int(due)))
+        for _ in 0..<count { toResend.append(ledger.send(at: now)) }
+        due -= Double(count)
+    }
+
+    /// The confirm that follows a return does not mean that a queue has the message.
+    private func returned(_ body: Bytes) {
+        lacksQueue = true
+        let number = body.withUnsafeBytes(bodies.number)
+        guard let (tag, number) = unconfirmed.first(where: { $0.value == number }) else { return }
+        (unconfirmed[tag], isRefused) = (nil, true)
+        toResend.append(number)
     }
 
     private func confirmed(_ run: ClosedRange<UInt64>, isPositive: Bool) {
         let now = Instant.now()
         lastProgress = now
-        for (tag, number) in unconfirmed where run.contains(tag) {
-            unconfirmed[tag] = nil
-            if isPositive { ledger.confirm(number, at: now) } else { toResend.append(number) }
+        let numbers = run.compactMap { unconfirmed.removeValue(forKey: $0) }
+        guard !numbers.isEmpty else { return }
+        isRefused = !isPositive
+        guard isPositive else {
+            toResend = (numbers + toResend).sorted()
+            return
         }
-        guard isPositive else { return }
-        gaps.confirmed(at: now.nanoseconds / 1_000, isWaiting: !unconfirmed.isEmpty || !toResend.isEmpty)
-        confirmsSinceDelivery += 1
-        guard confirmsSinceDelivery >= CheckedLoad.starvationLimit else { return }
-        confirmsSinceDelivery = 0
-        if consumer.channel != nil { consumer.drop("no delivery") }
+        let arrival = earliestArrival(of: now)
+        for number in numbers { if let latency = ledger.confirm(number, at: arrival) { onConfirm(latency, now) } }
+        for wait in currentWaits(at: now) where wait.kind == .confirm { report(wait) }
+        (lastConfirm, hasLostConnection) = (now, false)
+        gaps.confirmed(at: now.nanoseconds / 1_000, isWaiting: hasUnconfirmed)
+        consumer.noteConfirm(at: now)
     }
+}
+
+extension Interval {
+    /// The longest time between two ticks of a load.
+    fileprivate static let idlePeriod = Interval.milliseconds(100)
 }

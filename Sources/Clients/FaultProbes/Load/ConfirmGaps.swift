@@ -8,7 +8,7 @@ package struct ConfirmGaps: Codable, Equatable, Sendable {
 
     /// Oldest first.
     private(set) var ended: [Range<UInt64>] = []
-    private var waitingSince: UInt64?
+    private(set) var waitingSince: UInt64?
     package var measuredAt: UInt64 = 0
 
     package init() {}

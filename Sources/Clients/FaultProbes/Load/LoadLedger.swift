@@ -1,3 +1,4 @@
+import Bench
 package import Primitives
 
 /// What a checked load has seen so far.
@@ -48,8 +49,6 @@ package struct LoadLedger {
     /// then counts as lost after this many later ones. At the load's rate that takes longer than a queue keeps a
     /// message for a consumer on a silent node.
     package static let lossDistance: UInt64 = 18_000
-    /// The number of messages on their way at which the publisher has to wait.
-    package static let limit = 50_000
 
     /// What another process needs to continue the account.
     package struct Checkpoint: Codable, Sendable {
@@ -69,6 +68,10 @@ package struct LoadLedger {
         var isConfirmed: Bool { successor != nil }
     }
 
+    /// `lossDistance`, unless the load is faster than usual.
+    private var distance = LoadLedger.lossDistance
+    /// The number of messages on their way at which the publisher has to wait.
+    private var limit = 50_000
     private var open: [UInt64: Message] = [:]
     private var counts = LoadTotals()
     private var newestDelivered: UInt64 = 0
@@ -80,7 +83,15 @@ package struct LoadLedger {
     private var second: UInt64 = 0
     private var next: UInt64 = 1
 
+    /// How long a broker may keep messages for a consumer whose connection is lost.
+    static let holdTime = Interval.seconds(90)
+
     package init() {}
+
+    package init(rate: Double, backlog: Int) {
+        distance = max(distance, UInt64(rate * Self.holdTime.inSeconds))
+        limit = 3 * Int(distance) + backlog
+    }
 
     /// The time since the checkpoint does not count as a wait.
     package init(_ checkpoint: Checkpoint, at now: Instant) {
@@ -100,8 +111,9 @@ package struct LoadLedger {
     }
 
     package var unconfirmed: [UInt64] { open.filter { !$0.value.isConfirmed }.keys.sorted() }
-    package var hasCapacity: Bool { open.count < LoadLedger.limit }
+    package var hasCapacity: Bool { open.count < limit }
     package func wasSent(_ number: UInt64) -> Bool { number < next }
+    var sent: UInt64 { next - 1 }
     package var isSettled: Bool { open.isEmpty }
 
     /// Returns the number of a new message.
@@ -111,13 +123,16 @@ package struct LoadLedger {
         return next - 1
     }
 
-    package mutating func confirm(_ number: UInt64, at now: Instant) {
-        guard var message = open[number], !message.isConfirmed else { return }
+    /// - Returns: how long the message has waited, unless it was confirmed before.
+    @discardableResult
+    package mutating func confirm(_ number: UInt64, at now: Instant) -> Interval? {
+        guard var message = open[number], !message.isConfirmed else { return nil }
         message.successor = next
         newestConfirmed = max(newestConfirmed, number)
         counts.confirmed += 1
         noteWait(now - message.sentAt, at: now)
         open[number] = message.isDelivered ? nil : message
+        return now - message.sentAt
     }
 
     package mutating func deliver(_ number: UInt64) {
@@ -130,10 +145,13 @@ package struct LoadLedger {
 
     package mutating func noteDisconnectedConsumer() { lastDisconnection = next }
 
+    /// The broker has had `holdTime` to return the messages of the consumer's lost connections.
+    package mutating func noteReturnedMessages() { lastDisconnection = nil }
+
     private mutating func noteWait(_ wait: Interval, at now: Instant) {
         let present = now.nanoseconds / 1_000_000_000
         for _ in 0..<min(present - min(present, second), 3) { recentWaits = recentWaits.dropFirst() + [0] }
-        second = present
+        second = max(second, present)
         recentWaits[2] = max(recentWaits[2], wait.nanoseconds / 1_000)
         counts.longestWait = max(counts.longestWait, recentWaits[2])
     }
@@ -145,13 +163,16 @@ package struct LoadLedger {
         var totals = counts
         var position = LoadTotals.Position(
             newestConfirmed: newestConfirmed, checkedThrough: newestConfirmed, overdue: 0)
+        // A lost message is remembered in case it turns up, but must not stop the load.
+        let forgetsLost = !hasCapacity
         for (number, message) in open {
             guard let successor = message.successor else { continue }
             let isOvertaken = successor <= newestDelivered
             let mayBeHeld =
-                lastDisconnection.map { min($0, number) + LoadLedger.lossDistance > newestDelivered } ?? false
+                lastDisconnection.map { min($0, number) + distance > newestDelivered } ?? false
             if isOvertaken && !mayBeHeld {
                 totals.lost += 1
+                if forgetsLost { (open[number], counts.lost) = (nil, counts.lost + 1) }
                 continue
             }
             totals.pending += 1

@@ -2,35 +2,63 @@ import AMQP
 package import AMQPClient
 import Bench
 import NIOCore
-import Primitives
+package import Primitives
 
 /// The queue of a ``CheckedLoad``, and the nodes through which it is reached.
 package struct LoadQueue: Sendable {
     /// A node that has lost its majority accepts connections, but may not answer.
     private static let timeout = TimeAmount.seconds(5)
 
+    /// How long a temporary queue outlives its last consumer.
+    package static let expiry = Interval.seconds(600)
+
     let name: String
     let addresses: [ClientSettings]
+    private let isTemporary: Bool
 
-    package init(_ name: String, addresses: [ClientSettings]) {
+    /// - Parameter isTemporary: the broker deletes the queue if the load is killed.
+    package init(_ name: String, addresses: [ClientSettings], isTemporary: Bool = false) {
         self.name = name
         self.addresses = addresses
+        self.isTemporary = isTemporary
+    }
+
+    private var arguments: FieldTable {
+        guard isTemporary else { return ["x-queue-type": .string("quorum")] }
+        // Each lost connection counts against the delivery limit, whose default would drop held messages. The first
+        // address leads, so that the clients begin on other nodes.
+        return [
+            "x-queue-type": .string("quorum"), "x-expires": .int32(Int32(Self.expiry.inMilliseconds)),
+            "x-delivery-limit": .int32(1_000_000), "x-queue-leader-locator": .string("client-local"),
+        ]
+    }
+
+    /// - Parameter first: the index of the first address to try.
+    func client(_ role: String, first: Int, shape: LoadShape, eventLoop: any EventLoop) -> AMQPProbeClient {
+        var rotated = AMQPProbeClient.rotated(addresses, first: first, name: "\(isTemporary ? name : "load") \(role)")
+        for index in rotated.indices {
+            rotated[index].connectTimeoutMilliseconds = max(1_000, Int64(shape.patience.inMilliseconds) / 2)
+        }
+        return AMQPProbeClient(addresses: rotated, retryMilliseconds: shape.retryMilliseconds, eventLoop: eventLoop)
     }
 
     func route() throws -> PublishRoute {
         var properties = BasicProperties()
         properties.deliveryMode = 2
-        return try PublishRoute(routingKey: name, properties: properties)
+        return try PublishRoute(routingKey: name, mandatory: isTemporary, properties: properties)
     }
 
-    /// Declares the queue through the first node that can do so.
-    package func declare() async throws {
+    package func declare() async throws { try await perform { try await $0.declareQueue(name, arguments: arguments) } }
+
+    func delete() async throws { try await perform { try await $0.deleteQueue(name) } }
+
+    /// Uses the first address through which the operation succeeds.
+    private func perform(_ operation: (AMQPChannel) async throws -> Void) async throws {
         var failure: any Error = ClientError.closed
         for address in addresses {
             do {
-                return try await withConnection(to: address, name: "load declaration") { connection in
-                    let channel = try await connection.openChannel()
-                    try await channel.declareQueue(name, arguments: ["x-queue-type": .string("quorum")])
+                return try await withConnection(to: address, name: "load declaration") {
+                    try await operation($0.openChannel())
                 }
             } catch {
                 failure = error

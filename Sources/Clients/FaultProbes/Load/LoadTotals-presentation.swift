@@ -36,7 +36,7 @@ extension LoadTotals {
         // Scripts wait until nothing is pending, so the backlog that is kept on purpose has a member of its own. It is
         // on purpose only while it turns over.
         let isFlowing = isRunning && !isPaused && (gaps?.current?.count ?? 0) < 1_000_000
-        let backlog = isFlowing && position != nil ? min(pending, UInt64(CheckedLoad.backlog)) : 0
+        let backlog = isFlowing && position != nil ? min(pending, UInt64(LoadShape.light.backlog)) : 0
         let document: JSON = [
             "running": .bool(isRunning), "confirmed": .count(confirmed - backlog), "delivered": .count(delivered),
             "backlog": .count(backlog), "pending": .count(pending - backlog), "lost": .count(lost),

@@ -17,7 +17,8 @@ package struct Storm: Sendable {
         self.progress = progress
     }
 
-    /// Heals all faults, restarts stopped nodes and deletes the queues before it returns, even if cancelled.
+    /// Heals all faults, restarts stopped nodes and deletes the queues before it returns, even if cancelled. A
+    /// cancellation during the faults ends them, and the messages are still checked.
     ///
     /// - Throws: `BenchError` if the storm cannot run, `CancellationError`. Violations are in the report.
     package func run() async throws -> StormReport { try await withEventLoop { try await run(on: $0) } }
@@ -36,27 +37,31 @@ package struct Storm: Sendable {
             crew = clients
             try await clients.start()
             try await workers.open()
-            var report = try await withTaskCancellationHandler {
-                try await runRounds(director, clients)
+            var report = StormReport(options: options)
+            report.server = server
+            try await withTaskCancellationHandler {
+                try await runRounds(director, clients, into: &report)
             } onCancel: {
                 // This ends the commands that hold a fault, which lets `runRounds` return.
                 Task { try await director.endFaults() }
             }
-            report.server = server
-            let registers = await workers.close(within: options.drainTimeout)
-            report = try await settle(report, director, clients)
-            // A stream keeps the messages that were read.
-            var drained = queues
-            drained.names.removeAll { name in board.queues.contains { $0.isStream && $0.name == name } }
-            report.left = try await drained.messageCount(on: eventLoop)
-            report = try await clients.fill(report)
-            for register in registers { report.add(register) }
-            await clients.close()
-            await queues.delete(on: eventLoop)
-            return report
+            // A separate task, so that a cancellation does not cost the verdict.
+            return try await Task { [report] in
+                var report = try await restore(report, director, clients)
+                let registers = await workers.close(within: options.drainTimeout)
+                report = try await settle(report, director, clients)
+                // A stream keeps the messages that were read.
+                var drained = queues
+                drained.names.removeAll { name in board.queues.contains { $0.isStream && $0.name == name } }
+                report.left = try await drained.messageCount(on: eventLoop)
+                report = try await clients.fill(report)
+                for register in registers { report.add(register) }
+                await clients.close()
+                await queues.delete(on: eventLoop)
+                return report
+            }.value
         } catch {
             // The cleanup must finish even if the run is cancelled.
-            if Task.isCancelled { progress("Interrupted; healing the cluster and deleting the storm's queues.") }
             await Task { [crew] in
                 for problem in (try? await director.heal()) ?? [] { progress(TerminalText.wrap(problem)) }
                 _ = await workers.close(within: 5)
@@ -67,8 +72,8 @@ package struct Storm: Sendable {
         }
     }
 
-    private func runRounds(_ director: StormDirector, _ crew: StormClients) async throws -> StormReport {
-        var report = StormReport(options: options)
+    private func runRounds(_ director: StormDirector, _ crew: StormClients, into report: inout StormReport) async throws
+    {
         var plan = StormPlan(seed: options.seed, kinds: options.faults, nodes: options.addresses.count)
         let start = Instant.now()
         _ = try await crew.endRound()
@@ -80,32 +85,56 @@ package struct Storm: Sendable {
             report.atRisk = min(report.atRisk ?? .max, try await crew.messagesAtRisk())
             for fault in round.faults { say(fault.text, since: start) }
             let began = Instant.now() - start
-            let played = try await play(round.faults, director, crew)
-            let ended = Instant.now() - start
-            for (fault, outcome) in zip(round.faults, played) {
-                if outcome.wasMade { report.faults[fault.kind, default: 0] += 1 }
-                if let problem = outcome.problem { report.problems.append("\(fault.text): \(problem)") }
+            var (made, ended) = (round.faults, began)
+            do {
+                let played = try await play(round.faults, director, crew)
+                ended = Instant.now() - start
+                // The commands of a fault that was cut short fail.
+                try Task.checkCancellation()
+                made = zip(round.faults, played).filter { $1.wasMade }.map(\.0)
+                for case (let fault, (_, let problem?)) in zip(round.faults, played) {
+                    report.problems.append("\(fault.text): \(problem)")
+                }
+                let downed = round.faults.reduce(Set<Int>()) { $0.union($1.downed(nodes: options.addresses.count)) }
+                report.problems += try await director.restartExitedNodes(except: downed)
+                try await pause(seconds: round.calm.inSeconds)
+                isOver = (Instant.now() - start).inSeconds >= options.seconds
+                if isOver { try await crew.awaitService() }
+            } catch  where Task.isCancelled {
+                (isOver, report.isInterrupted) = (true, true)
+                if ended == began { ended = Instant.now() - start }
             }
-            let downed = round.faults.reduce(Set<Int>()) { $0.union($1.downed(nodes: options.addresses.count)) }
-            report.problems += try await director.restartExitedNodes(except: downed)
-            try await pause(seconds: round.calm.inSeconds)
-            isOver = (Instant.now() - start).inSeconds >= options.seconds
-            if isOver { try await crew.awaitService() }
+            for fault in made { report.faults[fault.kind, default: 0] += 1 }
             let longest = try await crew.endRound()
-            let made = zip(round.faults, played).filter { $1.wasMade }.map { $0.0.text }
-            let names = made.isEmpty ? "skipped" : made.joined(separator: "; ")
-            report.history.append(
-                StormRoundRecord(faults: names, began: began, ended: ended, outage: longest.gap.length))
-            say(note(longest, played.count { !$0.wasMade }, in: &report, start), since: start)
+            let names = made.isEmpty ? "skipped" : made.map(\.text).joined(separator: "; ")
+            var record = StormRoundRecord(faults: names, began: began, ended: ended, outage: longest.gap.length)
+            record.label = made.isEmpty ? names : made.map(\.label).joined(separator: " + ")
+            record.outageBegan = longest.gap.began - start
+            report.history.append(record)
+            say(note(longest, round.faults.count - made.count, in: &report, start), since: start)
         }
         report.seconds = (Instant.now() - start).inSeconds
         report.timeline = try await crew.endTimeline()
-        // Healing would restart a node that crashed after the last round, and hide the crash.
-        report.problems += try await director.restartExitedNodes(except: [])
-        report.problems += try await director.heal()
-        say("all faults healed", since: start)
-        report.problems += try await director.restartAll()
-        say("all nodes killed and restarted; draining the queues and checking every message", since: start)
+    }
+
+    /// Heals the cluster, and restarts all nodes unless the storm was interrupted.
+    private func restore(_ report: StormReport, _ director: StormDirector, _ crew: StormClients) async throws
+        -> StormReport
+    {
+        var report = report
+        let start = Instant(nanoseconds: Instant.now().nanoseconds - Interval(inSeconds: report.seconds).nanoseconds)
+        if report.isInterrupted {
+            progress("Interrupted; healing the cluster and checking every message.")
+            // Messages cannot be checked on a cluster that stays broken.
+            guard try await director.heal().isEmpty else { throw CancellationError() }
+        } else {
+            // Healing would restart a node that crashed after the last round, and hide the crash.
+            report.problems += try await director.restartExitedNodes(except: [])
+            report.problems += try await director.heal()
+            say("all faults healed", since: start)
+            report.problems += try await director.restartAll()
+            say("all nodes killed and restarted; draining the queues and checking every message", since: start)
+        }
         // This restart is part of the final check, so its outage is not reported.
         _ = try await crew.endRound()
         return report

@@ -12,7 +12,7 @@ final class StormBoard: @unchecked Sendable {
     let bodies = [64, 512, 4_096].map { MessageBody(size: $0) }
     var ledger: StormLedger
     /// Set while faults are injected.
-    var timeline: StormTimeline?
+    var timeline: ConfirmTimeline?
     /// At the end, the consumers of the backlog no longer keep it.
     var isDraining = false
 
@@ -152,11 +152,14 @@ final class StormClients: @unchecked Sendable {
     }
 
     func beginTimeline(at start: Instant) async throws {
-        try await eventLoop.submit { self.board.timeline = StormTimeline(start: start) }.get()
+        try await eventLoop.submit { self.board.timeline = ConfirmTimeline(start: start) }.get()
     }
 
-    func endTimeline() async throws -> StormTimeline? {
-        try await eventLoop.submit { self.board.timeline.take() }.get()
+    func endTimeline() async throws -> ConfirmTimeline? {
+        try await eventLoop.submit {
+            self.board.timeline?.extend(to: .now())
+            return self.board.timeline.take()
+        }.get()
     }
 
     /// The confirmed messages that no consumer has acknowledged.

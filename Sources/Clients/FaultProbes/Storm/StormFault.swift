@@ -142,6 +142,11 @@ package struct StormFault: Hashable, Sendable {
         }
     }
 
+    /// The kind and the node.
+    var label: String {
+        [.killAll, .powerAll, .ring, .disconnect].contains(kind) ? kind.rawValue : "\(kind.rawValue) \(node)"
+    }
+
     private var cutText: String {
         let others = peer.map { "node \($0)" } ?? "its peers"
         return switch direction {

@@ -2,7 +2,7 @@ package import Bench
 import Primitives
 
 extension StormReport {
-    /// The most rounds that the page marks in its charts and lists in its table.
+    /// The most rounds that the page lists.
     private static let roundLimit = 100
 
     /// The result in one sentence.
@@ -12,11 +12,22 @@ extension StormReport {
             let found = checks.filter { $0.count > 0 }.map { "\($0.name) \($0.count.grouped)" }
             return "FAILED: \(server.name) did not pass a storm of \(storm) (\(found.joined(separator: ", ")))."
         }
+        let caveat = disturbances.isEmpty ? "" : ", but another command disturbed the run"
         return """
-            \(server.name) lost none of \(messages.grouped) messages during \(storm), and the longest outage of a \
-            queue was \(longestOutage.phrase). At least \((atRisk ?? 0).grouped) confirmed messages were at risk in \
-            each fault.
+            \(isInterrupted ? "INTERRUPTED: " : "")\(server.name) lost none of \(messages.grouped) messages during \
+            \(storm), and the longest outage of a queue was \(longestOutage.phrase)\(caveat).
             """
+    }
+
+    private var keyFigures: [KeyFigure] {
+        let median = Spread(history.map(\.outage))?.median ?? .zero
+        let waits = [longestOutage, timeline?.summary.maximum, timeline?.longestDeliveryWait].compactMap(\.self)
+        let risk = "at least \((atRisk ?? 0).grouped) always at risk"
+        return [
+            .failoverTime(median.phrase, note: "median of \(history.count.counted("round")) of faults"),
+            .longestWait((waits.max() ?? .zero).phrase),
+            .messagesLost(integrity.lost, note: "\(integrity.confirmed.grouped) confirmed; \(risk)"),
+        ]
     }
 
     /// Every check with its number of violations. The verdict always names the first four.
@@ -92,37 +103,45 @@ extension StormReport {
         return lines
     }
 
-    private var findings: [String] { notes + problems.map { "error: " + $0 } }
-
-    package var text: String {
-        var lines = [TerminalText.wrap(result), ""]
-        lines += details.map { TerminalText.wrap($0, indent: 2) } + ["", account.text]
-        lines += findings.map { TerminalText.wrap($0, indent: 2) }
-        // Scripts read the verdict from the last line, however many checks have failed.
-        return (lines + [verdict]).joined(separator: "\n")
+    private var findings: [String] {
+        notes + problems.map { "error: " + $0 } + disturbances.map { "another command disturbed the run: " + $0 }
     }
 
+    /// The summary for a terminal, which `verdictText` follows.
+    ///
+    /// - Parameter hasDetails: adds the account of the messages.
+    package func text(hasDetails: Bool) -> String {
+        var lines = [keyFigures.text, ""] + details.map { TerminalText.wrap($0) }
+        if hasDetails { lines += ["", account.text] }
+        return (lines + findings.map { TerminalText.wrap($0, indent: 2) }).joined(separator: "\n")
+    }
+
+    /// Scripts read the counts from the last line, however many checks have failed.
+    package var verdictText: String { TerminalText.wrap(result) + "\n" + verdict }
+
     package func html(_ environment: RunEnvironment) -> String {
-        var page = ReportPage(title: "Storm report", result: result, isClean: isClean)
-        page.heading("Summary")
+        var page = ReportPage(title: "Storm report", result: result, isClean: isClean && !isInterrupted)
+        page.figures(keyFigures)
+        page.charts([.timeline("Faults, and the longest outage of a queue after each", faultTimeline)])
+        page.paragraph(
+            "Clients use all nodes, and some faults remove the majority, so an outage can last as long as its fault.")
+        page.list(findings, isWarning: true)
+        page.section("What the storm did")
         page.paragraph(
             """
             A storm injects random faults, one or two at a time, while clients publish and consume on all nodes. It \
             ends by killing and restarting every node, draining the queues and checking every message. An outage is \
-            a time in which a queue got no confirm. Some faults remove the majority on purpose, so an outage can last \
-            as long as its fault.
+            a time in which a queue got no confirm.
             """)
         page.list(details)
-        page.list(findings, isWarning: true)
-        addCharts(to: &page)
+        addRounds(to: &page)
         page.accounts(
             [(server.name, account)],
             explanation: """
                 A publisher resends a message that was refused, or that was unanswered when its connection failed. \
                 Each send is tracked separately, and an unanswered send may still be delivered.
                 """)
-        page.heading("Checks")
-        page.table([["check", "violations"]] + checks.map { [$0.name, $0.count.grouped] })
+        page.paragraph("All checks: " + checks.map { "\($0.name) \($0.count.grouped)" }.joined(separator: ", ") + ".")
         let load = """
             \(options.rate.grouped) messages per second on \(options.queues.counted("quorum queue")), \
             \(options.publishers.counted("publisher")) with confirms, \(options.consumers.counted("consumer")) with \
@@ -135,26 +154,28 @@ extension StormReport {
         return page.html(facts: facts, environment: environment)
     }
 
-    private func addCharts(to page: inout ReportPage) {
+    private var faultTimeline: Timeline {
+        var result = Timeline(duration: seconds)
+        result.events = history.map { Timeline.Event($0.label, from: $0.began.inSeconds, to: $0.ended.inSeconds) }
+        result.outages = history.filter { $0.outage >= OutageLog.usualMinimum }
+            .map { ($0.outageBegan.inSeconds, $0.outage.inSeconds) }
+        result.waits = timeline?.waits(during: result.outages) ?? []
+        return result
+    }
+
+    private func addRounds(to page: inout ReportPage) {
         guard let timeline, let outages = Spread(history.map(\.outage)) else { return }
         let isCut = history.count > Self.roundLimit
-        let bands = (isCut ? [] : history).map {
-            Chart.Band("fault", .orange, from: $0.began.inSeconds, to: $0.ended.inSeconds, detail: $0.faults)
-        }
-        page.heading("Timeline")
-        let rates = Chart.Line("", .ink, timeline.rates)
-        let slowest = Chart.Line("", .ink, timeline.slowest)
-        page.charts([.lines("Throughput", [rates], bands: bands, x: "seconds", y: "confirms/s")])
-        page.charts([.lines("Slowest confirm", [slowest], bands: bands, x: "seconds", y: "confirm latency (ms)")])
         let shown = isCut ? Array(history.sorted { $0.outage > $1.outage }.prefix(Self.roundLimit)) : history
         if isCut { page.paragraph("The table lists the \(Self.roundLimit) rounds with the longest outages.") }
         page.table(
             [["faults", "start", "longest outage"]]
                 + shown.map { [$0.faults, "\($0.began.inSeconds.fixed(1)) s", $0.outage.phrase] })
-        page.heading("Distribution")
-        page.charts([
-            outages.chart("Rounds by their longest outage", x: "outage (ms)", width: Chart.narrow),
-            timeline.summary.chart("Confirm latency", width: Chart.narrow),
-        ])
+        page.section("Throughput and latency")
+        page.charts([.lines("Throughput", [Chart.Line("", .ink, timeline.rates)], x: "seconds", y: "confirms/s")])
+        page.charts([timeline.summary.chart("Confirm latency, from the last resend", width: Chart.wide)])
+        if outages.supports(90) {
+            page.charts([outages.chart("Rounds by their longest outage", x: "outage (ms)", width: Chart.wide)])
+        }
     }
 }

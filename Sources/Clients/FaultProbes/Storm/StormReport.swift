@@ -7,7 +7,7 @@ package struct StormReport: Sendable {
     package var server = ServerIdentity()
     package var history: [StormRoundRecord] = []
     /// The confirms while faults were injected.
-    package var timeline: StormTimeline?
+    package var timeline: ConfirmTimeline?
     /// How long faults were injected.
     package var seconds = 0.0
     /// Each round has one or two concurrent faults.
@@ -55,6 +55,11 @@ package struct StormReport: Sendable {
     /// Other failures: unexpected node exits, failed scripts and protocol violations.
     package var problems: [String] = []
 
+    /// A signal ended the faults early. The messages were still checked, but without the restart of all nodes.
+    package var isInterrupted = false
+    /// What other commands did to the cluster during the storm.
+    package var disturbances: [String] = []
+
     package init(options: StormOptions) { self.options = options }
 
     /// Adds the results of a metadata worker.
@@ -79,7 +84,8 @@ package struct StormReport: Sendable {
     package var json: String {
         let kinds = StormFaultKind.allCases.map { ($0.rawValue, JSON.count(faults[$0] ?? 0)) }
         let document: JSON = [
-            "ok": .bool(isClean), "seed": .count(options.seed), "seconds": .rounded(seconds),
+            "interrupted": .bool(isInterrupted), "disturbed_by": .array(disturbances.map(JSON.string)),
+            "ok": .bool(isClean && !isInterrupted), "seed": .count(options.seed), "seconds": .rounded(seconds),
             "network": options.network?.json(hasCuts: options.hasCuts) ?? .null,
             "nodes": .count(options.addresses.count), "queues": .count(options.queues),
             "publishers": .count(options.publishers),

@@ -50,7 +50,7 @@ package struct ClientRelayControl: Sendable {
 
     // MARK: The mode
 
-    var isOn: Bool { Files.exists(directory + "/on") }
+    package var isOn: Bool { Files.exists(directory + "/on") }
 
     /// A node follows the mode when it starts.
     func setMode(isOn: Bool) throws(LocalFailure) {

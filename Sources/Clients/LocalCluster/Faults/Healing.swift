@@ -14,6 +14,7 @@ package struct Healing {
     package func endFaults(isQuiet: Bool = false) throws(LocalFailure) -> Bool {
         var hasHealed = false
         func say(_ line: String) {
+            if !hasHealed { cluster.announce(.heal, "heal") }
             if !isQuiet { Output.say(line) }
             hasHealed = true
         }

@@ -11,15 +11,20 @@ package struct HeldFault {
     package var elapsedText: String { seconds > 0 ? "\(seconds)" : "0.\(elapsed.nanoseconds / 100_000_000)" }
 
     /// Runs `body`, and then `cleanUp` even after an error or a signal.
+    ///
+    /// - Parameter target: what the fault is aimed at, if running measurements are to be told.
     package static func hold(
-        _ name: String, in cluster: Cluster, _ body: (HeldFault) throws -> Void, cleanUp: (HeldFault) throws -> Void
+        _ name: String, on target: String? = nil, in cluster: Cluster, _ body: (HeldFault) throws -> Void,
+        cleanUp: (HeldFault) throws -> Void
     ) throws {
         Interruption.trap()
         let marker = "\(cluster.directory)/fault-\(getpid())"
         try Files.write("\(ProcessStatus(getpid())?.identity ?? "0 0") \(name)\n", to: marker)
         defer { unlink(marker) }
         let fault = HeldFault()
+        if let target { cluster.announce(.lastingFault, "\(name) \(target)") }
         let result = Result { try body(fault) }
+        if let target { cluster.announce(.end, "\(name) \(target)") }
         try cleanUp(fault)
         try result.get()
     }

@@ -131,6 +131,7 @@ package struct ClusterNode: Sendable {
             + ClientRelayControl(cluster).settings(forStarting: self)
         var server = Subprocess([cluster.executable, "server", "--config", configuration] + settings)
         server.environment = cluster.environmentOfNodes
+        cluster.announce(.repair, "start node \(number)", node: number)
         let id = try server.startDaemon(log: log)
         try Files.write("\(id)\n", to: directory + "/pid")
         // The new process may not have its arguments yet, and must not pass for one that has exited.
@@ -179,6 +180,7 @@ package struct ClusterNode: Sendable {
                 // A node is killed in order to delete it, which has to work on a full disk too.
                 guard signal == SIGKILL else { throw error }
             }
+            if id != nil { cluster.announce(.fault, "stop node \(number)", node: number) }
             try send(SIGCONT)
             try send(signal)
         }

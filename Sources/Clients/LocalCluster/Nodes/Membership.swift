@@ -45,22 +45,55 @@ extension Cluster {
     package func leader(of queue: String, vhost: String) async throws(LocalFailure) -> ClusterNode {
         let client = client(of: try requireMembers(), timeout: 600)
         if let caveat = await client.preferMajority() { Output.warn(caveat) }
-        let path = queue == "amq.mqtt-store" ? ["warren", "mqtt", vhost] : ["queues", vhost, queue]
-        let name: String
+        guard let leader = node(called: try await describe(queue, vhost: vhost, through: client)["leader"]) else {
+            throw noLeader(of: queue)
+        }
+        guard leader.isRunning else {
+            throw .failed("node \(leader.number), the last known leader of '\(queue)', is not running")
+        }
+        return leader
+    }
+
+    /// Returns a queue's leader and its running followers. It waits for an election that an earlier fault has caused.
+    package func roles(
+        in queue: String, vhost: String
+    ) async throws(LocalFailure) -> (leader: ClusterNode, followers: [ClusterNode]) {
+        let deadline = Instant.current + .seconds(10)
+        while true {
+            let running = try requireMembers().filter { $0.state == .running }
+            guard !running.isEmpty else { throw noLeader(of: queue) }
+            let client = client(of: running, timeout: 10)
+            _ = await client.preferMajority()
+            let description = try await describe(queue, vhost: vhost, through: client)
+            if let leader = node(called: description["leader"]), leader.state == .running {
+                let replicas = description["members"]?.array?.compactMap { node(called: $0)?.number }
+                return (leader, running.filter { $0.number != leader.number && replicas?.contains($0.number) != false })
+            }
+            guard Instant.current < deadline, 2 * running.count > members.count else { throw noLeader(of: queue) }
+            try Interruption.wait(.milliseconds(50))
+        }
+    }
+
+    private func describe(
+        _ queue: String, vhost: String, through client: ManagementClient
+    ) async throws(LocalFailure) -> JSON {
         do {
-            name = try await client.get(path)["leader"]?.string ?? ""
+            return try await client.get(
+                queue == "amq.mqtt-store" ? ["warren", "mqtt", vhost] : ["queues", vhost, queue])
         } catch {
             guard case .refused(404, _) = error else { throw .failed(error.description) }
             throw .failed("there is no queue '\(queue)' in virtual host '\(vhost)'")
         }
-        guard name.hasPrefix("warren-"), let number = Int(name.dropFirst(7).prefix { $0 != "@" }) else {
-            let hint = members.allSatisfy(\.isRunning) ? "" : "; \(Invocation.chaos("heal")) restarts killed nodes"
-            throw .failed("queue '\(queue)' has no leader\(hint)")
-        }
-        guard node(number).isRunning else {
-            throw .failed("node \(number), the last known leader of '\(queue)', is not running")
-        }
-        return node(number)
+    }
+
+    private func node(called name: JSON?) -> ClusterNode? {
+        guard let name = name?.string, name.hasPrefix("warren-") else { return nil }
+        return Int(name.dropFirst(7).prefix { $0 != "@" }).map(node)
+    }
+
+    private func noLeader(of queue: String) -> LocalFailure {
+        let hint = members.allSatisfy(\.isRunning) ? "" : "; \(Invocation.chaos("heal")) restarts killed nodes"
+        return .failed("queue '\(queue)' has no leader\(hint)")
     }
 }
 

@@ -126,6 +126,15 @@ struct NodeConfiguration {
         try Files.write(line + Array(kept.joined(separator: [newline])), to: node.configuration)
     }
 
+    /// The keys that the user has added, which follow the list of members. Their values may be secrets.
+    static func ownKeys(in contents: [UInt8]) -> [String] {
+        let lines = String(decoding: contents, as: UTF8.self).split(whereSeparator: \.isNewline)
+        return lines.drop { !$0.hasPrefix(memberKey) }.filter { !$0.hasPrefix(memberKey) }.compactMap { line in
+            let key = line.prefix { $0 != "=" }.filter { !$0.isWhitespace }
+            return key.isEmpty || key.hasPrefix("#") || !line.contains("=") ? nil : String(key)
+        }
+    }
+
     /// The port in the last line with this key; nil if there is no such line, or if it has no port.
     static func port(_ key: String, in contents: [UInt8]) -> Int? {
         value(key, in: contents)?.split(separator: ":").last.flatMap { UInt16($0) }.map(Int.init)

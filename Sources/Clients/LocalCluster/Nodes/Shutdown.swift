@@ -92,6 +92,8 @@ package struct Shutdown {
         let credentials = MountTable().isMountPoint(tls) ? [] : [secrets.certificate, secrets.key]
         for file in credentials + [cluster.report, cluster.load.log, cluster.ui.log] { try Files.remove(file) }
         rmdir(tls)
+        // Listing the measurements removes the files of those that were killed.
+        _ = cluster.measurements
         return rmdir(cluster.directory) == 0 || errno == ENOENT
     }
 }

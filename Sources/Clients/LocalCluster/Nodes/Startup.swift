@@ -233,6 +233,11 @@ extension Cluster {
         if ClientRelayControl(self).isOn {
             lines.append("Clients connect through the client relay, which slows them down.")
         }
+        let own = members.first.map { NodeConfiguration.ownKeys(in: Files.bytes($0.configuration) ?? []) } ?? []
+        if !own.isEmpty {
+            lines.append(
+                "Settings from --config stay until --fresh or another --config: \(own.joined(separator: ", ")).")
+        }
         return lines + ["The cluster is ready."]
     }
 }

@@ -30,11 +30,12 @@ struct ProcessStatus {
     var hasThreads: Bool { ProcessStatus(identity: identity) != nil || Files.names(in: "/proc/\(id)/task").count > 1 }
 
     /// A process, those that have this entry in their environment, and the descendants of all of them.
-    static func family(of id: pid_t, orWith variable: String) -> [ProcessStatus] {
+    static func family(of id: pid_t, orWith variable: String?) -> [ProcessStatus] {
         let all = Files.names(in: "/proc").compactMap { pid_t($0).flatMap { ProcessStatus($0) } }
         var children = Dictionary(grouping: all, by: \.parent)
-        var pending = all.filter {
-            $0.id == id || Files.text("/proc/\($0.id)/environ")?.split(separator: "\0").contains(variable[...]) == true
+        var pending = all.filter { process in
+            guard process.id != id, let variable else { return process.id == id }
+            return Files.text("/proc/\(process.id)/environ")?.split(separator: "\0").contains(variable[...]) == true
         }
         var found: [pid_t: ProcessStatus] = [:]
         while let process = pending.popLast() {

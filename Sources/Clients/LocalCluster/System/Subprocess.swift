@@ -104,7 +104,7 @@ package struct Subprocess {
     /// Ends a child and its descendants with SIGTERM, and with SIGKILL if they are still there after five seconds.
     ///
     /// - Parameter variable: `NAME=value` that only the child was given. It finds orphaned descendants.
-    package static func terminate(_ child: Int32, markedBy variable: String) {
+    package static func terminate(_ child: Int32, markedBy variable: String?) {
         let family = ProcessStatus.family(of: child, orWith: variable)
         var remaining: [ProcessStatus] { family.compactMap { ProcessStatus(identity: $0.identity) } }
         for process in family { kill(process.id, SIGTERM) }

@@ -1,30 +1,43 @@
 import ArgumentParser
 import Glibc
 import LocalCluster
+import ManagementClient
+import Primitives
 
 struct ChaosCommands: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "chaos", abstract: "Injects faults into the local cluster, and heals them.",
-        discussion: "Only slow-disk, fill-disk and cut-power need root. 'warren local up' starts the cluster.",
+        discussion: """
+            Only slow-disk, fill-disk and cut-power need root. 'warren local up' starts the cluster, and 'warren \
+            measure' shows what each fault costs its clients.
+            """,
         subcommands: [
             KillLeader.self, KillNode.self, KillZone.self, PauseNode.self, PartitionCommand.self, DelayCommand.self,
             SlowDiskCommand.self, FillDiskCommand.self, CutPowerCommand.self, CorruptCommand.self, Heal.self,
             ResetCommand.self, LoseConfirmsCommand.self, LoseAcksCommand.self, SilenceCommand.self, BlockCommand.self,
-            ChaosRunCommand.self, PrepareFaultCommand.self, HoldFaultCommand.self,
+            Mark.self, ChaosRunCommand.self, PrepareFaultCommand.self, HoldFaultCommand.self,
         ])
 
     struct KillLeader: LocalSubcommand {
         static let configuration = CommandConfiguration(abstract: "Kills the node that leads a queue with SIGKILL.")
 
-        @OptionGroup var queue: QueueCommand.Name
+        @Argument(help: "The queue's name; an alternative to --queue.")
+        var name: String?
+
+        @OptionGroup var roles: RoleOptions
 
         func run(on cluster: Cluster) async throws {
-            let node = try await cluster.leader(of: queue.name, vhost: queue.vhost)
+            let node =
+                if let name { try await cluster.leader(of: name, vhost: roles.vhost) } else {
+                    try await roles.target("leader", in: cluster).node
+                }
             let id = try node.requireProcessID()
             let before = LocalLoad(cluster).totalsBeforeFault
+            cluster.announce(.fault, "kill-leader (node \(node.number))", node: node.number)
             try node.kill(isFault: true)
+            let queue = (name ?? roles.queue).map { "queue '\($0)'" } ?? "the measured queue"
             Output.say(
-                "Killed node \(node.number) (pid \(id)), the leader of queue '\(queue.name)'. "
+                "Killed node \(node.number) (pid \(id)), the leader of \(queue). "
                     + "\(Invocation.chaos("heal")) restarts it.")
             LocalLoad(cluster).reportRecovery(since: before)
         }
@@ -34,15 +47,20 @@ struct ChaosCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Kills a node with SIGKILL. It stays down until you heal it.")
 
-        @Argument(help: "The node's number, or 'random'.")
+        @Argument(help: "\(RoleOptions.nodeHelp), or 'random'.")
         var node: String
 
+        @OptionGroup var roles: RoleOptions
+
         func run(on cluster: Cluster) async throws {
-            let chosen =
-                node == "random" ? cluster.members.filter(\.isRunning).randomElement() : try cluster.member(named: node)
-            guard let node = chosen else { throw LocalFailure.failed("no node is running") }
+            let random = cluster.members.filter(\.isRunning).randomElement().map { FaultTarget(node: $0, role: nil) }
+            guard let target = node == "random" ? random : try await roles.target(node, in: cluster) else {
+                throw LocalFailure.failed("no node is running")
+            }
+            let node = target.node
             guard let id = node.processID else { return Output.say("Node \(node.number) is already down.") }
             let before = LocalLoad(cluster).totalsBeforeFault
+            cluster.announce(.fault, "kill-node \(target.label)", node: node.number)
             try node.kill(isFault: true)
             Output.say("Killed node \(node.number) (pid \(id)). \(Invocation.chaos("heal")) restarts it.")
             LocalLoad(cluster).reportRecovery(since: before)
@@ -54,14 +72,21 @@ struct ChaosCommands: AsyncParsableCommand {
             abstract: "Kills all nodes of a zone with SIGKILL.",
             discussion: "'warren local up --zones' assigns the zones.")
 
-        @Argument(help: "The zone's name or number, such as zone-2 or 2.")
+        @Argument(help: "The zone's name or number, such as zone-2 or 2, or 'leader' or 'follower' for that node's.")
         var zone: String
 
+        @OptionGroup var roles: RoleOptions
+
         func run(on cluster: Cluster) async throws {
-            let zone = try cluster.zone(named: zone)
+            var name = zone
+            if RoleOptions.isRole(name), !cluster.zones.contains(where: { $0.name == name }) {
+                name = try await roles.target(name, in: cluster).node.zone ?? name
+            }
+            let zone = try cluster.zone(named: name)
             let running = zone.nodes.filter(\.isRunning).map { "\($0.number)" }
             guard !running.isEmpty else { return Output.say("All nodes of \(zone.name) are already down.") }
             let before = LocalLoad(cluster).totalsBeforeFault
+            cluster.announce(.fault, "kill-zone \(zone.name)")
             try zone.armKill()()
             Output.say(
                 "Killed \(zone.name) (\(running.count == 1 ? "node" : "nodes") \(running.joined(separator: ", "))). "
@@ -75,16 +100,19 @@ struct ChaosCommands: AsyncParsableCommand {
             abstract: "Suspends a node with SIGSTOP, and resumes it after a time or on Ctrl-C.",
             discussion: "The node's connections stay open, but it does not respond.")
 
-        @Argument(help: "The node's number.")
+        @Argument(help: "\(RoleOptions.nodeHelp).")
         var node: String
+
+        @OptionGroup var roles: RoleOptions
 
         @Option(name: .customLong("for"), help: "How many seconds the pause lasts. A unit may follow, as in 500ms.")
         var seconds: Seconds
 
         func run(on cluster: Cluster) async throws {
-            let node = try cluster.member(named: node)
+            let target = try await roles.target(node, in: cluster)
+            let node = target.node
             let id = try node.requireProcessID()
-            try HeldFault.hold("pause-node", in: cluster) { _ in
+            try HeldFault.hold("pause-node", on: target.label, in: cluster) { _ in
                 try node.pause()
                 Output.say("The process of node \(node.number) (pid \(id)) is paused for \(seconds) s.")
                 try Interruption.wait(seconds.interval)
@@ -95,6 +123,31 @@ struct ChaosCommands: AsyncParsableCommand {
                 try node.send(SIGCONT)
                 Output.say("The pause is over; node \(node.number) (pid \(id)) goes on running.")
             }
+        }
+    }
+
+    struct Mark: LocalSubcommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Names what is about to happen, for a running 'warren measure'.",
+            discussion: """
+                Use it before a fault that Warren's commands do not inject, such as 'kubectl delete pod'. An outage \
+                that begins within a minute, and before the next mark or fault, gets this text as its cause.
+                """)
+
+        @Argument(help: "The name, of at most \(Announcement.textLimit) characters.")
+        var text: [String]
+
+        private var name: String { URI.hidingPasswords(in: text.joined(separator: " ")).printable }
+
+        func validate() throws {
+            guard name.contains(where: { !$0.isWhitespace }), name.unicodeScalars.count <= Announcement.textLimit else {
+                throw ValidationError("the text must have from 1 to \(Announcement.textLimit) characters")
+            }
+        }
+
+        func run(on cluster: Cluster) async throws {
+            // A script has to work without a measurement too.
+            if !cluster.announce(.mark, name) { Output.warn("no measurement is running; not marked: \(name)") }
         }
     }
 

@@ -10,7 +10,7 @@ struct ConnectionChoice: ParsableArguments {
         and after 'warren local up --relay-clients'.
         """
 
-    @Argument(help: "The number of the node whose clients are affected, or 'all'.")
+    @Argument(help: "The node whose clients are affected: its number, 'leader', 'follower' or 'all'.")
     var node = "all"
 
     @Option(
@@ -21,10 +21,25 @@ struct ConnectionChoice: ParsableArguments {
             """, valueName: "text"))
     var client: String?
 
-    /// - Returns: the fault, and the connections that it affects in words.
-    func begin(_ kind: ConnectionFault, in cluster: Cluster) throws -> (fault: FaultRecord, connections: String) {
+    @OptionGroup var roles: RoleOptions
+
+    /// Nil for all nodes.
+    private func target(in cluster: Cluster) async throws -> FaultTarget? {
         _ = try cluster.requireMembers()
-        let nodes = node == "all" ? [] : [try cluster.member(named: node).number]
+        return node == "all" ? nil : try await roles.target(node, in: cluster)
+    }
+
+    /// - Returns: the connections that the fault affects, in words.
+    func strike(_ kind: ConnectionFault, in cluster: Cluster) async throws -> String {
+        let target = try await target(in: cluster)
+        if ClientRelayControl(cluster).isOn { cluster.announce(.fault, "\(kind.rawValue) \(target?.label ?? "all")") }
+        return try begin(kind, on: target, in: cluster).connections
+    }
+
+    private func begin(
+        _ kind: ConnectionFault, on target: FaultTarget?, in cluster: Cluster
+    ) throws -> (fault: FaultRecord, connections: String) {
+        let nodes = target.map { [$0.node.number] } ?? []
         let fault = FaultRecord(kind: kind.rawValue, text: kind.text, nodes: nodes, client: client)
         let connections = try ClientRelayControl(cluster).begin(fault)
         guard !connections.isEmpty else {
@@ -34,10 +49,11 @@ struct ConnectionChoice: ParsableArguments {
         return (fault, connections.summary(for: fault))
     }
 
-    func hold(_ kind: ConnectionFault, _ verb: String, for duration: FaultDuration, in cluster: Cluster) throws {
+    func hold(_ kind: ConnectionFault, _ verb: String, for duration: FaultDuration, in cluster: Cluster) async throws {
+        let target = try await target(in: cluster)
         var fault: FaultRecord?
-        try duration.inject(kind.rawValue, in: cluster) {
-            let begun = try begin(kind, in: cluster)
+        try duration.inject(kind.rawValue, on: target?.label ?? "all", in: cluster) {
+            let begun = try begin(kind, on: target, in: cluster)
             fault = begun.fault
             return "\(verb) \(begun.connections)"
         } end: {
@@ -53,7 +69,7 @@ struct ResetCommand: LocalSubcommand {
     @OptionGroup var choice: ConnectionChoice
 
     func run(on cluster: Cluster) async throws {
-        Output.say("Reset \(try choice.begin(.reset, in: cluster).connections).")
+        Output.say("Reset \(try await choice.strike(.reset, in: cluster)).")
     }
 }
 
@@ -71,7 +87,7 @@ struct LoseConfirmsCommand: LocalSubcommand {
     @OptionGroup var choice: ConnectionChoice
 
     func run(on cluster: Cluster) async throws {
-        let connections = try choice.begin(.loseConfirms, in: cluster).connections
+        let connections = try await choice.strike(.loseConfirms, in: cluster)
         Output.say("The next confirms or deliveries will be lost, followed by a reset, for \(connections).")
     }
 }
@@ -89,7 +105,7 @@ struct LoseAcksCommand: LocalSubcommand {
     @OptionGroup var choice: ConnectionChoice
 
     func run(on cluster: Cluster) async throws {
-        let connections = try choice.begin(.loseAcks, in: cluster).connections
+        let connections = try await choice.strike(.loseAcks, in: cluster)
         Output.say("The next acknowledgements or publishes will be lost, followed by a reset, for \(connections).")
     }
 }
@@ -102,7 +118,9 @@ struct SilenceCommand: LocalSubcommand {
     @OptionGroup var choice: ConnectionChoice
     @OptionGroup var duration: FaultDuration
 
-    func run(on cluster: Cluster) async throws { try choice.hold(.silence, "Silenced", for: duration, in: cluster) }
+    func run(on cluster: Cluster) async throws {
+        try await choice.hold(.silence, "Silenced", for: duration, in: cluster)
+    }
 }
 
 struct BlockCommand: LocalSubcommand {
@@ -118,5 +136,5 @@ struct BlockCommand: LocalSubcommand {
     @OptionGroup var choice: ConnectionChoice
     @OptionGroup var duration: FaultDuration
 
-    func run(on cluster: Cluster) async throws { try choice.hold(.block, "Blocked", for: duration, in: cluster) }
+    func run(on cluster: Cluster) async throws { try await choice.hold(.block, "Blocked", for: duration, in: cluster) }
 }

@@ -52,6 +52,9 @@ struct DemoCommand: LocalSubcommand {
         } catch let code as ExitCode where code.rawValue != 130 {
             throw LocalFailure.failed(
                 "the failover test failed (see above); the nodes' logs are in \(cluster.directory)/node-*/log")
+        } catch let code as ExitCode {
+            Output.warn("interrupted; the nodes keep running until \(Invocation.local("down"))")
+            throw code
         }
     }
 

@@ -8,13 +8,33 @@ private let ownDiskNote = """
     loop-mounted ext4 image, and it is started again. 'warren local down' moves the data back.
     """
 
+extension RoleOptions {
+    /// Finds the target, and gives it its own file system. That restarts the node, so a role can pass to another one.
+    fileprivate func targetWithOwnDisk(
+        _ word: String, in cluster: Cluster, check: () throws -> Void = {}
+    ) async throws -> FaultTarget {
+        var target = try await target(word, in: cluster)
+        try check()
+        try await target.node.disk.create()
+        for _ in cluster.members where target.role != nil {
+            let present = try await self.target(word, in: cluster)
+            guard present.node.number != target.node.number else { break }
+            target = present
+            try await target.node.disk.create()
+        }
+        return target
+    }
+}
+
 struct SlowDiskCommand: LocalSubcommand {
     static let configuration = CommandConfiguration(
         commandName: "slow-disk", abstract: "Slows down or stalls a node's disk by freezing it. Needs root.",
         discussion: ownDiskNote)
 
-    @Argument(help: "The node's number.")
+    @Argument(help: "\(RoleOptions.nodeHelp).")
     var node: String
+
+    @OptionGroup var roles: RoleOptions
 
     @Option(name: .customLong("for"), help: "How many seconds the fault lasts. Ctrl-C ends it earlier.")
     var seconds: Seconds?
@@ -47,12 +67,13 @@ struct SlowDiskCommand: LocalSubcommand {
     }
 
     func run(on cluster: Cluster) async throws {
-        let node = try cluster.member(named: node)
-        try Privileges.requireRoot("a disk can be frozen")
-        try await node.disk.create()
+        let target = try await roles.targetWithOwnDisk(node, in: cluster) {
+            try Privileges.requireRoot("a disk can be frozen")
+        }
+        let node = target.node
         guard !prepare, let seconds else { return Output.say("Node \(node.number) has its own file system.") }
         var freezes = 0
-        try HeldFault.hold("slow-disk", in: cluster) { fault in
+        try HeldFault.hold("slow-disk", on: target.label, in: cluster) { fault in
             try node.disk.thaw()
             if !stall {
                 Output.say(
@@ -79,18 +100,19 @@ struct FillDiskCommand: LocalSubcommand {
         commandName: "fill-disk", abstract: "Fills a node's disk to the last block, and keeps it full. Needs root.",
         discussion: ownDiskNote)
 
-    @Argument(help: "The node's number.")
+    @Argument(help: "\(RoleOptions.nodeHelp).")
     var node: String
+
+    @OptionGroup var roles: RoleOptions
 
     @Option(name: .customLong("for"), help: "How many seconds the fault lasts. Ctrl-C ends it earlier.")
     var seconds: Seconds
 
     func run(on cluster: Cluster) async throws {
-        let node = try cluster.member(named: node)
-        let disk = node.disk
-        try await disk.create()
+        let target = try await roles.targetWithOwnDisk(node, in: cluster)
+        let (node, disk) = (target.node, target.node.disk)
         try node.reclaimDisk()
-        try HeldFault.hold("fill-disk", in: cluster) { fault in
+        try HeldFault.hold("fill-disk", on: target.label, in: cluster) { fault in
             let before = disk.freeBytes
             // The node may free some space in the meantime.
             repeat {
@@ -126,8 +148,10 @@ struct CutPowerCommand: LocalSubcommand {
             \(ownDiskNote)
             """)
 
-    @Argument(help: "The node's number, or 'all'.")
+    @Argument(help: "\(RoleOptions.nodeHelp), or 'all'.")
     var node: String
+
+    @OptionGroup var roles: RoleOptions
 
     @Option(name: .customLong("for"), help: "How long the power stays off. Ctrl-C ends that earlier. (default: 0)")
     var seconds: Seconds?
@@ -136,7 +160,13 @@ struct CutPowerCommand: LocalSubcommand {
     var noWait = false
 
     func run(on cluster: Cluster) async throws {
-        let nodes = node == "all" ? try cluster.requireMembers().filter(\.isRunning) : [try cluster.member(named: node)]
+        var target: FaultTarget?
+        if RoleOptions.isRole(node) {
+            target = try await roles.targetWithOwnDisk(node, in: cluster) { try PowerCut(cluster.members).check() }
+        } else if node != "all" {
+            target = try await roles.target(node, in: cluster)
+        }
+        let nodes = try target.map { [$0.node] } ?? cluster.requireMembers().filter(\.isRunning)
         let cut = PowerCut(nodes)
         try cut.check()
         guard nodes.contains(where: \.isRunning) else {
@@ -147,7 +177,7 @@ struct CutPowerCommand: LocalSubcommand {
         let load = LocalLoad(cluster)
         let before = load.totalsBeforeFault
         let victims = node == "all" ? "all nodes" : "node \(nodes[0].number)"
-        try HeldFault.hold("cut-power", in: cluster) { _ in
+        try HeldFault.hold("cut-power", on: target?.label ?? "all", in: cluster) { _ in
             try cut.strike()
             Output.say("Cut the power of \(victims).")
             try Interruption.wait(seconds?.interval ?? .zero)
@@ -199,8 +229,10 @@ struct CorruptCommand: LocalSubcommand {
         }
     }
 
-    @Argument(help: "The node's number.")
+    @Argument(help: "\(RoleOptions.nodeHelp).")
     var node: String
+
+    @OptionGroup var roles: RoleOptions
 
     @Option(help: ArgumentHelp("Flip one bit in each of this many random bytes.", valueName: "count"))
     var bytes = 8
@@ -219,7 +251,8 @@ struct CorruptCommand: LocalSubcommand {
     }
 
     func run(on cluster: Cluster) async throws {
-        let node = try cluster.member(named: node)
+        let target = try await roles.target(node, in: cluster)
+        let node = target.node
         if node.isRunning {
             guard stop else {
                 let command = Invocation.local("node \(node.number) stop")
@@ -229,6 +262,7 @@ struct CorruptCommand: LocalSubcommand {
             try node.stop()
         }
         let seed = seed ?? .random(in: 0..<1 << 30)
+        cluster.announce(.fault, "corrupt \(target.label)")
         let result = Result { try inflict(on: node, seed: seed) }
         if case .success = result { Output.say("To repeat this damage, use --seed \(seed).") }
         if stop { try await node.start() }

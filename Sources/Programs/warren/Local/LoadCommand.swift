@@ -3,12 +3,14 @@ import FaultProbes
 import LocalCluster
 
 struct LoadCommand: LocalSubcommand {
+    private static let (rate, backlog) = (Int(LoadShape.light.rate), LoadShape.light.backlog)
+
     static let configuration = CommandConfiguration(
         commandName: "load", abstract: "Switches a light, checked load on or off, or shows what it has seen.",
         discussion: """
-            The load publishes \(CheckedLoad.rate) persistent messages per second to the queue '\(LocalLoad.queue)', \
+            The load publishes \(rate) persistent messages per second to the queue '\(LocalLoad.queue)', \
             consumes them, and compares the confirmed messages with the delivered ones. The consumer stays \
-            \(CheckedLoad.backlog) messages behind, so that these are at risk in every fault. Only off, which waits \
+            \(backlog) messages behind, so that these are at risk in every fault. Only off, which waits \
             for them, gives a final verdict. The exit status of off and status is 1 if a confirmed message is missing.
 
             A load that the demo or the UI has started ends when nobody has looked at it for ten minutes.
@@ -45,7 +47,8 @@ struct LoadCommand: LocalSubcommand {
             Output.say(totals.json(isRunning: isOn, isPaused: load.switches.isPaused))
         } else if action == .on {
             Output.say(
-                "The load is on: \(CheckedLoad.rate) messages per second through the queue '\(LocalLoad.queue)'.")
+                "The load is on: \(Self.rate) messages per second through the queue '\(LocalLoad.queue)'."
+            )
         } else {
             let state = !isOn ? "off" : load.switches.isPaused ? "paused" : "on"
             Output.say("The load is \(state). \(totals.account(isRunning: isOn))")

@@ -145,8 +145,10 @@ struct LocalCommands: AsyncParsableCommand {
             case start, wait, stop, kill, pause, resume, pid, log
         }
 
-        @Argument(help: "The node's number.")
+        @Argument(help: "\(RoleOptions.nodeHelp).")
         var node: String
+
+        @OptionGroup var roles: RoleOptions
 
         @Argument(help: "What to do.")
         var action: Action
@@ -159,16 +161,20 @@ struct LocalCommands: AsyncParsableCommand {
         }
 
         func run(on cluster: Cluster) async throws {
-            let node = try cluster.node(named: node)
+            let node =
+                RoleOptions.isRole(node)
+                ? try await roles.target(node, in: cluster).node : try cluster.node(named: node)
             switch action {
             case .start: if noWait { try node.launch() } else { try await node.start() }
             case .wait: if let remark = try await node.waitUntilReady() { Output.warn(remark) }
             case .stop: try node.stop()
             case .kill:
                 _ = try node.requireProcessID()
+                cluster.announce(.fault, "kill node \(node.number)", node: node.number)
                 try node.kill(isFault: false)
             case .pause, .resume:
                 _ = try node.requireProcessID()
+                cluster.announce(action == .pause ? .lastingFault : .end, "pause node \(node.number)")
                 try action == .pause ? node.pause() : node.send(SIGCONT)
             case .pid: Output.say("\(try node.requireProcessID())")
             case .log: try Output.copy(node.log)

@@ -122,7 +122,7 @@ struct LocalLoad {
         guard let before else { return true }
         // The totals file is up to 100 ms old, so its next increase may include confirms from before the fault.
         let present = totals ?? before
-        let enough = present.confirmed + UInt64(CheckedLoad.rate / 2)
+        let enough = present.confirmed + UInt64(LoadShape.light.rate / 2)
         guard Interruption.poll(for: limit, until: { totals?.confirmed ?? 0 >= enough }), let served = totals else {
             let verdict = present.verdict(since: before, through: present)
             Output.say("The load has had no confirms for \(limit.inSeconds.fixed(0)) s. \(verdict.text)")

@@ -15,17 +15,37 @@ struct NetworkFaultOptions: ParsableArguments {
 
     @OptionGroup var duration: FaultDuration
 
+    @OptionGroup var roles: RoleOptions
+
     /// - Parameter whole: the word that stands for the whole cluster.
-    func scope(of target: String, whole: String, in cluster: Cluster) async throws -> NetworkScope {
-        guard target == whole else {
-            return try NetworkScope(
-                cluster.member(named: target), peer: from.map(cluster.member(named:)), direction: oneWay)
+    /// - Returns: the traffic, the nodes that were named, and how a measurement names them.
+    private func scope(
+        of word: String, whole: String, in cluster: Cluster
+    ) async throws -> (scope: NetworkScope, ends: [Int], label: String) {
+        guard word == whole else {
+            let target = try await roles.target(word, in: cluster)
+            var peer: FaultTarget?
+            if let from { peer = try await roles.target(from, in: cluster, besides: target.node) }
+            return (
+                try NetworkScope(target.node, peer: peer?.node, direction: oneWay),
+                [target, peer].compactMap { $0?.node.number },
+                target.label + (peer.map { " from \($0.label)" } ?? "") + (oneWay.map { ", \($0) only" } ?? "")
+            )
         }
         guard from == nil, oneWay == nil else { throw ValidationError("--from and --one-way do not go with \(whole)") }
         try await cluster.refreshMembership()
-        return try NetworkScope(cluster, isRing: whole == "ring")
+        return (try NetworkScope(cluster, isRing: whole == "ring"), [], whole)
     }
 
+    /// Like `scope`, for a fault whose preparation may restart nodes, and so move the leader.
+    func scope(
+        of word: String, whole: String, in cluster: Cluster, after prepare: () async throws -> Void
+    ) async throws -> (scope: NetworkScope, ends: [Int], label: String) {
+        let first = try await scope(of: word, whole: whole, in: cluster)
+        try await prepare()
+        guard RoleOptions.isRole(word) || RoleOptions.isRole(from ?? "") else { return first }
+        return try await scope(of: word, whole: whole, in: cluster)
+    }
 }
 
 struct FaultDuration: ParsableArguments {
@@ -38,13 +58,16 @@ struct FaultDuration: ParsableArguments {
     /// Begins a fault, and with `--for` also ends it.
     ///
     /// - Parameter begin: returns the fault's effect, as a sentence without its full stop.
-    func inject(_ name: String, in cluster: Cluster, begin: () throws -> String, end: () throws -> Void) throws {
+    func inject(
+        _ name: String, on target: String, in cluster: Cluster, begin: () throws -> String, end: () throws -> Void
+    ) throws {
         guard let seconds else {
+            cluster.announce(.lastingFault, "\(name) \(target)")
             Output.say("\(try begin()).")
             return Output.say("\(Invocation.chaos("heal")) ends the \(name).")
         }
         var hasBegun = false
-        try HeldFault.hold(name, in: cluster) { _ in
+        try HeldFault.hold(name, on: target, in: cluster) { _ in
             Output.say("\(try begin()) for \(seconds) s.")
             hasBegun = true
             try Interruption.wait(seconds.interval)
@@ -66,18 +89,18 @@ struct PartitionCommand: LocalSubcommand {
             needs four or five nodes.
             """)
 
-    @Argument(help: "The node's number, or 'ring'.")
+    @Argument(help: "\(RoleOptions.nodeHelp), or 'ring'.")
     var node: String
 
     @OptionGroup var options: NetworkFaultOptions
 
     func run(on cluster: Cluster) async throws {
-        let scope = try await options.scope(of: node, whole: "ring", in: cluster)
         let partitioner = Partitioner(cluster)
-        try await partitioner.prepare()
-        let ends = node == "ring" ? [] : try [node, options.from].compactMap(\.self).map(cluster.member(named:))
-        let fault = FaultRecord(kind: "partition", text: scope.cut, nodes: ends.map(\.number))
-        try options.duration.inject("partition", in: cluster) {
+        let (scope, ends, label) = try await options.scope(of: node, whole: "ring", in: cluster) {
+            try await partitioner.prepare()
+        }
+        let fault = FaultRecord(kind: "partition", text: scope.cut, nodes: ends)
+        try options.duration.inject("partition", on: label, in: cluster) {
             try ClientRelayControl(cluster).begin(fault)
             try partitioner.cut(scope)
             return scope.cut + (partitioner.usesRelay ? " in the relay" : "")
@@ -97,7 +120,7 @@ struct DelayCommand: LocalSubcommand {
             the repetition is lost too.
             """)
 
-    @Argument(help: "The node's number, or 'all'.")
+    @Argument(help: "\(RoleOptions.nodeHelp), or 'all'.")
     var node: String
 
     @Option(
@@ -130,10 +153,11 @@ struct DelayCommand: LocalSubcommand {
     }
 
     func run(on cluster: Cluster) async throws {
-        let scope = try await options.scope(of: node, whole: "all", in: cluster)
         let relay = RelayControl(cluster)
-        try await relay.insert()
-        try options.duration.inject("delay", in: cluster) {
+        let (scope, _, label) = try await options.scope(of: node, whole: "all", in: cluster) {
+            try await relay.insert()
+        }
+        try options.duration.inject("delay", on: label, in: cluster) {
             try relay.delay(scope, by: NetworkCondition(delay: by, jitter: jitter, loss: loss / 100))
             return "\(scope.traffic) are \(effect)"
         } end: {

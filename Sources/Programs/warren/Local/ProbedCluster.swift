@@ -13,6 +13,7 @@ struct ProbedCluster {
     }
 
     private let cluster: Cluster
+    private let file: MeasurementFile
     private let conditions: Conditions
     private let members: [ClusterNode]
     /// The nodes that had their own file systems before the measurement, and keep them afterwards.
@@ -20,9 +21,12 @@ struct ProbedCluster {
 
     /// Heals the cluster and starts all of its nodes. It keeps the relay that the cluster has, and adds one only if a
     /// delay or a partition is impossible without.
-    init(hasCuts: Bool, conditions: Conditions = Conditions()) async throws {
+    ///
+    /// - Throws: if another command is measuring the cluster with faults of its own.
+    init(for command: String, hasCuts: Bool, conditions: Conditions = Conditions()) async throws {
         let cluster = try Cluster.current()
         _ = try cluster.requireMembers()
+        file = try MeasurementFile(for: command, in: cluster, injectsFaults: true)
         if RelayControl(cluster).hasDelays {
             Output.warn(
                 "a measurement ends all faults; to measure with a delay, use \(Invocation.local("up --latency"))")
@@ -54,6 +58,11 @@ struct ProbedCluster {
     /// Whether every node's data is on an image, or can move to one.
     var canCutPower: Bool { !members.contains(where: \.disk.isUsers) }
 
+    /// Returns what other commands have done to the cluster since the last call.
+    var disturbances: @Sendable () -> [String] {
+        { [file] in file.take().filter { $0.kind != .mark }.prefix(10).map(\.description) }
+    }
+
     var zones: [String?] { members.map(\.zone) }
     var amqp: AMQPAddresses? { list(\.amqpURL) }
     var http: NodeList? { list(\.httpURL) }
@@ -64,6 +73,7 @@ struct ProbedCluster {
     /// away the file systems that the faults have needed.
     func measuring(_ measurement: () async throws -> Void) async throws {
         let relay = RelayControl(cluster)
+        defer { file.remove() }
         var failure: (any Error)?
         do {
             Interruption.trap()

@@ -62,6 +62,7 @@ struct ComparedClusterOptions: ParsableArguments {
         options.observer = nil
         options.network = nil
         options.zones = []
+        options.disturbances = { [] }
         options.directory = compareNode.map { FailoverDirectory(nodes: $0.addresses, amqp: compare.addresses) }
         return options
     }

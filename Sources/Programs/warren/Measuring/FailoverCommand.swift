@@ -61,7 +61,8 @@ struct FailoverCommand: MeasuringCommand {
             and the same messages.
 
             The exit status is 1 if a message is lost, duplicated or reordered, if an offset check fails, if an \
-            outage exceeds --max-outage, or if the run is slower than --baseline or --max-ratio allows.
+            outage exceeds --max-outage, or if the run is slower than --baseline or --max-ratio allows. After \
+            Ctrl-C it is 130, and the finished trials are reported.
             """)
 
     @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
@@ -168,6 +169,9 @@ struct FailoverCommand: MeasuringCommand {
 
     @OptionGroup var output: ReportOptions
 
+    @Flag(help: "Also print each kind of wait, every timeline, and the account of the messages.")
+    var details = false
+
     @Option(help: ArgumentHelp("Write all measurements to this file as JSON.", valueName: "file"))
     var json: String?
 
@@ -187,6 +191,7 @@ struct FailoverCommand: MeasuringCommand {
     @OptionGroup(title: "Comparing with another cluster") var other: ComparedClusterOptions
 
     private var network = Unparsed<ProbeNetwork>()
+    private var disturbances = Unparsed<@Sendable () -> [String]>()
     private var zones = Unparsed<[String?]>()
     /// Set by the demo, which also gets only a brief result unless a trial fails.
     var demoTrials = Unparsed<[FailoverFault: Int]>()
@@ -218,7 +223,8 @@ struct FailoverCommand: MeasuringCommand {
                 _ = Privileges.askForRoot("a disk can be frozen or cut off")
             }
             let cluster = try await ProbedCluster(
-                hasCuts: faults.contains(.partition) && faultCommand.isEmpty, conditions: conditions.ofCluster)
+                for: "failover", hasCuts: faults.contains(.partition) && faultCommand.isEmpty,
+                conditions: conditions.ofCluster)
             try await cluster.measuring(directed(at: cluster).runMeasurement)
         }
     }
@@ -226,6 +232,7 @@ struct FailoverCommand: MeasuringCommand {
     /// Supplies the addresses and commands that the user has not given.
     private func directed(at cluster: ProbedCluster) -> FailoverCommand {
         var command = self
+        command.disturbances.value = cluster.disturbances
         command.amqp = amqp ?? cluster.amqp
         command.nodes = nodes ?? cluster.http
         command.streamProtocol = streamProtocol ?? cluster.streamProtocol
@@ -244,7 +251,6 @@ struct FailoverCommand: MeasuringCommand {
     func measure() async throws -> Bool {
         let suite = try suite()
         let isBrief = demoTrials.value != nil
-        let earlier = try baseline.map(FailoverCommand.baselines)
         try suite.validate()
         let environment = try output.begin(alsoWriting: [json, svg])
         try await awaitService()
@@ -257,15 +263,20 @@ struct FailoverCommand: MeasuringCommand {
             }
         }
         let shown = report.presented
-        MeasuringOutput.print(isBrief && report.isClean ? shown.brief : shown.text)
-        if let json { try ReportFile.write(report.json + "\n", to: json) }
-        if let svg { try ReportFile.write(shown.svg, to: svg) }
-        try output.write(shown.html(environment))
+        if isBrief && report.isClean {
+            MeasuringOutput.print(shown.brief)
+            try output.write(shown.html(environment))
+            return true
+        }
+        MeasuringOutput.print(shown.text(hasDetails: details))
+        try output.conclude(with: shown.verdictText) {
+            try output.write(json: report.json, to: json, isInterrupted: report.isInterrupted)
+            if let svg { try ReportFile.write(shown.svg, to: svg) }
+            try output.write(shown.html(environment))
+        }
+        if report.isInterrupted { throw CancellationError() }
         if let failure = report.failure { throw failure }
-        guard let earlier else { return report.isClean }
-        let comparisons = try FailoverComparison.all(of: report, with: earlier, tolerance: .init(percent: tolerance))
-        for comparison in comparisons { MeasuringOutput.print("\n" + comparison.text) }
-        return report.isClean && comparisons.allSatisfy(\.isFine)
+        return report.hasPassed
     }
 
     private func suite() throws -> FailoverSuite {
@@ -277,6 +288,7 @@ struct FailoverCommand: MeasuringCommand {
         options.clients = clients
         options.network = network.value
         options.zones = zones.value ?? []
+        if let disturbances = disturbances.value { options.disturbances = disturbances }
         options.trials = trials
         options.idleQueues = queues - 1
         options.faultCommand = faultCommand
@@ -296,6 +308,8 @@ struct FailoverCommand: MeasuringCommand {
         suite.compared = other.options(like: options)
         suite.prepareCommand = prepareCommand
         suite.hold = hold
+        suite.baselines = try baseline.map(FailoverCommand.baselines)
+        suite.tolerance = FailoverComparison.Tolerance(percent: tolerance)
         suite.skipsUnavailable = faults.isAll
         return suite
     }

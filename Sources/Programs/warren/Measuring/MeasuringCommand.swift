@@ -51,20 +51,27 @@ protocol MeasuringCommand: AsyncParsableCommand, Sendable {
 extension MeasuringCommand {
     /// Measures until a signal arrives, and turns the result into an exit code.
     func runMeasurement() async throws {
-        do {
+        try await reportingMeasurementFailures {
             guard try await untilSignalled({ try await measure() }) else { throw ExitCode.failure }
-        } catch let error as BenchError {
-            MeasuringOutput.status("")
-            complain("\(error)")
-            switch error {
-            case .invalidOption: throw ExitCode(EX_USAGE)
-            case .setupFailed: throw ExitCode(EX_UNAVAILABLE)
-            case .commandFailed, .faultFailed, .leaderMoved, .fileFailed: throw ExitCode.failure
-            }
-        } catch is CancellationError {
-            MeasuringOutput.status("")
-            throw ExitCode(130)
         }
+    }
+}
+
+/// Turns the failure of a measurement into one line and an exit code.
+func reportingMeasurementFailures(_ body: () async throws -> Void) async throws {
+    do {
+        try await body()
+    } catch let error as BenchError {
+        MeasuringOutput.status("")
+        StandardError.write("warren: " + "\(error)".withoutLogins)
+        switch error {
+        case .invalidOption: throw ExitCode(EX_USAGE)
+        case .setupFailed: throw ExitCode(EX_UNAVAILABLE)
+        case .commandFailed, .faultFailed, .leaderMoved, .fileFailed: throw ExitCode.failure
+        }
+    } catch is CancellationError {
+        MeasuringOutput.status("")
+        throw ExitCode(130)
     }
 }
 

@@ -3,7 +3,7 @@ import Bench
 import Foundation
 import Gateway
 
-/// The `--report` option that `bench`, `failover` and `storm` share.
+/// The `--report` option that the measuring commands share.
 struct ReportOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Write a self-contained HTML report to this file.", valueName: "file"))
     var report: String?
@@ -13,9 +13,11 @@ struct ReportOptions: ParsableArguments {
     var invokedAs: String?
 
     /// Checks that the output files can be written, so that a long run is not wasted, and describes the run.
-    func begin(alsoWriting others: [String?]) throws(BenchError) -> RunEnvironment {
+    ///
+    /// - Parameter hidden: how many arguments at the end are another program's, whose passwords cannot be recognized.
+    func begin(alsoWriting others: [String?], hiding hidden: Int = 0) throws(BenchError) -> RunEnvironment {
         for case let path? in [report] + others { try ReportFile.checkWritable(path) }
-        var arguments = ["warren"] + CommandLine.arguments.dropFirst()
+        var arguments = ["warren"] + CommandLine.arguments.dropFirst().dropLast(hidden) + (hidden > 0 ? ["..."] : [])
         if let mark = arguments.firstIndex(of: "--invoked-as") { arguments.removeFirst(mark + 1) }
         let date = Date().ISO8601Format().prefix(16).replacing("T", with: " ") + " UTC"
         return RunEnvironment(date: String(date), version: Release.version, arguments: arguments)
@@ -26,6 +28,25 @@ struct ReportOptions: ParsableArguments {
         guard let report else { return }
         try ReportFile.write(html(), to: report)
         MeasuringOutput.print("\nReport: \(report)")
+    }
+
+    /// Writes the JSON of a run. That of an interrupted one does not replace a file, which may be a baseline.
+    func write(json: @autoclosure () -> String, to path: String?, isInterrupted: Bool = false) throws(BenchError) {
+        guard var path else { return }
+        let attributes = try? FileManager.default.attributesOfItem(
+            atPath: URL(filePath: path).resolvingSymlinksInPath().path)
+        if isInterrupted, attributes?[.type] as? FileAttributeType == .typeRegular, attributes?[.size] as? UInt64 != 0 {
+            let kept = path
+            path = (path.hasSuffix(".json") ? String(path.dropLast(5)) : path) + ".interrupted.json"
+            MeasuringOutput.print("\n\(kept) stays as it is; the interrupted run is in \(path)")
+        }
+        try ReportFile.write(json() + "\n", to: path)
+    }
+
+    /// Writes the files, and then prints the verdict even if that has failed.
+    func conclude(with verdict: String, _ writeFiles: () throws -> Void) rethrows {
+        defer { MeasuringOutput.print("\n" + verdict) }
+        try writeFiles()
     }
 }
 

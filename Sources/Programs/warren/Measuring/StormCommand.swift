@@ -37,7 +37,8 @@ struct StormCommand: MeasuringCommand {
             The exit status is 1 if a confirmed message is lost, a duplicate lacks the redelivered flag, the messages \
             of one connection are reordered, an acknowledged message is delivered again, metadata differs from its \
             last confirmed state or loses its messages, or a node exits unexpectedly. It is also 1 if a reader of \
-            a stream skips or repeats an offset, or receives a different message there than another reader.
+            a stream skips or repeats an offset, or receives a different message there than another reader. After \
+            Ctrl-C it is 130, and the messages so far are checked and reported.
             """)
 
     @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
@@ -110,10 +111,14 @@ struct StormCommand: MeasuringCommand {
 
     @OptionGroup var output: ReportOptions
 
+    @Flag(help: "Also print the account of the messages.")
+    var details = false
+
     @Option(help: ArgumentHelp("Write all counts to this file as JSON.", valueName: "file"))
     var json: String?
 
     private var network = Unparsed<ProbeNetwork>()
+    private var disturbances = Unparsed<@Sendable () -> [String]>()
     private var localKinds = Unparsed<[StormFaultKind]>()
 
     private var isLocal: Bool { amqp == nil || Invocation.script != nil }
@@ -132,12 +137,14 @@ struct StormCommand: MeasuringCommand {
     func run() async throws {
         guard isLocal else { return try await runMeasurement() }
         try await reportingLocalFailures {
-            let cluster = try await ProbedCluster(hasCuts: try namedKinds()?.contains(where: \.isCut) ?? true)
+            let cluster = try await ProbedCluster(
+                for: "storm", hasCuts: try namedKinds()?.contains(where: \.isCut) ?? true)
             var command = self
             command.amqp = amqp ?? cluster.amqp
             command.nodes = nodes ?? cluster.http
             command.streamProtocol = streamProtocol ?? cluster.streamProtocol
             command.localKinds.value = try availableFaults(on: cluster)
+            command.disturbances.value = cluster.disturbances
             command.network.value = cluster.network
             try await cluster.measuring(command.runMeasurement)
         }
@@ -182,10 +189,14 @@ struct StormCommand: MeasuringCommand {
         }
         let storm = try Storm(options: options) { MeasuringOutput.print($0) }
         let environment = try output.begin(alsoWriting: [json])
-        let report = try await MeasuringOutput.counting("storm running") { try await storm.run() }
-        MeasuringOutput.print("\n" + report.text)
-        if let json { try ReportFile.write(report.json + "\n", to: json) }
-        try output.write(report.html(environment))
+        var report = try await MeasuringOutput.counting("storm running") { try await storm.run() }
+        report.disturbances = disturbances.value?() ?? []
+        MeasuringOutput.print("\n" + report.text(hasDetails: details))
+        try output.conclude(with: report.verdictText) {
+            try output.write(json: report.json, to: json, isInterrupted: report.isInterrupted)
+            try output.write(report.html(environment))
+        }
+        if Task.isCancelled { throw CancellationError() }
         return report.isClean
     }
 }

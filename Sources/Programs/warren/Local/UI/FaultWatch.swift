@@ -48,6 +48,7 @@ final class FaultWatch: Sendable {
     /// Logs an action that is about to take effect. `endAction` must follow.
     func beginAction(_ text: String, isRepair: Bool = false) {
         observe()
+        cluster.announce(isRepair ? .repair : .fault, text)
         state.withLock { state in
             state.isActing = true
             state.add(text, isRepair: isRepair, at: .now())

@@ -1,8 +1,8 @@
 package import Bench
 package import Primitives
 
-/// The confirms of a storm over time. Its size is bounded: when the buckets run out, neighbours are merged.
-package struct StormTimeline: Sendable {
+/// The confirms of a run over time. Its size is bounded: when the buckets run out, neighbours are merged.
+package struct ConfirmTimeline: Sendable {
     private static let limit = 512
 
     private let start: Instant
@@ -17,10 +17,17 @@ package struct StormTimeline: Sendable {
     /// Records a confirm that arrived `latency` after its send.
     package mutating func record(_ latency: Interval, at now: Instant) {
         latencies.record(latency)
+        let index = extend(to: now)
+        buckets[index] = (buckets[index].count + 1, max(buckets[index].slowest, latency))
+    }
+
+    /// Adds buckets up to this time, and returns the index of its own.
+    @discardableResult
+    mutating func extend(to now: Instant) -> Int {
         while (now - start).nanoseconds / width.nanoseconds >= UInt64(Self.limit) { coarsen() }
         let index = Int((now - start).nanoseconds / width.nanoseconds)
         while buckets.count <= index { buckets.append((0, .zero)) }
-        buckets[index] = (buckets[index].count + 1, max(buckets[index].slowest, latency))
+        return index
     }
 
     mutating func recordDelivery(after wait: Interval) { longestDeliveryWait = max(longestDeliveryWait, wait) }
@@ -38,29 +45,18 @@ package struct StormTimeline: Sendable {
         buckets.enumerated().map { (time(of: $0.offset), Double($0.element.count) / width.inSeconds) }
     }
 
-    /// The slowest confirm of each bucket in milliseconds, by seconds since the start.
-    package var slowest: [(x: Double, y: Double)] {
-        buckets.enumerated().map { (time(of: $0.offset), $0.element.slowest.inMilliseconds) }
+    /// The longest wait in each bucket in milliseconds, by seconds since the start. During an outage that is its age,
+    /// because the slowest confirm would make it look like perfect service.
+    package func waits(during outages: [(from: Double, length: Double)]) -> [(x: Double, y: Double)] {
+        buckets.enumerated().compactMap { index, bucket in
+            let now = time(of: index)
+            let age = outages.filter { $0.from < now && now < $0.from + $0.length }.map { 1_000 * (now - $0.from) }
+                .max()
+            return bucket.count > 0 || age != nil ? (now, max(age ?? 0, bucket.slowest.inMilliseconds)) : nil
+        }
     }
 
     package var summary: LatencySummary { latencies.summary }
 
     private func time(of bucket: Int) -> Double { (Double(bucket) + 0.5) * width.inSeconds }
-}
-
-/// One round of a storm: one or two simultaneous faults and their effect.
-package struct StormRoundRecord: Sendable {
-    let faults: String
-    /// Counted from the start of the storm.
-    let began: Interval
-    let ended: Interval
-    /// The longest time for which a queue got no confirm.
-    let outage: Interval
-
-    package init(faults: String, began: Interval, ended: Interval, outage: Interval) {
-        self.faults = faults
-        self.began = began
-        self.ended = ended
-        self.outage = outage
-    }
 }

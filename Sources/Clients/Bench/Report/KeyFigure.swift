@@ -1,0 +1,42 @@
+/// One of the few large figures with which a report begins, on the page and in the terminal.
+package struct KeyFigure: Sendable {
+    package let label: String
+    package let value: String
+    /// What the value is made of, in a few words.
+    package let note: String
+    /// Whether this figure has failed the run.
+    let isBad: Bool
+    /// In place of the value, one for each of several runs.
+    private(set) var values: [(run: String, value: String)] = []
+
+    package init(_ label: String, values: [(run: String, value: String)]) {
+        self.init(label, "", note: "")
+        self.values = values
+    }
+
+    package init(_ label: String, _ value: String, note: String, isBad: Bool = false) {
+        self.label = label
+        self.value = value
+        self.note = note
+        self.isBad = isBad
+    }
+
+    /// The time for which a queue gave no confirm or no delivery.
+    package static func failoverTime(_ value: String, note: String, isBad: Bool = false) -> KeyFigure {
+        KeyFigure("Failover time", value, note: note, isBad: isBad)
+    }
+
+    /// The longest time that a client waited for one message's confirm or delivery.
+    package static func longestWait(_ value: String, note: String = "for a confirm or a delivery") -> KeyFigure {
+        KeyFigure("Longest wait", value, note: note)
+    }
+
+    /// - Parameter count: nil if the messages could not be checked.
+    package static func messagesLost(_ count: UInt64?, note: String) -> KeyFigure {
+        KeyFigure("Messages lost", count?.grouped ?? "unknown", note: note, isBad: count != 0)
+    }
+}
+
+extension [KeyFigure] {
+    package var text: String { TerminalText.table(map { [$0.label, $0.value, $0.note] }, labels: 3) }
+}

@@ -1,0 +1,95 @@
+import AMQPClient
+import Bench
+import NIOCore
+import Primitives
+
+/// The consumer of a ``CheckedLoad``, which holds its deliveries until the load lets it acknowledge them. It lives on
+/// its event loop.
+final class LaggingConsumer {
+    private static let drainPrefetch = 500
+
+    let client: AMQPProbeClient
+    /// Gets the wait that the delivery has ended, if there was one.
+    var onDelivery: (OutageLog.Wait?) -> Void = { _ in }
+    var isFinished = false
+    private(set) var lastLoss: Instant?
+
+    private let queue: String
+    private let bodies: LoadBodies
+    private let patience: Interval
+    private var prefetch: Int
+    private var isDraining = false
+    /// The deliveries of the present channel that have not been acknowledged.
+    private var held = Ring<(tag: UInt64, number: UInt64)>()
+    private var newestReceived: UInt64 = 0
+    /// Since when it has had room for a message that the queue has confirmed.
+    private var waitingSince: Instant?
+    /// The first confirm during that wait, which shows that the queue works.
+    private var starvedSince: Instant?
+    private var hasLostConnection = false
+
+    init(of queue: LoadQueue, shape: LoadShape, bodies: LoadBodies, eventLoop: any EventLoop) {
+        self.queue = queue.name
+        self.bodies = bodies
+        patience = shape.patience
+        prefetch = shape.prefetch
+        client = queue.client("consumer", first: 2, shape: shape, eventLoop: eventLoop)
+        client.onOpen = { [self] _ in subscribe() }
+    }
+
+    var hasReceived: Bool { newestReceived > 0 }
+
+    func wait(until now: Instant) -> OutageLog.Wait? {
+        waitingSince.map { OutageLog.Wait(.delivery, from: $0, to: now, hasLostConnection: hasLostConnection) }
+    }
+
+    private func subscribe() {
+        client.consume(queue, prefetch: UInt16(prefetch)) { [self] delivery in
+            guard !isFinished, let channel = client.channel else { return }
+            guard let number = bodies.number(of: delivery.body) else { return channel.ack(delivery.deliveryTag) }
+            held.append((delivery.deliveryTag, number))
+            newestReceived = max(newestReceived, number)
+            let wait = wait(until: .now())
+            (waitingSince, starvedSince, hasLostConnection) = (nil, nil, false)
+            onDelivery(wait)
+        }
+    }
+
+    /// Acknowledges the oldest delivery if its number meets the condition, and returns that number.
+    func acknowledge(if isDue: (UInt64) -> Bool) -> UInt64? {
+        guard !isFinished, let channel = client.channel, let (tag, number) = held.first, isDue(number) else {
+            return nil
+        }
+        held.popFirst()
+        channel.ack(tag)
+        return number
+    }
+
+    /// During the drain, a message that does not come is a loss and not a wait.
+    func expect(through confirmed: UInt64) {
+        if waitingSince == nil, !isDraining, held.count < prefetch, confirmed > newestReceived { waitingSince = .now() }
+    }
+
+    /// Tries the next address if the queue works without this consumer, whose node may be cut off.
+    func noteConfirm(at now: Instant) {
+        guard waitingSince != nil || isDraining, client.channel != nil else { return }
+        guard let since = starvedSince else {
+            starvedSince = now
+            return
+        }
+        if now - since > patience { client.drop("no delivery") }
+    }
+
+    func noteLoss() {
+        held.removeAll()
+        (starvedSince, hasLostConnection, lastLoss) = (nil, true, .now())
+    }
+
+    /// A consumer with a prefetch count of one would need a round trip for each message, so it gets a second one.
+    func beginDrain() {
+        isDraining = true
+        guard prefetch == 1 else { return }
+        prefetch = Self.drainPrefetch
+        subscribe()
+    }
+}

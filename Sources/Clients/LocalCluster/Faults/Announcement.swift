@@ -1,0 +1,38 @@
+package import Primitives
+
+/// What a command tells the running measurements just before it does something to the cluster.
+package struct Announcement: Codable, Sendable {
+    package enum Kind: String, Codable, Sendable {
+        /// Something that happens at one moment, such as a kill.
+        case fault
+        /// It lasts until its `end`, or until `heal`.
+        case lastingFault = "lasting-fault"
+        /// The end of the lasting fault with the same text.
+        case end
+        case repair
+        /// The end of all faults.
+        case heal
+        /// A user's name for something that Warren's commands do not do.
+        case mark
+    }
+
+    package static let textLimit = 200
+
+    package let kind: Kind
+    package let text: String
+    /// The node that a fault takes down, or that a repair starts.
+    package let node: Int?
+    /// Nanoseconds of the monotonic clock, which all processes of a machine share.
+    private let nanoseconds: UInt64
+
+    package init(_ kind: Kind, _ text: String, node: Int? = nil, at time: Instant) {
+        self.kind = kind
+        self.text = text
+        self.node = node
+        nanoseconds = time.nanoseconds
+    }
+
+    package var time: Instant { Instant(nanoseconds: nanoseconds) }
+    package var isRepair: Bool { kind == .end || kind == .repair || kind == .heal }
+    package var description: String { kind == .end ? "end of \(text)" : text }
+}

@@ -1,0 +1,63 @@
+import ArgumentParser
+import Bench
+import Foundation
+import LocalCluster
+import Primitives
+
+/// The user's command during `warren measure`.
+struct ChaosScript {
+    let command: [String]
+    let cluster: Cluster
+
+    static func checkProgram(of command: [String]) throws {
+        guard let program = command.first, program != "warren" else { return }
+        let path = (Invocation.variable("PATH") ?? "/usr/bin:/bin").split(
+            separator: ":", omittingEmptySubsequences: false)
+        let places = program.contains("/") ? [program] : path.map { "\($0.isEmpty ? "." : $0)/\(program)" }
+        guard !places.contains(where: { access($0, X_OK) == 0 }) else { return }
+        let hint =
+            !Files.exists(program)
+            ? "there is no such program" : program.contains("/") ? "it is not executable" : "write ./\(program)"
+        throw ValidationError("cannot run '\(program)': \(hint)")
+    }
+
+    /// Runs the command, in which `warren` is this executable.
+    ///
+    /// - Returns: its exit status; nil if a signal to this program or the deadline has ended it.
+    func run(until deadline: Instant) async -> Int32? {
+        let tools = FileManager.default.temporaryDirectory.appending(path: "warren-\(UUID())").path
+        defer { try? FileManager.default.removeItem(atPath: tools) }
+        var process = Subprocess(command[0] == "warren" ? [Invocation.executable] + command.dropFirst() : command)
+        process.keepsRoot = true
+        // A later command of the script may run as the cluster's owner, so others must be able to enter the directory.
+        if mkdir(tools, 0o755) == 0, symlink(Invocation.executable, tools + "/warren") == 0 {
+            process.environment["PATH"] = tools + ":" + (process.environment["PATH"] ?? "/usr/bin:/bin")
+        }
+        process.environment["WARREN_CLUSTER_DIR"] = cluster.directory
+        let child: pid_t
+        do {
+            child = try process.start(.foreground)
+        } catch {
+            Output.report(error)
+            return 127
+        }
+        var deadline = deadline
+        var isInterrupted = false
+        while Instant.now() < deadline {
+            let status = Subprocess.status(of: child, waits: false)
+            if let signal = Interruption.take() {
+                // A terminal sends Ctrl-C to the script too, which gets some time for its own clean-up.
+                let isAtTerminal = [STDIN_FILENO, STDERR_FILENO].contains { tcgetpgrp($0) == getpgrp() }
+                deadline =
+                    isInterrupted || signal != SIGINT || !isAtTerminal ? .zero : min(deadline, .now() + .seconds(10))
+                isInterrupted = true
+            }
+            if let status { return isInterrupted ? nil : status }
+            try? await Task.sleep(for: .milliseconds(20))
+        }
+        // Nodes that the script has restarted must stay, so its orphans are not searched for.
+        Subprocess.terminate(child, markedBy: nil)
+        _ = Subprocess.status(of: child, waits: false)
+        return nil
+    }
+}

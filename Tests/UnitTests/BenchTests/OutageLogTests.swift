@@ -1,0 +1,73 @@
+import AMQPClient
+import Bench
+import FaultProbes
+import LocalCluster
+import ManagementFormat
+import Primitives
+import Testing
+
+@Suite struct OutageLogTests {
+    private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
+
+    private func wait(_ from: UInt64, _ to: UInt64, _ kind: OutageLog.Wait.Kind = .confirm) -> OutageLog.Wait {
+        OutageLog.Wait(kind, from: at(from), to: at(to))
+    }
+
+    /// The length and the cause of each outage.
+    private func outages(_ events: [(Announcement.Kind, String, UInt64)], _ waits: [OutageLog.Wait]) -> [String] {
+        var log = OutageLog()
+        for (kind, text, time) in events { log.add(Announcement(kind, text, at: at(time))) }
+        for wait in waits { log.record(wait) }
+        return log.settle(before: .distantFuture).map { "\($0.length.nanoseconds / 1_000_000) \($0.cause ?? "?")" }
+    }
+
+    @Test func bothClientsWaitInOneOutage() {
+        #expect(outages([], [wait(0, 200), wait(5, 230, .delivery), wait(300, 320)]) == ["225 ?"])
+    }
+
+    @Test func slowServiceIsNotOneLongOutage() {
+        let waits = (0..<50 as Range<UInt64>).flatMap {
+            [wait(40 * $0, 40 * $0 + 40), wait(40 * $0 + 20, 40 * $0 + 60, .delivery)]
+        }
+        #expect(outages([], waits).isEmpty)
+    }
+
+    @Test func aShortWaitCountsOnlyRightAfterAFault() {
+        let waits = [wait(500, 512), wait(1_002, 1_014), wait(1_100, 1_112), wait(3_000, 3_012)]
+        #expect(outages([(.fault, "kill", 1_000)], waits) == ["12 kill"])
+    }
+
+    @Test func aCauseIsTheLatestFaultThatStillHasEffect() {
+        let events: [(Announcement.Kind, String, UInt64)] = [
+            (.lastingFault, "slow", 0), (.fault, "kill", 10_000), (.end, "slow", 30_000), (.mark, "reboot", 50_000),
+        ]
+        let waits = [10_001, 20_000, 40_000, 100_000, 200_000].map { wait($0, $0 + 100) }
+        #expect(outages(events, waits) == ["100 kill", "100 slow", "100 ?", "100 reboot", "100 ?"])
+    }
+
+    @Test func anOutageWaitsForTheOtherClient() {
+        var log = OutageLog()
+        log.record(wait(0, 200))
+        #expect(log.settle(before: at(5)).isEmpty)
+        log.record(wait(5, 900, .delivery))
+        #expect(log.settle(before: at(1_000)).map(\.length) == [.milliseconds(895)])
+    }
+
+    @Test func aRunOfManyOutagesKeepsTheLongestAndASmallPage() throws {
+        let hostile = "<script>"
+        var report = MeasureReport(options: MeasureOptions(addresses: [ClientSettings()]), start: .zero)
+        for second in 0..<3 * UInt64(OutageLog.limit) {
+            if second % 10 == 7 { report.log.add(Announcement(.mark, hostile, at: at(second * 1_000))) }
+            report.log.record(wait(second * 1_000, second * 1_000 + (second == 7 ? 900 : 60)))
+            _ = report.log.settle(before: .distantFuture)
+        }
+        report.end = at(3_000 * UInt64(OutageLog.limit))
+        #expect(report.log.count == 3 * OutageLog.limit && report.log.outages.count <= OutageLog.limit)
+        #expect(report.result.contains("longest outage lasted 900.0 ms, after <script>"))
+        let environment = RunEnvironment(date: "", version: "", arguments: [])
+        let saved = SavedRun.all(in: try JSONText.value(inBytes: Array(report.json.utf8)), name: hostile)
+        for page in [report.html(environment), RunComparison(saved + saved).html(environment)] {
+            #expect(page.utf8.count < 1_000_000 && !page.contains(hostile) && page.contains("900.0 ms"))
+        }
+    }
+}
