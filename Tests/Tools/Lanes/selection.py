@@ -27,7 +27,7 @@ SUBJECTS = {
     "Sources/Clients/LocalCluster/* Sources/Programs/warren/Local/* Chaos/* Cluster/local.sh":
         "*-local_* *-faults *_faults *-released_scripts *-manual_tutorial",
     "Sources/Clients/FaultProbes/* Sources/Clients/Bench/* Sources/Programs/warren/Measuring/*":
-        "*-failover *-storm *-reports *-interruptions *_probes *-mqtt_tools *-verdicts",
+        "*-failover *-measure* *-storm *-reports *-interruptions *_probes *-mqtt_tools *-verdicts",
     "Sources/Clients/ChaosRun/*": "*-chaos_run *-review",
     "Sources/Clients/Migration/*": "*-migration*",
     "Sources/Clients/AMQPClient/*": "*-swift_client",
