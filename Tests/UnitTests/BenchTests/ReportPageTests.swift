@@ -81,7 +81,8 @@ import Testing
 
     @Test func thePageOfManyTrialsStaysSmall() {
         let page = FailoverSuiteReport(runs: [run(trials: 1_000)]).html(environment)
-        #expect(page.utf8.count < 60_000 && page.contains("The first 50 of 1,000 trials"))
+        #expect(page.utf8.count < 60_000)
+        #expect(page.contains("The first 50 of 1,000 trials"))
     }
 
     @Test func terminalTextFitsAHundredColumns() {

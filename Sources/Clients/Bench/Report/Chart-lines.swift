@@ -107,7 +107,11 @@ extension Chart {
         // The round cap of a repeated first point makes a series of one point visible.
         shapes.add("<polyline fill=\"none\" stroke-linejoin=\"round\" stroke-linecap=\"round\" ")
         shapes.add("stroke-width=\"\(line.points.count == 1 ? 6 : 1.5)\" stroke=\"\(line.colour.code)\" points=\"")
-        for point in line.points.prefix(1) + line.points {
+        let points = line.points
+        let corners = points.indices.filter {
+            $0 == 0 || $0 == points.count - 1 || points[$0 - 1].y != points[$0].y || points[$0 + 1].y != points[$0].y
+        }
+        for point in points.prefix(1) + corners.map({ points[$0] }) {
             shapes.add("\(x(point.x)),\(y(point.y)) ")
         }
         shapes.add("\"/>\n")
