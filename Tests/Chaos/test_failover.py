@@ -178,7 +178,7 @@ def test_a_regression_fails_the_run(cluster, tmp_path):
 
 def test_real_conditions_take_effect_and_end_with_the_run(alone, tmp_path):
     conditions = ["--rate", 200, "--backlog", 3_000, "--latency", "5ms", "--sync-time", "20ms", "--warmup", "500ms"]
-    done, report = measure(tmp_path, *conditions, "--faults", "Kill-Leader")
+    done, report = measure(tmp_path, *conditions, "--faults", "Kill-Leader", "--details")
     said = " ".join(done.stdout.split())
     assert "200 messages of 64 bytes per second, a backlog of 3,000 and syncs that take 20.0 ms longer" in said
     assert "delay of 5 ms" in said and report["network"] == {"method": "relay", "latency_ms": 5}

@@ -62,7 +62,7 @@ def test_the_scenario_of_pods_marks_each_deletion(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("which", [0, 1], ids=["measured queue", "backlog"])
-@pytest.mark.parametrize("path", ["/contents", ""], ids=["purged", "deleted"])
+@pytest.mark.parametrize("path", ["/contents", pytest.param("", marks=pytest.mark.long)], ids=["purged", "deleted"])
 def test_messages_that_are_removed_are_lost(cluster, tmp_path, which, path):
     with measuring(tmp_path) as measurement:
         assert exchange(1, f"queues/%2F/{own_queues()[which]['name']}{path}", method="DELETE")[0] == 204

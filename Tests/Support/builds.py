@@ -21,7 +21,7 @@ def remark(build):
 
 
 def names_the_build(output):
-    """Whether the output names the broker's kind of build, and the way to a faster one unless it is a full build."""
+    """Whether the output names the broker's kind of build, and the way to a faster one if it is a slow one."""
     return re.search(
-        r"The broker is a (full build\.|(quick|demo|debug) build, [^']* 'Cluster/build --\w+' makes a faster one\.)",
+        r"The broker is a (full build\.|quick build, |(demo|debug) build, [^']* 'Cluster/build --quick' makes)",
         " ".join(output.split()))
