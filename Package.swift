@@ -261,10 +261,17 @@ add(
                 "ManagementClient", "ManagementFormat", "Networking", "Primitives", "StreamLog", "StreamProtocol",
                 "Topology", nioCore, nioPosix,
             ], offMessagePath),
+        module("ClientObserver", ["AMQP", "Primitives"]),
         module(
-            "LocalCluster", ["AMQP", "CCrypto", "ManagementClient", "ManagementFormat", "Primitives"], offMessagePath),
+            "LocalCluster",
+            ["AMQP", "CCrypto", "ClientObserver", "ManagementClient", "ManagementFormat", "Primitives"],
+            offMessagePath),
         module(
-            "ChaosRun", ["Bench", "FaultProbes", "LocalCluster", "ManagementClient", "ManagementFormat", "Primitives"],
+            "ChaosRun",
+            [
+                "Bench", "ClientObserver", "FaultProbes", "LocalCluster", "ManagementClient", "ManagementFormat",
+                "Primitives",
+            ],
             offMessagePath),
     ])
 
@@ -341,7 +348,8 @@ add(
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("HistoryTests", ["History", "Primitives"]),
         tests("LinksTests", ["AMQP", "AMQP10", "Links", "Networking", "Primitives", "Topology"]),
-        tests("LocalClusterTests", ["AMQP", "ChaosRun", "FaultProbes", "LocalCluster", "Primitives"]),
+        tests(
+            "LocalClusterTests", ["AMQP", "ChaosRun", "ClientObserver", "FaultProbes", "LocalCluster", "Primitives"]),
         tests("LogStoreTests", ["LogStore", "Primitives", "TestSeeds"], hottest),
         tests(
             "ManagementTests",

@@ -1,5 +1,6 @@
 """Faults of the clients' own connections, which a user without root injects at a chosen moment."""
 import socket
+import time
 
 import pika
 import pytest
@@ -67,6 +68,18 @@ def test_a_blocked_publisher_is_told_and_outlasts_its_heartbeat(user):
         channel.connection.process_data_events(0)
         assert events == ["blocked", "unblocked"] and fault.wait(30) == 0
     assert channel.basic_get("blocked")[2] == b"late"
+
+
+@pytest.mark.parametrize("fault, body", [
+    (["latency", "--by", "250ms"], b"small"), (["bandwidth", "--limit", "100kB/s"], b"x" * 100_000)], ids=lambda _: "")
+def test_a_slow_connection_is_held_up_and_loses_nothing(user, fault, body):
+    channel = connect(fault[0])
+    user.warren("chaos", *fault, "--client", fault[0])
+    began = time.monotonic()
+    channel.basic_publish("", fault[0], body)
+    assert time.monotonic() - began >= 0.5
+    assert "clients' connections" in user.warren("chaos", "heal")
+    assert channel.basic_get(fault[0])[2] == body
 
 
 def test_a_silent_connection_of_another_protocol_continues_after_healing(user):

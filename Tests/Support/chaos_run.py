@@ -15,8 +15,9 @@ class Run:
         (self.directory / "warren").symlink_to(BINARY)
         path = f"{self.directory}:{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
         report = self.directory / "review.json"
+        options = options.split() if isinstance(options, str) else options
         done = subprocess.run(
-            [BINARY, "chaos", "run", "--json", report, *options.split(), "--", *command], cwd=directory,
+            [BINARY, "chaos", "run", "--json", report, *options, "--", *command], cwd=directory,
             env=os.environ | {"PATH": path, "TMPDIR": str(self.directory)}, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, timeout=280, check=False)
         self.status, self.output = done.returncode, done.stdout

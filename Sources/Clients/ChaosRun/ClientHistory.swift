@@ -1,3 +1,4 @@
+import ClientObserver
 import LocalCluster
 
 /// The connections of one client, and how it came through each fault.
@@ -17,9 +18,13 @@ struct ClientHistory: Sendable {
         /// Whether the lost connections had nothing to do. A pool opens another only when it needs one.
         var wasIdle: Bool {
             let quietSince = fault.isLoss ? fault.began : time - 1
-            return lost.map(\.activity).allSatisfy {
+            return hadNothingOpen && lost.allSatisfy { $0.activity.lastMessage ?? 0 < quietSince }
+        }
+
+        /// Whether the lost connections had neither an unconfirmed message nor a consumer.
+        var hadNothingOpen: Bool {
+            lost.map(\.activity).allSatisfy {
                 $0.isDecoded && $0.unconfirmed + $0.lostPublishes == 0 && $0.subscriptions.values.sum(\.active) == 0
-                    && $0.lastMessage ?? 0 < quietSince
             }
         }
 
@@ -89,7 +94,7 @@ struct ClientHistory: Sendable {
 }
 
 extension ConnectionRecord {
-    fileprivate var consumes: Bool { activity.subscriptions.keys.contains { $0 != ClientActivity.temporaryQueues } }
+    var consumes: Bool { activity.subscriptions.keys.contains { $0 != ClientActivity.temporaryQueues } }
     fileprivate var messageCount: Int { activity.published + activity.delivered }
 
     fileprivate func mayReplace(_ other: ConnectionRecord) -> Bool {

@@ -1,4 +1,5 @@
 import Bench
+import ClientObserver
 import LocalCluster
 import Primitives
 
@@ -13,14 +14,22 @@ struct ClientReview: Sendable {
     private(set) var findings: [Finding] = []
     /// What the run could not show.
     private(set) var unobserved: [String] = []
+    /// What fails no run.
+    private(set) var notes: [String] = []
+    let hasUndecidedMessages: Bool
     private let run: RunEvidence
+    private let hasSucceeded: Bool
     /// Whether the command failed by itself, which is what an unhandled error does.
     private let hasFailed: Bool
 
-    init(_ history: ClientHistory, in run: RunEvidence, hasFailed: Bool, ignoring ignored: [Finding.Kind]) {
+    init(_ history: ClientHistory, in run: RunEvidence, outcome: RunReview.Outcome, ignoring ignored: [Finding.Kind]) {
         self.history = history
         self.run = run
-        self.hasFailed = hasFailed
+        hasSucceeded = outcome == .exited(0)
+        hasFailed = outcome.hasExitedByItself && !hasSucceeded
+        let messages = MessageReview(history, in: run, hasExited: outcome.hasExitedByItself)
+        hasUndecidedMessages = !messages.undecided.isEmpty
+        (findings, unobserved, notes) = (messages.findings, messages.undecided, messages.notes)
         checkReconnection(explained: checkAddresses())
         checkResubscription()
         checkPublishing()
@@ -33,6 +42,8 @@ struct ClientReview: Sendable {
             unobserved.append("Which of its connections belong to one program. " + Self.advice)
         }
     }
+
+    var library: ClientLibrary? { ClientLibrary(product: history.connections[0].activity.library) }
 
     private var losses: [ClientHistory.Recovery] { history.recoveries.filter { !$0.lost.isEmpty } }
 
@@ -96,6 +107,8 @@ struct ClientReview: Sendable {
         }
         if last.wasIdle && !hasFailed {
             unobserved.append("Whether it reconnects: it was idle when it lost \(loss), and may have needed no other.")
+        } else if hasSucceeded && last.hadNothingOpen {
+            unobserved.append("Whether it reconnects: all its messages were confirmed when it lost \(loss).")
         } else if hasSpare {
             unobserved.append("Whether it reconnects: it lost \(loss), but went on with another. " + Self.advice)
         } else if waited >= Self.reconnectTimeout {
@@ -130,7 +143,9 @@ struct ClientReview: Sendable {
     }
 
     private mutating func checkHeartbeat() {
-        let count = history.connections.count { $0.activity.heartbeat == 0 }
+        // Celery can keep up a heartbeat only on the connection through which a worker gets its tasks.
+        let isCelery = history.connections.contains(where: \.activity.isCelery)
+        let count = history.connections.count { $0.activity.heartbeat == 0 && (!isCelery || $0.consumes) }
         if count > 0 {
             let share = "\(count.grouped) of \(history.connections.count.counted("connection"))"
             find(.noHeartbeat, hasHappened: false, "It had no heartbeat on \(share).")
@@ -184,7 +199,9 @@ struct ClientReview: Sendable {
                 .noConfirms, hasHappened: lost > 0, "It published \(unsafe.counted("message")) without confirms.\(harm)"
             )
         }
-        let dropped = history.connections.sum { min(run.unroutable[$0.id] ?? 0, $0.activity.published) }
+        let dropped = history.connections.sum {
+            max(0, min(run.unroutable[$0.id] ?? 0, $0.activity.published) - $0.activity.broadcasts)
+        }
         if dropped > 0 {
             let exchanges = history.connections.filter { run.unroutable[$0.id] ?? 0 > 0 }.flatMap(
                 \.activity.uncheckedExchanges)

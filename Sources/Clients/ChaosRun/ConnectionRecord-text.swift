@@ -1,4 +1,5 @@
 import Bench
+import ClientObserver
 package import LocalCluster
 import ManagementClient
 import Primitives

@@ -10,8 +10,10 @@ package enum RunFaultKind: Hashable, Sendable {
     case connection(ConnectionFault)
 
     package static let defaults: [RunFaultKind] =
-        forClients + [.kill, .stop, .pause, .cutNode, .cutPair, .cutOneWay].map(node)
-    private static let forClients = ConnectionFault.allCases.map(connection) + [.down]
+        usualForClients + [.kill, .stop, .pause, .cutNode, .cutPair, .cutOneWay].map(node)
+    /// A seed shuffles this list, so any change to it changes the meaning of every seed.
+    private static let usualForClients = [.reset, .silence, .loseConfirms, .loseAcks, .block].map(connection) + [.down]
+    private static let forClients = usualForClients + [.latency, .bandwidth].map(connection)
 
     package var name: String {
         switch self {
@@ -44,7 +46,7 @@ package enum RunFaultKind: Hashable, Sendable {
 package enum RunFault: Hashable, Sendable {
     case node(StormFault)
     case down(node: Int)
-    /// Only silence and a block last for some time.
+    /// A reset and a loss take no time.
     case connection(ConnectionFault, seconds: Double)
 }
 
@@ -81,7 +83,7 @@ package struct FaultPlan: Sendable {
             return .node(drawn.removeFirst())
         case .down: return .down(node: 1 + Int(random.next(below: UInt64(nodes))))
         case .connection(let kind):
-            let lasts = kind == .silence || kind == .block
+            let lasts = [.silence, .block, .latency, .bandwidth].contains(kind)
             return .connection(kind, seconds: lasts ? Double(2 + random.next(below: 6)) : 0)
         }
     }

@@ -1,4 +1,5 @@
 import Bench
+import ClientObserver
 import FaultProbes
 package import LocalCluster
 
@@ -87,7 +88,11 @@ package struct FaultSequence: Sendable {
     private mutating func inject(_ kind: ConnectionFault, seconds: Double) async throws {
         try await awaitClient()
         try await awaitMessagesInFlight()
-        let fault = FaultRecord(kind: kind.rawValue, text: kind.text + (seconds > 0 ? " for \(Int(seconds)) s" : ""))
+        let (amount, degree): (Int?, String) =
+            kind == .latency ? (200, " by 200 ms") : kind == .bandwidth ? (16 << 10, " to 16 KiB/s") : (nil, "")
+        var fault = FaultRecord(
+            kind: kind.rawValue, text: kind.text + degree + (seconds > 0 ? " for \(Int(seconds)) s" : ""))
+        fault.amount = amount
         // Some clients open a connection for each message, so the fault may have to wait for one.
         repeat {
             try relay.begin(fault)
@@ -95,7 +100,7 @@ package struct FaultSequence: Sendable {
         } while try await watch.connections(hitBy: fault).isEmpty && ClientJournal.now < fault.began + 2
         if fault.isLoss {
             // Busy connections get time to lose something. The fault is printed even if it ends the command.
-            try? await poll(for: 2) { connections in
+            try? await poll(for: 2) { [fault] connections in
                 !connections.contains {
                     $0.end == nil && $0.opened < fault.began && $0.activity.lastMessage ?? $0.opened > fault.began - 2
                 }

@@ -10,12 +10,17 @@ package struct Finding: Sendable {
         case unroutable
         case noHeartbeat = "no_heartbeat"
         case noPrefetch = "no_prefetch"
+        case notResent = "not_resent"
+        case neverAcknowledged = "never_acknowledged"
     }
 
     let kind: Kind
     /// Whether it did harm in this run, as opposed to being a risk.
     let hasHappened: Bool
+    /// Begins with "It" if it is about one client.
     let evidence: String
+    /// How many messages were lost or stranded.
+    var messages: Int?
 
     var label: String { hasHappened ? "happened" : "risk" }
 
@@ -30,6 +35,9 @@ package struct Finding: Sendable {
         case .unroutable: "They are gone, even if confirmed, which is harmless only for broadcasts."
         case .noHeartbeat: "If the node's machine or the network fails silently, it can wait for hours."
         case .noPrefetch: "It is sent a whole backlog at once, which fills its memory and leaves other consumers idle."
+        case .notResent: "Switching confirms on protects nothing unless the publisher acts on them."
+        case .neverAcknowledged:
+            "It gets no more once it holds its prefetch count, and repeats them after each failure."
         }
     }
 
@@ -43,14 +51,16 @@ package struct Finding: Sendable {
         case .unroutable: "Bind the queue first, and publish with 'mandatory'"
         case .noHeartbeat: "Ask for a heartbeat of 5 to 10 seconds"
         case .noPrefetch: "Set a prefetch count before subscribing"
+        case .notResent: "Wait for each confirm, and publish the message again if none comes"
+        case .neverAcknowledged: "Acknowledge each message after processing it"
         }
     }
 
     var manual: String {
         let section =
             switch kind {
-            case .noReconnection, .singleAddress, .noConfirms: "publish-with-confirms-and-reconnect"
-            case .noResubscription, .automaticAcknowledgement, .noPrefetch: "consume-and-reconnect"
+            case .noReconnection, .singleAddress, .noConfirms, .notResent: "publish-with-confirms-and-reconnect"
+            case .noResubscription, .automaticAcknowledgement, .noPrefetch, .neverAcknowledged: "consume-and-reconnect"
             case .unroutable: "notice-unroutable-messages"
             case .noHeartbeat: "choose-timeouts"
             }

@@ -1,4 +1,5 @@
 import Bench
+import ClientObserver
 import LocalCluster
 import Primitives
 
@@ -10,6 +11,9 @@ package struct RunReview: Sendable {
         /// It exited after this program had received a signal.
         case interrupted(Int32)
         case timedOut
+
+        /// A command that a signal or timeout(1) has ended says nothing about its error handling.
+        var hasExitedByItself: Bool { self == .exited(status) && ![124, 130, 137, 143].contains(status) }
 
         /// A timeout has the status that timeout(1) gives it.
         package var status: Int32 {
@@ -25,23 +29,25 @@ package struct RunReview: Sendable {
     let clients: [ClientReview]
     /// Those that cannot be attributed to one client.
     let otherFindings: [Finding]
+    let accounts: [QueueAccount]
     /// By fault.
     let hits: [Int: [ConnectionRecord]]
 
     package init(_ run: RunEvidence, outcome: Outcome, ignoring ignored: [Finding.Kind]) {
         self.run = run
         self.outcome = outcome
-        // A command that a signal or timeout(1) has ended says nothing about its error handling.
-        let hasFailed = outcome == .exited(outcome.status) && ![0, 124, 130, 137, 143].contains(outcome.status)
+        accounts = QueueAccount.all(in: run)
         let histories = ClientHistory.all(in: run)
-        clients = histories.map { ClientReview($0, in: run, hasFailed: hasFailed, ignoring: ignored) }
+        clients = histories.map { ClientReview($0, in: run, outcome: outcome, ignoring: ignored) }
         hits = Dictionary(grouping: histories.flatMap(\.recoveries), by: \.fault.id).mapValues { $0.flatMap(\.hit) }
         let suspects = histories.filter { $0.total(\.uncheckedExchanges.count) > 0 }.map(\.name)
+        let dropped = run.unroutableTotal - run.connections.sum(\.activity.broadcasts)
+        let isAttributed = run.connections.contains { run.unroutable[$0.id] ?? 0 > $0.activity.broadcasts }
         let evidence =
-            "The nodes dropped \(run.unroutableTotal.counted("message")) that matched no queue: dead letters, or "
+            "The nodes dropped \(dropped.counted("message")) that matched no queue: dead letters, or "
             + "messages from closed channels of \(suspects.count > 5 ? "any client" : suspects.listed("or"))."
         let isUnexplained =
-            run.unroutableTotal > 0 && run.unroutable.values.sum(\.self) == 0 && !ignored.contains(.unroutable)
+            dropped > 0 && !isAttributed && !ignored.contains(.unroutable)
         otherFindings = isUnexplained ? [Finding(kind: .unroutable, hasHappened: true, evidence: evidence)] : []
     }
 
@@ -54,6 +60,8 @@ package struct RunReview: Sendable {
             clients.isEmpty
             ? "no client connected to the addresses in AMQP_URLS and the other variables" : "no fault hit a connection"
         return (hits.isEmpty ? ["How the application handles a fault: \(reason)."] : []) + run.gaps.sorted()
+            + (run.messages.isIncomplete
+                ? ["Some messages: there were too many keys, queues or unconfirmed ones."] : [])
             + (run.breakdown.map { ["The rest of the run: \($0)."] } ?? [])
     }
 

@@ -1,4 +1,5 @@
 import Bench
+import ClientObserver
 import Foundation
 package import LocalCluster
 import ManagementClient
@@ -18,11 +19,22 @@ package struct RunEvidence: Sendable {
     var unroutableTotal = 0
     /// By fault: the slowest failover of a queue in seconds, or 0 if there was none.
     var failovers: [Int: Double] = [:]
+    var messages = MessageSummary()
+    /// The queues at the end; nil if the nodes did not tell.
+    var queues: [FinalQueue]?
     var crashedNodes: [Int] = []
     /// What could not be observed.
     var gaps: Set<String> = []
     /// Why the faults or the observation ended early.
     var breakdown: String?
+}
+
+/// A queue at the end of a run.
+struct FinalQueue: Sendable {
+    let vhost: String
+    let name: String
+    /// Ready and unacknowledged messages; nil for a stream, and for a queue without a leader.
+    let left: Int?
 }
 
 /// Collects the evidence of a run from the client relay and from the nodes' own counters.
@@ -66,10 +78,22 @@ package actor RunWatch {
         _ = try? Healing(cluster).endFaults(isQuiet: true)
         await readCounters()
         await readFailovers()
+        // The queues come first: a message that has left one by then has passed the relay.
+        evidence.queues = await readQueues()
+        do { evidence.messages = try ClientRelayControl(cluster).messages() ?? MessageSummary() } catch {
+            noteBreakdown(error)
+        }
         var result = evidence
         result.ended = ended
         result.connections = (final.closed + final.open).map(identified).sorted { $0.opened < $1.opened }
-        result.faults = final.faults
+        // A crash waits for an acknowledgement, which may never come.
+        result.faults = final.faults.compactMap { fault in
+            guard fault.isCrash else { return fault }
+            guard let time = result.connections.lazy.compactMap({ $0.hit(by: fault)?.time }).first else { return nil }
+            var crash = fault
+            (crash.began, crash.ended) = (time, time)
+            return crash
+        }.sorted { $0.began < $1.began }
         result.outages = final.outages
         result.unroutableTotal = unroutable.values.sum(\.self)
         return result
@@ -173,6 +197,23 @@ package actor RunWatch {
                 evidence.gaps.insert("The nodes' counters, such as unroutable messages: they refuse the user 'guest'.")
             }
         }
+    }
+
+    private func readQueues() async -> [FinalQueue]? {
+        for node in cluster.members where node.state == .running {
+            guard
+                let list = try? await node.client(timeout: 5).get(
+                    ["queues"], query: "columns=name,vhost,type,state,messages"
+                ).array
+            else { continue }
+            return list.map { queue in
+                let isCounted = queue["type"] != "stream" && !["minority", "down"].contains(queue["state"]?.string)
+                return FinalQueue(
+                    vhost: queue["vhost"]?.string ?? "/", name: queue["name"]?.string ?? "",
+                    left: isCounted ? queue["messages"]?.integer.map(Int.init) : nil)
+            }
+        }
+        return nil
     }
 
     private static func unroutableCount(in metrics: String) -> Int? {

@@ -1,5 +1,6 @@
 import AMQP
 import ChaosRun
+import ClientObserver
 import FaultProbes
 import LocalCluster
 import Primitives

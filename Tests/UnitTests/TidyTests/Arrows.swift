@@ -42,8 +42,12 @@ enum Arrows {
         "FaultProbes": [
             "Primitives", "ManagementClient", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "LocalCluster", "MQTT",
         ],
-        "ChaosRun": ["Bench", "FaultProbes", "LocalCluster", "ManagementClient", "ManagementFormat", "Primitives"],
-        "LocalCluster": ["AMQP", "CCrypto", "ManagementClient", "ManagementFormat", "Primitives"],
+        "ClientObserver": ["AMQP", "Primitives"],
+        "ChaosRun": [
+            "Bench", "ClientObserver", "FaultProbes", "LocalCluster", "ManagementClient", "ManagementFormat",
+            "Primitives",
+        ],
+        "LocalCluster": ["AMQP", "CCrypto", "ClientObserver", "ManagementClient", "ManagementFormat", "Primitives"],
     ]
 
     /// Imports that the layers allow, but that would tie consensus to one state machine, or a state machine to its
@@ -60,7 +64,7 @@ enum Arrows {
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
         "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
         "AMQPServer", "AMQP10Server", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
-        "StreamServer", "Links", "NodeTypes",
+        "StreamServer", "Links", "NodeTypes", "ClientObserver",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = [

@@ -6,7 +6,7 @@ package struct RunEnvironment: Sendable {
     let date: String
     let hardware: String
     /// The command line, without passwords.
-    package let command: String
+    package var command: String
     private let tool: String
     private let system: String
 

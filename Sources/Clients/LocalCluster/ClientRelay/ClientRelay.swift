@@ -1,4 +1,6 @@
+import ClientObserver
 import Foundation
+import Primitives
 
 /// The process that forwards the clients' connections, observes them and injects their faults. It is not the process
 /// that relays between the nodes, so that a busy client cannot delay their heartbeats.
@@ -26,6 +28,7 @@ package final class ClientRelay {
     private var connectionLimit = 100_000
     /// Only a temporary cluster has one, because it grows with every connection.
     private var journal: Int32?
+    private var ledger: MessageLedger?
     private var buffer = [UInt8](repeating: 0, count: 64 << 10)
 
     package init(_ cluster: Cluster) {
@@ -44,6 +47,7 @@ package final class ClientRelay {
         if Files.exists(cluster.temporaryMarker) {
             journal = open(control.journal, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
             guard journal != -1 else { throw .system("write \(control.journal)") }
+            ledger = MessageLedger()
         }
         let requests = try control.socket.listen()
         var nextTick = 0.0
@@ -64,12 +68,13 @@ package final class ClientRelay {
 
     private func poll(_ requests: Int32) {
         let listeners = nodes.values.flatMap(\.listeners)
+        let timeout = advanceSlowedConnections()
         let count = interests.count
         var events = interests
         for file in listeners.map({ $0.file ?? -1 }) + [requests] {
             events.append(pollfd(fd: file, events: Int16(POLLIN), revents: 0))
         }
-        guard Glibc.poll(&events, nfds_t(events.count), Self.tickMilliseconds) > 0 else { return }
+        guard Glibc.poll(&events, nfds_t(events.count), timeout) > 0 else { return }
         // Listeners come first, because handling a connection may close them.
         for index in events.indices.dropLast().reversed() where events[index].revents != 0 {
             guard index < count else {
@@ -86,6 +91,19 @@ package final class ClientRelay {
         if events[events.count - 1].revents != 0 { RequestSocket.serve(requests, answer) }
     }
 
+    /// Passes on the data that has become due, and returns the milliseconds until more is.
+    private func advanceSlowedConnections() -> Int32 {
+        var timeout = Self.tickMilliseconds
+        for index in connections.indices where connections[index].isSlowed {
+            let (connection, now) = (connections[index], Instant.current)
+            connection.advance(to: now)
+            interests.replaceSubrange(2 * index...2 * index + 1, with: connection.interests)
+            guard let due = connection.nextDue, !connection.isClosed else { continue }
+            timeout = min(timeout, Int32(clamping: ((due - now).nanoseconds + 999_999) / 1_000_000))
+        }
+        return timeout
+    }
+
     private func accept(from listener: ClientListener) {
         while let (file, _) = listener.file.flatMap(LoopbackSocket.accept) {
             guard connections.count < connectionLimit else {
@@ -93,7 +111,7 @@ package final class ClientRelay {
                 continue
             }
             accepted += 1
-            let connection = TappedConnection(accepted: file, id: accepted, listener)
+            let connection = TappedConnection(accepted: file, id: accepted, listener, ledger: ledger)
             connections.append(connection)
             interests += connection.interests
         }
@@ -102,7 +120,7 @@ package final class ClientRelay {
     /// Removes closed connections, and the faults that have no connection left.
     private func sweep() {
         for connection in connections where connection.isClosed {
-            connection.recordEnd(isByClient: false)
+            connection.finish()
             if connection.record.activity.opened != nil { write(.closed(connection.record)) }
         }
         connections.removeAll(where: \.isClosed)
@@ -117,10 +135,11 @@ package final class ClientRelay {
         case .begin(let fault): answer.connections = begin(fault).map(\.record)
         case .end(let id, let resets): answer.ended = end(resets: resets) { $0.id == id }
         case .heal: answer.ended = end { fault in !nodes.values.contains { $0.fault == fault.id } }
-        case .list: break
+        case .list, .summary: break
         }
         sweep()
         if case .list = request { answer.connections = connections.map(\.record).filter { $0.activity.opened != nil } }
+        if case .summary = request { answer.messages = ledger?.summary() }
         answer.journalLength = journal.map { lseek($0, 0, SEEK_END) } ?? 0
         return answer
     }

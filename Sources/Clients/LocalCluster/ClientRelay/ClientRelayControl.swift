@@ -1,3 +1,4 @@
+package import ClientObserver
 import Glibc
 import Primitives
 
@@ -10,11 +11,13 @@ package struct ClientRelayControl: Sendable {
         case begin(FaultRecord)
         case end(Int, resets: Bool)
         case heal
+        case summary
     }
 
     struct Answer: Codable {
         var connections: [ConnectionRecord] = []
         var ended = 0
+        var messages: MessageSummary?
         /// The journal up to here has every connection that a list omits.
         var journalLength = 0
     }
@@ -47,6 +50,9 @@ package struct ClientRelayControl: Sendable {
         }
         return answer
     }
+
+    /// Nil unless the cluster is a temporary one.
+    package func messages() throws(LocalFailure) -> MessageSummary? { try ask(.summary).messages }
 
     // MARK: The mode
 

@@ -1,3 +1,5 @@
+package import ClientObserver
+
 /// What the client relay has seen of one connection. Times are seconds on the monotonic clock.
 package struct ConnectionRecord: Codable, Sendable {
     /// A fault that reached the connection, and what was in flight then.
@@ -24,6 +26,8 @@ package struct ConnectionRecord: Codable, Sendable {
     package let listener: String
     /// The port by which the node knows the connection.
     package var peerPort = 0
+    /// The port of the client's own socket.
+    package var clientPort: Int?
     package var activity = ClientActivity()
     package var hits: [Hit] = []
     package var end: End?
@@ -31,52 +35,8 @@ package struct ConnectionRecord: Codable, Sendable {
     package var name: String { activity.name ?? activity.library ?? "\(listener) client" }
 }
 
-/// What a client has done on one connection. Without `isDecoded`, only the time of opening is known.
-package struct ClientActivity: Codable, Equatable, Sendable {
-    /// The consumers of one queue.
-    package struct Subscription: Codable, Equatable, Sendable {
-        package var lastStarted = 0.0
-        package var active = 0
-        package var isAutoAck = false
-        package var lacksPrefetch = false
-    }
-
-    /// The key of all exclusive, auto-delete and server-named queues, whose names may change with each connection.
-    package static let temporaryQueues = ""
-
-    /// Whether it is AMQP 0-9-1 without TLS or WebSocket.
-    package var isDecoded = false
-    package var name: String?
-    package var library: String?
-    /// In seconds.
-    package var heartbeat: Int?
-    /// When the handshake ended.
-    package var opened: Double?
-    /// The times of confirms, deliveries, and publishes that ask for no confirm.
-    package var firstMessage: Double?
-    package var lastMessage: Double?
-    package var subscriptions: [String: Subscription] = [:]
-
-    package var published = 0
-    /// With neither confirms nor a transaction. Direct replies do not count, because they are never stored.
-    package var publishedWithoutConfirms = 0
-    /// The first few exchanges to which it published without `mandatory`.
-    package var uncheckedExchanges: Set<String> = []
-    package var delivered = 0
-    package var redelivered = 0
-    /// From queues that are not temporary.
-    package var autoAcknowledged = 0
-    package var acknowledged = 0
-    package var unconfirmed = 0
-    package var unacknowledged = 0
-    package var mostUnacknowledged = 0
-    /// What a fault has discarded and nobody will send again.
-    package var lostPublishes = 0
-    package var lostDeliveries = 0
-}
-
 /// A fault that the client relay injects into a connection.
-package enum ConnectionFault: String, CaseIterable, Codable, Sendable {
+package enum ConnectionFault: String, Codable, Sendable {
     case reset
     /// Nothing passes in either direction.
     case silence
@@ -86,6 +46,14 @@ package enum ConnectionFault: String, CaseIterable, Codable, Sendable {
     case loseAcks = "lose-acks"
     /// The client gets `connection.blocked`, and is not read from its next publish on.
     case block
+    /// Everything takes longer in each direction.
+    case latency
+    /// Only so many bytes pass per second in each direction.
+    case bandwidth
+    /// The client's process is killed right after its next acknowledgement.
+    case crashAfterAck = "crash-after-ack"
+    /// The same, but the acknowledgement is lost, as if the process had died just before it.
+    case crashBeforeAck = "crash-before-ack"
 
     package var text: String {
         switch self {
@@ -94,6 +62,10 @@ package enum ConnectionFault: String, CaseIterable, Codable, Sendable {
         case .loseConfirms: "lose confirms or deliveries, then reset"
         case .loseAcks: "lose acknowledgements or publishes, then reset"
         case .block: "block connections"
+        case .latency: "delay connections"
+        case .bandwidth: "limit the bandwidth of connections"
+        case .crashAfterAck: "kill the worker right after an acknowledgement"
+        case .crashBeforeAck: "kill the worker just before an acknowledgement"
         }
     }
 }
@@ -110,8 +82,13 @@ package struct FaultRecord: Codable, Sendable {
     package let client: String?
     /// Whether it is a fault of nodes that `warren chaos run` is about to inject.
     let isPlanned: Bool
-    package let began: Double
+    package var began: Double
     package var ended: Double?
+    /// Milliseconds of latency, or bytes per second.
+    package var amount: Int?
+    /// For a crash: the process group to kill, and the ports of its sockets.
+    package var worker: Int32?
+    package var workerPorts: Set<Int>?
 
     package init(kind: String, text: String, nodes: [Int] = [], client: String? = nil, isPlanned: Bool = false) {
         id = .random(in: 1..<1 << 50)
@@ -128,6 +105,8 @@ package struct FaultRecord: Codable, Sendable {
     func covers(node: Int) -> Bool { nodes.isEmpty || nodes.contains(node) }
 
     func covers(_ connection: ConnectionRecord) -> Bool {
-        covers(node: connection.node) && client.map { connection.name.lowercased().contains($0.lowercased()) } != false
+        if let workerPorts { return connection.clientPort.map(workerPorts.contains) ?? false }
+        return covers(node: connection.node)
+            && client.map { connection.name.lowercased().contains($0.lowercased()) } != false
     }
 }

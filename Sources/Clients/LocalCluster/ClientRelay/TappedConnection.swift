@@ -1,4 +1,5 @@
 import AMQP
+import ClientObserver
 import Glibc
 import Primitives
 
@@ -12,7 +13,7 @@ final class TappedConnection {
 
     private let sockets: RelayedConnection
     private var network = RelayNetwork()
-    private var tap = ClientTap()
+    private var tap: ClientTap
     private var history: ConnectionRecord
     /// The faults that have not ended, oldest first.
     private var faults: [FaultRecord] = []
@@ -22,13 +23,27 @@ final class TappedConnection {
     /// A node's reaction to a fault, such as to missed heartbeats, may be read only after that fault.
     private var lastEnded: (fault: Int, time: Double)?
     private var lastHeartbeat = 0.0
+    private var bytesPerSecond: Int?
+    /// By sender: when the limit on the bandwidth allows the next read.
+    private var nextReads = [Instant.zero, .zero]
+    /// Whether a fault has ever delayed its data, which then needs a timer.
+    private(set) var isSlowed = false
+    private var hasCrashed = false
 
-    init(accepted file: Int32, id: Int, _ listener: ClientListener) {
+    init(accepted file: Int32, id: Int, _ listener: ClientListener, ledger: MessageLedger?) {
+        tap = ClientTap(ledger: ledger, connection: id)
         let direction = Direction(from: 1, to: ClientRelayControl.host(of: listener.node))
         sockets = RelayedConnection(accepted: file, direction, targetPort: listener.port, capacity: 128 << 10)
         history = ConnectionRecord(id: id, node: listener.node, listener: listener.title)
         sockets.forward(&network)
-        history.peerPort = sockets.sourcePort
+        (history.peerPort, history.clientPort) = (sockets.sourcePort, sockets.originPort)
+        if ledger != nil { sockets.onUnread = { [unowned self] in tap.discard($0, at: ClientJournal.now) } }
+    }
+
+    /// Call it once the sockets are closed.
+    func finish() {
+        recordEnd(isByClient: false)
+        tap.end(isExcused: hasCrashed, at: ClientJournal.now)
     }
 
     var record: ConnectionRecord {
@@ -55,6 +70,10 @@ final class TappedConnection {
     var interests: [pollfd] {
         var interests = sockets.interests
         guard hasFaults else { return interests }
+        for index in nextReads.indices where nextReads[index] != .zero {
+            interests[index].events &= Int16(POLLOUT)
+            if interests[index].events == 0 { interests[index].fd = -1 }
+        }
         for sender in ClientTap.Sender.allCases where !reads(sender) {
             let index = sender.rawValue
             interests[index].events = interests[index].events & Int16(POLLOUT) | Self.peerClosed
@@ -63,11 +82,26 @@ final class TappedConnection {
         return interests
     }
 
+    /// When `advance` has something to do.
+    var nextDue: Instant? { (nextReads.filter { $0 != .zero } + [sockets.nextDue(network)].compactMap(\.self)).min() }
+
+    func advance(to now: Instant) {
+        for index in nextReads.indices where nextReads[index] <= now { nextReads[index] = .zero }
+        if !isClosed { sockets.forward(&network) }
+    }
+
     /// - Parameter nodeClosed: called before the end of a connection that the client did not close is recorded.
     func handle(_ events: Int16, of sender: ClientTap.Sender, _ buffer: inout [UInt8], nodeClosed: () -> Void) {
         guard !isClosed else { return }
         if reads(sender) {
-            sockets.receive(from: sender.rawValue, into: &buffer, &network) { filter($0, from: sender)[...] }
+            let limit = bytesPerSecond.map { max(1, $0 / 50) } ?? .max
+            if nextReads[sender.rawValue] == .zero {
+                sockets.receive(from: sender.rawValue, into: &buffer, limit: limit, &network) {
+                    filter($0, from: sender)[...]
+                }
+            } else {
+                sockets.resumeOutput(to: sender.rawValue)
+            }
         } else {
             sockets.resumeOutput(to: sender.rawValue)
             // A client that gives up has lost its connection. With other protocols, it may just have finished.
@@ -89,7 +123,21 @@ final class TappedConnection {
     private func filter(_ bytes: ArraySlice<UInt8>, from sender: ClientTap.Sender) -> [UInt8] {
         let now = ClientJournal.now
         let previous = tap.activity.lastMessage
+        let settled = tap.activity.acknowledged + tap.activity.autoAcknowledged
         let passed = tap.read(bytes, from: sender, at: now)
+        if let bytesPerSecond {
+            nextReads[sender.rawValue] =
+                .current + Interval(nanoseconds: UInt64(bytes.count * 1_000_000_000 / bytesPerSecond))
+        }
+        if !hasCrashed, let fault = faults.last(where: \.isCrash), let worker = fault.worker, worker > 1 {
+            let hasSettled = tap.activity.acknowledged + tap.activity.autoAcknowledged > settled
+            if tap.isLosing && tap.awaitsAcknowledgement || hasSettled && !tap.isLosing {
+                kill(-worker, SIGKILL)
+                hasCrashed = true
+                recordHit(fault)
+                recordEnd(isByClient: true)
+            }
+        }
         if tap.isLosing, resetTime == nil, let fault = faults.last(where: \.isLoss) {
             resetTime = now + Self.lossTime
             recordHit(fault)
@@ -105,12 +153,18 @@ final class TappedConnection {
 
     func begin(_ fault: FaultRecord) {
         guard !isUnder(fault.id), !(fault.isLoss && tap.isLosing) else { return }
-        if fault.isLoss { faults.removeAll(where: \.isLoss) } else { recordHit(fault) }
+        // A crash waits until the connection has no other fault, and gives way to the next one.
+        guard !hasCrashed, !(fault.isCrash && hasFaults) else { return }
+        if faults.contains(where: \.isCrash) { (tap.loses, tap.awaitsAcknowledgement) = (nil, false) }
+        faults.removeAll(where: \.isCrash)
+        if fault.isLoss { faults.removeAll(where: \.isLoss) } else if !fault.isCrash { recordHit(fault) }
         faults.append(fault)
+        applySlowness()
         switch fault.connectionFault {
         case .reset: reset()
         case .loseConfirms: tap.loses = .node
         case .loseAcks: tap.loses = .client
+        case .crashBeforeAck: (tap.loses, tap.awaitsAcknowledgement) = (.client, true)
         case .block where !tap.holdsPublishes:
             tap.holdsPublishes = true
             notify(ConnectionBlocked(reason: "low on memory (injected by warren chaos)"))
@@ -118,16 +172,31 @@ final class TappedConnection {
         }
     }
 
+    private func applySlowness() {
+        func amounts(_ kind: ConnectionFault) -> [Int] {
+            faults.filter { $0.connectionFault == kind }.compactMap(\.amount)
+        }
+        network.base.delay = UInt32(clamping: amounts(.latency).max() ?? 0)
+        bytesPerSecond = amounts(.bandwidth).min().map { max(1, $0) }
+        if bytesPerSecond == nil { nextReads = [.zero, .zero] }
+        isSlowed = isSlowed || network.base.delay > 0 || bytesPerSecond != nil
+    }
+
     /// - Parameter resets: a connection that has had nothing to lose is reset all the same.
     func end(_ fault: FaultRecord, resets: Bool) {
         // A stream with a gap cannot continue.
-        guard isUnder(fault.id), !(fault.isLoss && tap.isLosing) else { return }
+        guard isUnder(fault.id), !(fault.isLoss && tap.isLosing), !hasCrashed else { return }
         if resets && isInUse {
             recordHit(fault)
             return reset()
         }
         faults.removeAll { $0.id == fault.id }
-        if fault.isLoss { tap.loses = nil } else { lastEnded = (fault.id, ClientJournal.now) }
+        applySlowness()
+        if fault.isLoss || fault.isCrash {
+            (tap.loses, tap.awaitsAcknowledgement) = (nil, false)
+        } else {
+            lastEnded = (fault.id, ClientJournal.now)
+        }
         guard tap.holdsPublishes, !has(.block) else { return }
         tap.holdsPublishes = false
         sockets.insert(filter([], from: .client), from: ClientTap.Sender.client.rawValue, &network)
@@ -177,4 +246,5 @@ final class TappedConnection {
 extension FaultRecord {
     /// Whether it waits for a message before it hits.
     package var isLoss: Bool { connectionFault == .loseAcks || connectionFault == .loseConfirms }
+    package var isCrash: Bool { connectionFault == .crashAfterAck || connectionFault == .crashBeforeAck }
 }

@@ -17,6 +17,8 @@ final class RelayedConnection {
     private var sides: [Side]
     private let targetPort: Int
     private(set) var isClosed = false
+    /// Gets what the opening party has sent and nobody has read when the connection is closed.
+    var onUnread: ((ArraySlice<UInt8>) -> Void)?
 
     init(accepted file: Int32, _ direction: Direction, targetPort: Int, capacity: Int = DelayLine.capacity) {
         let line = DelayLine(capacity: capacity)
@@ -28,6 +30,14 @@ final class RelayedConnection {
     func close(resets: Bool) {
         guard !isClosed else { return }
         isClosed = true
+        if let onUnread = onUnread.take() {
+            var buffer = [UInt8](repeating: 0, count: 64 << 10)
+            // A sender that keeps writing must not hold the relay up.
+            for _ in 0..<128 {
+                guard case let count = recv(sides[0].file, &buffer, buffer.count, 0), count > 0 else { break }
+                onUnread(buffer[..<count])
+            }
+        }
         for side in sides where side.file >= 0 {
             if resets { LoopbackSocket.set(SO_LINGER, linger(l_onoff: 1, l_linger: 0), of: side.file) }
             Glibc.close(side.file)
@@ -51,6 +61,9 @@ final class RelayedConnection {
     /// The port from which the node sees the connection come.
     var sourcePort: Int { LoopbackSocket.port(of: sides[1].file) }
 
+    /// The port of the party that has opened the connection.
+    var originPort: Int { LoopbackSocket.port(of: sides[0].file, getpeername) }
+
     func hasEnded(_ index: Int) -> Bool { sides[index].sent.hasEnded }
 
     /// For a side whose socket may accept output again.
@@ -67,12 +80,12 @@ final class RelayedConnection {
     ///
     /// - Parameter filter: returns a copy of the bytes that are to be passed on.
     func receive(
-        from index: Int, into buffer: inout [UInt8], _ network: inout RelayNetwork,
+        from index: Int, into buffer: inout [UInt8], limit: Int = .max, _ network: inout RelayNetwork,
         filter: (ArraySlice<UInt8>) -> ArraySlice<UInt8> = { Array($0)[...] }
     ) {
         resumeOutput(to: index)
         guard sides[index].sent.acceptsInput else { return }
-        let count = recv(sides[index].file, &buffer, buffer.count, 0)
+        let count = recv(sides[index].file, &buffer, min(limit, buffer.count), 0)
         guard count >= 0 else { return errno == EAGAIN || errno == EINTR ? () : fail(index, &network) }
         let item = count == 0 ? DelayLine.Item.end : .bytes(filter(buffer[..<count]))
         guard item != .bytes([]) else { return }

@@ -5,12 +5,14 @@ package struct ListeningSockets {
     /// The addresses are in hexadecimal. The name is that of the socket in `/proc/PID/fd`.
     private var sockets: [(address: Substring, port: Int?, name: String)] = []
 
-    package init() {
+    package init() { self.init(state: "0A") }
+
+    /// - Parameter state: 0A is LISTEN, and 01 ESTABLISHED.
+    private init(state: String) {
         for table in ["tcp", "tcp6"] {
             for line in (Files.bytes("/proc/self/net/\(table)") ?? []).split(separator: UInt8(ascii: "\n")) {
                 let fields = line.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) }
-                // State 0A is LISTEN.
-                guard fields.count > 9, fields[3] == "0A" else { continue }
+                guard fields.count > 9, fields[3] == state else { continue }
                 sockets.append((fields[1].dropLast(5), Int(fields[1].suffix(4), radix: 16), "socket:[\(fields[9])]"))
             }
         }
@@ -24,6 +26,12 @@ package struct ListeningSockets {
             return address == 127 << 24 | UInt32(host) || socket.address.allSatisfy { $0 == "0" }
         }
         return Set(found.map(\.name))
+    }
+
+    /// The local ports of the connections that a process and its descendants have open.
+    package static func connectedPorts(ofFamily process: Int32) -> Set<Int> {
+        let files = Set(ProcessStatus.family(of: process, orWith: nil).flatMap { openFiles(of: $0.id) })
+        return Set(ListeningSockets(state: "01").sockets.filter { files.contains($0.name) }.compactMap(\.port))
     }
 
     /// The files and sockets that a process has open. It is empty if this user may not see them.

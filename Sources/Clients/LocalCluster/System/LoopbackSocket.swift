@@ -64,11 +64,14 @@ package enum LoopbackSocket {
         return (file, Int(UInt32(bigEndian: address.sin_addr.s_addr) & 0xff))
     }
 
-    static func port(of file: Int32) -> Int {
+    static func port(
+        of file: Int32,
+        _ name: (Int32, UnsafeMutablePointer<sockaddr>?, UnsafeMutablePointer<socklen_t>?) -> Int32 = getsockname
+    ) -> Int {
         var address = sockaddr_in()
         var length = socklen_t(MemoryLayout<sockaddr_in>.size)
         _ = withUnsafeMutableBytes(of: &address) {
-            getsockname(file, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), &length)
+            name(file, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), &length)
         }
         return Int(UInt16(bigEndian: address.sin_port))
     }

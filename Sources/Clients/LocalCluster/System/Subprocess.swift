@@ -2,7 +2,7 @@ import Foundation
 import Primitives
 
 /// A program to run, without a shell.
-package struct Subprocess {
+package struct Subprocess: Sendable {
     package enum Attachment {
         /// It shares this program's terminal, and gets its Ctrl-C.
         case foreground

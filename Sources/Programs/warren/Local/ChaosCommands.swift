@@ -15,7 +15,8 @@ struct ChaosCommands: AsyncParsableCommand {
             KillLeader.self, KillNode.self, KillZone.self, PauseNode.self, PartitionCommand.self, DelayCommand.self,
             SlowDiskCommand.self, FillDiskCommand.self, CutPowerCommand.self, CorruptCommand.self, Heal.self,
             ResetCommand.self, LoseConfirmsCommand.self, LoseAcksCommand.self, SilenceCommand.self, BlockCommand.self,
-            Mark.self, ChaosRunCommand.self, PrepareFaultCommand.self, HoldFaultCommand.self,
+            LatencyCommand.self, BandwidthCommand.self, Mark.self, ChaosRunCommand.self, PrepareFaultCommand.self,
+            HoldFaultCommand.self,
         ])
 
     struct KillLeader: LocalSubcommand {

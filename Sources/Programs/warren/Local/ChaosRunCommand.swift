@@ -34,10 +34,19 @@ struct ChaosRunCommand: AsyncParsableCommand {
         help: ArgumentHelp(
             """
             Faults to inject (default: \(RunFaultKind.defaults.map(\.name).joined(separator: ", "))), or 'none'. The \
-            others are kill-all, ring and corrupt, and for root fill-disk, slow-disk, stall-disk, power and power-all. \
-            'partition' stands for the three cuts, and 'all' for the faults from 'kill' on.
+            others are latency, bandwidth, kill-all, ring and corrupt, and for root fill-disk, slow-disk, stall-disk, \
+            power and power-all. 'partition' stands for the three cuts, and 'all' for the faults of nodes.
             """, valueName: "kind[,kind…]"))
     var faults: FaultList?
+
+    @Option(
+        help: ArgumentHelp(
+            "Also run this shell command, kill it up to \(CrashingWorker.crashLimit) times, and start it again.",
+            discussion: """
+                It is killed in turn right after an acknowledgement, and just before one. Your test can then find \
+                work that was acknowledged and not done, or done twice.
+                """, valueName: "command"))
+    var worker: String?
 
     @Option(help: "Seed that determines the sequence of faults. (default: random)")
     var seed: UInt64?
@@ -100,6 +109,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard !command.isEmpty else { throw ValidationError("Give the command to run after --.") }
+        guard worker?.allSatisfy(\.isWhitespace) != true else { throw ValidationError("--worker needs a command.") }
         guard (3...Cluster.sizes.upperBound).contains(nodes) else {
             throw ValidationError("--nodes must be from 3 to 31.")
         }
@@ -184,7 +194,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         let watch = RunWatch(cluster)
         let child: pid_t
         do {
-            child = try process(for: cluster).start(.foreground)
+            child = try process(command, for: cluster).start(.foreground)
         } catch {
             Output.report(error)
             return nil
@@ -198,16 +208,22 @@ struct ChaosRunCommand: AsyncParsableCommand {
                 calm: calm, aims: self.seed == nil || !seedFixesNodes)
             tasks.append(Task { await sequence.run() })
         }
+        let crashes = worker.map { command in
+            let worker = CrashingWorker(process(["/bin/sh", "-c", command], for: cluster), on: cluster, watch: watch)
+            return Task { await worker.run() }
+        }
         let outcome = try await wait(for: child)
         for task in tasks { task.cancel() }
         let evidence = await watch.finish()
+        crashes?.cancel()
+        await crashes?.value
         if outcome == .timedOut { Subprocess.terminate(child, markedBy: "\(Self.marker)=\(cluster.directory)") }
         for task in tasks { await task.value }
         return RunReview(evidence, outcome: outcome, ignoring: ignore)
     }
 
     private var asksForReview: Bool {
-        strict || minFaults != nil || timeout != nil || json != nil || output.report != nil
+        strict || worker != nil || minFaults != nil || timeout != nil || json != nil || output.report != nil
     }
 
     /// Prints and writes the review, and returns the exit status.
@@ -234,7 +250,7 @@ struct ChaosRunCommand: AsyncParsableCommand {
         return status
     }
 
-    private func process(for cluster: Cluster) -> Subprocess {
+    private func process(_ command: [String], for cluster: Cluster) -> Subprocess {
         func list(_ address: (ClusterNode) -> String) -> String { cluster.members.map(address).joined(separator: ",") }
         var process = Subprocess(command)
         let addresses = [

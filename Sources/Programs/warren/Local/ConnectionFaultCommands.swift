@@ -1,6 +1,7 @@
 import ArgumentParser
 import Bench
 import ChaosRun
+import Gateway
 import LocalCluster
 
 /// Which of the clients' open connections a fault affects.
@@ -37,10 +38,11 @@ struct ConnectionChoice: ParsableArguments {
     }
 
     private func begin(
-        _ kind: ConnectionFault, on target: FaultTarget?, in cluster: Cluster
+        _ kind: ConnectionFault, amount: Int? = nil, on target: FaultTarget?, in cluster: Cluster
     ) throws -> (fault: FaultRecord, connections: String) {
         let nodes = target.map { [$0.node.number] } ?? []
-        let fault = FaultRecord(kind: kind.rawValue, text: kind.text, nodes: nodes, client: client)
+        var fault = FaultRecord(kind: kind.rawValue, text: kind.text, nodes: nodes, client: client)
+        fault.amount = amount
         let connections = try ClientRelayControl(cluster).begin(fault)
         guard !connections.isEmpty else {
             let name = client.map { " named '\($0)'" } ?? ""
@@ -49,11 +51,13 @@ struct ConnectionChoice: ParsableArguments {
         return (fault, connections.summary(for: fault))
     }
 
-    func hold(_ kind: ConnectionFault, _ verb: String, for duration: FaultDuration, in cluster: Cluster) async throws {
+    func hold(
+        _ kind: ConnectionFault, _ verb: String, amount: Int? = nil, for duration: FaultDuration, in cluster: Cluster
+    ) async throws {
         let target = try await target(in: cluster)
         var fault: FaultRecord?
         try duration.inject(kind.rawValue, on: target?.label ?? "all", in: cluster) {
-            let begun = try begin(kind, on: target, in: cluster)
+            let begun = try begin(kind, amount: amount, on: target, in: cluster)
             fault = begun.fault
             return "\(verb) \(begun.connections)"
         } end: {
@@ -137,4 +141,54 @@ struct BlockCommand: LocalSubcommand {
     @OptionGroup var duration: FaultDuration
 
     func run(on cluster: Cluster) async throws { try await choice.hold(.block, "Blocked", for: duration, in: cluster) }
+}
+
+struct LatencyCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "latency", abstract: "Delays everything on clients' connections.",
+        discussion: ConnectionChoice.requirement)
+
+    @Option(
+        help: ArgumentHelp("The delay in each direction.", valueName: "milliseconds"),
+        transform: DurationArgument.wholeMilliseconds)
+    var by: UInt32
+
+    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var duration: FaultDuration
+
+    func validate() throws {
+        guard (1...60_000).contains(by) else { throw ValidationError("--by must be from 1 to 60000 milliseconds") }
+    }
+
+    func run(on cluster: Cluster) async throws {
+        try await choice.hold(
+            .latency, "Added \(by) ms in each direction to", amount: Int(by), for: duration, in: cluster)
+    }
+}
+
+struct BandwidthCommand: LocalSubcommand {
+    static let configuration = CommandConfiguration(
+        commandName: "bandwidth", abstract: "Limits the bytes per second on each of the clients' connections.",
+        discussion: ConnectionChoice.requirement)
+
+    @Option(
+        help: ArgumentHelp("Bytes per second in each direction, such as 5000, 64KiB or 1MB.", valueName: "size"),
+        transform: BandwidthCommand.bytes)
+    var limit: Int
+
+    @OptionGroup var choice: ConnectionChoice
+    @OptionGroup var duration: FaultDuration
+
+    @Sendable private static func bytes(_ text: String) throws -> Int {
+        let size = text.lowercased().hasSuffix("/s") ? String(text.dropLast(2)) : text
+        guard case .absolute(let count)? = ResourceLimit.absolute(size), (1...1 << 40).contains(count) else {
+            throw ValidationError("expected a size such as 5000, 64KiB or 1MB")
+        }
+        return Int(count)
+    }
+
+    func run(on cluster: Cluster) async throws {
+        let verb = "Allowed \(limit.grouped) bytes per second to"
+        try await choice.hold(.bandwidth, verb, amount: limit, for: duration, in: cluster)
+    }
 }

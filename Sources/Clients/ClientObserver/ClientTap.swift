@@ -7,17 +7,23 @@ package struct ClientTap {
 
     /// Whose next message, and all that follows it, is to be lost.
     package var loses: Sender?
+    /// Whether only an acknowledgement begins that loss.
+    package var awaitsAcknowledgement = false
     package private(set) var isLosing = false
     /// Whether the client's next publish, and all that follows it, is held back. A read without bytes releases it.
     package var holdsPublishes = false
     package private(set) var isHolding = false
 
-    private(set) var observer = AMQPObserver()
+    package private(set) var observer: AMQPObserver
     private var awaitsHeader = true
+    private var hasEnded = false
     /// By sender: an incomplete frame, or what is held back.
     private var pending: [[UInt8]] = [[], []]
 
-    package init() {}
+    /// - Parameter ledger: follows the messages, under this number of the connection.
+    package init(ledger: MessageLedger? = nil, connection: Int = 0) {
+        observer = AMQPObserver(ledger: ledger, connection: connection)
+    }
 
     package var activity: ClientActivity { observer.activity }
 
@@ -56,7 +62,19 @@ package struct ClientTap {
         return Array(input[..<passed])
     }
 
-    private func isLost(_ sender: Sender) -> Bool { isLosing && sender == loses }
+    /// Takes what the client had sent and the relay had not read when the connection ended.
+    package mutating func discard(_ bytes: ArraySlice<UInt8>, at now: Double) {
+        (hasEnded, holdsPublishes) = (true, false)
+        if activity.isDecoded { _ = read(bytes, from: .client, at: now) }
+    }
+
+    /// - Parameter isExcused: the client was killed on purpose, so it could not resend.
+    package mutating func end(isExcused: Bool = false, at now: Double) {
+        discard([], at: now)
+        observer.end(isExcused: isExcused, at: now)
+    }
+
+    private func isLost(_ sender: Sender) -> Bool { hasEnded || isLosing && sender == loses }
 
     private mutating func readFrame(
         _ buffer: UnsafeRawBufferPointer, at offset: inout Int, from sender: Sender, _ now: Double
@@ -71,11 +89,20 @@ package struct ClientTap {
                     isHolding = true
                     return false
                 }
-                if sender == loses && observer.beginsLoss(method) { isLosing = true }
+                if sender == loses && observer.beginsLoss(method) {
+                    if case .basicAck = method {
+                        isLosing = true
+                    } else {
+                        isLosing = isLosing || !awaitsAcknowledgement
+                    }
+                }
                 switch sender {
                 case .client: observer.clientSent(method, on: frame.channel, isLost: isLost(sender), at: now)
                 case .node: observer.nodeSent(method, on: frame.channel, isLost: isLost(sender), at: now)
                 }
+            } else if frame.type != .heartbeat {
+                let payload = UnsafeRawBufferPointer(rebasing: buffer[frame.payload])
+                observer.content(frame, payload, isFromClient: sender == .client, isLost: isLost(sender))
             }
             offset = end
             return true

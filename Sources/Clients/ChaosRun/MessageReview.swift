@@ -1,0 +1,111 @@
+import Bench
+import ClientObserver
+import LocalCluster
+import Primitives
+
+/// What became of one client's messages. Only a message that was provably lost or stranded makes a finding.
+struct MessageReview {
+    /// The seconds after which a client is no longer expected to resend, or to finish a job.
+    private static let patience = 10.0
+
+    private let history: ClientHistory
+    private let run: RunEvidence
+    /// Whether the command ended by itself, so that nothing was still to come.
+    private let hasExited: Bool
+    private(set) var findings: [Finding] = []
+    private(set) var undecided: [String] = []
+    private(set) var notes: [String] = []
+
+    init(_ history: ClientHistory, in run: RunEvidence, hasExited: Bool) {
+        self.history = history
+        self.run = run
+        self.hasExited = hasExited
+        checkPublishes()
+        checkDeliveries()
+        let temporary = Set(history.connections.flatMap(\.activity.temporaryWorkQueues))
+        if !temporary.isEmpty {
+            notes.append(
+                "It acknowledges messages from \(temporary.sorted().prefix(5).map { "'\($0)'" }.listed()) as if from a "
+                    + "work queue. An exclusive or auto-delete queue vanishes with its node, and so do its messages; "
+                    + "declare a work queue as durable, and as neither of those.")
+        }
+    }
+
+    private func left(in name: String, vhost: String) -> Int? {
+        run.queues?.first { $0.name == name && $0.vhost == vhost }?.left
+    }
+
+    /// Whether a message that one of these queues had stored would have been seen.
+    private func areDrained(_ queues: [Int]) -> Bool {
+        !queues.isEmpty && run.connections.allSatisfy(\.activity.isDecoded)
+            && queues.map { run.messages.queues[$0] }.allSatisfy { left(in: $0.name, vhost: $0.vhost) == 0 }
+    }
+
+    private mutating func checkPublishes() {
+        let connections = Dictionary(history.connections.map { ($0.id, $0) }) { first, _ in first }
+        var (lost, unrecognizable, unchecked, recent) = (0, 0, 0, 0)
+        var firstLoss = Double.infinity
+        for missing in run.messages.missing {
+            guard let connection = connections[missing.connection] else { continue }
+            let wentOn = history.connections.contains {
+                $0.id >= connection.id && $0.activity.lastPublish ?? 0 > missing.time
+            }
+            let isByFault = connection.end?.fault != nil && connection.end?.isByClient == false
+            // A program that is ended while it publishes always leaves some messages unconfirmed.
+            guard wentOn || isByFault else { continue }
+            let isOld = run.ended - missing.time >= Self.patience
+            if missing.reason == .unrecognizable || run.messages.isIncomplete {
+                unrecognizable += missing.count
+            } else if wentOn ? !hasExited && !isOld : !hasExited || !isOld {
+                recent += missing.count
+            } else if missing.reason == .unanswered && !areDrained(missing.queues) {
+                unchecked += missing.count
+            } else {
+                lost += missing.count
+                firstLoss = min(firstLoss, missing.time)
+            }
+        }
+        if lost > 0 {
+            let evidence =
+                "It lost at least \(lost.counted("message")), the first at \((firstLoss - run.began).fixed(1)) s: "
+                + "not confirmed, not stored by any queue, and never sent again."
+            findings.append(Finding(kind: .notResent, hasHappened: true, evidence: evidence, messages: lost))
+        }
+        let reasons = [
+            (
+                unrecognizable,
+                "their bodies do not tell a resend from another message. Give each a message_id that a resend keeps"
+            ),
+            (unchecked, "they were not sent again, and a queue that may have stored them was not drained"),
+            (recent, "they had not been sent again when the run ended"),
+        ]
+        for (count, reason) in reasons where count > 0 {
+            undecided.append("Whether it lost \(count.counted("unconfirmed message")): \(reason).")
+        }
+    }
+
+    private mutating func checkDeliveries() {
+        var queues: [[String]: (held: Double, hasSettled: Bool)] = [:]
+        for connection in history.connections {
+            for (name, subscription) in connection.activity.subscriptions where name != ClientActivity.temporaryQueues {
+                let key = [connection.activity.virtualHost, name]
+                let held = subscription.firstHeld.map { (connection.end?.time ?? run.ended) - $0 } ?? 0
+                // An acknowledgement may follow the cancellation of its consumer.
+                let hasSettled =
+                    subscription.hasSettled || subscription.active == 0 && connection.activity.acknowledged > 0
+                let known = queues[key] ?? (0, false)
+                queues[key] = (known.held + held, known.hasSettled || hasSettled)
+            }
+        }
+        for (key, queue) in queues.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) })
+        where !queue.hasSettled && queue.held >= Self.patience / 2 {
+            let fact = "It held deliveries from '\(key[1])' for \(queue.held.duration), and never acknowledged one."
+            guard let left = left(in: key[1], vhost: key[0]), left > 0, hasExited || queue.held >= Self.patience else {
+                notes.append(fact)
+                continue
+            }
+            let evidence = "\(fact) The queue still has \(left.counted("message"))."
+            findings.append(Finding(kind: .neverAcknowledged, hasHappened: true, evidence: evidence, messages: left))
+        }
+    }
+}

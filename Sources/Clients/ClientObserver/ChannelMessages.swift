@@ -1,0 +1,68 @@
+import AMQP
+
+/// Reports the messages of one channel to a ``MessageLedger``. It sees what the node does, whether or not a fault
+/// hides that from the client.
+struct ChannelMessages {
+    /// The publishes so far that expect a confirm or a commit.
+    private var count: UInt64 = 0
+    private var unanswered = OpenTags<MessageLedger.Publish>()
+    /// The last publish that a commit under way covers.
+    private var committed: UInt64 = 0
+    private var sending: (publish: MessageLedger.Publish, reader: ContentReader, expectsAnswer: Bool)?
+    private var receiving: ContentReader?
+
+    mutating func beginPublish(_ publish: MessageLedger.Publish?, expectsAnswer: Bool) {
+        if expectsAnswer { count += 1 }
+        sending = publish.map { ($0, ContentReader(route: $0.route, findsNumbers: true), expectsAnswer) }
+    }
+
+    mutating func beginDelivery(by route: Int?) {
+        receiving = route.map { ContentReader(route: $0, findsNumbers: false) }
+    }
+
+    mutating func clientSent(
+        _ type: FrameType, _ payload: UnsafeRawBufferPointer, isLost: Bool, to ledger: MessageLedger
+    ) {
+        if isLost { sending?.publish.isDiscarded = true }
+        guard let fingerprint = sending?.reader.read(type, payload) else { return }
+        sending?.publish.fingerprint = fingerprint
+        endPublish(to: ledger)
+    }
+
+    private mutating func endPublish(to ledger: MessageLedger) {
+        guard let (publish, _, expectsAnswer) = sending.take() else { return }
+        if ledger.published(publish, expectsAnswer: expectsAnswer) { unanswered.insert(publish, at: count) }
+    }
+
+    mutating func nodeSent(_ type: FrameType, _ payload: UnsafeRawBufferPointer, to ledger: MessageLedger) {
+        guard let fingerprint = receiving?.read(type, payload) else { return }
+        receiving = nil
+        ledger.received(fingerprint)
+    }
+
+    mutating func confirm(_ tag: UInt64, multiple: Bool, to ledger: MessageLedger) {
+        unanswered.settle(tag, multiple: multiple, ledger.confirmed)
+    }
+
+    mutating func refuse(_ tag: UInt64, multiple: Bool, to ledger: MessageLedger, at now: Double) {
+        var refused: [MessageLedger.Publish] = []
+        unanswered.settle(tag, multiple: multiple) { refused.append($0) }
+        for index in refused.indices { refused[index].isDiscarded = true }
+        ledger.abandon(refused, at: now)
+    }
+
+    mutating func beginCommit() { committed = count }
+
+    mutating func endCommit(to ledger: MessageLedger) {
+        if committed > 0 { confirm(committed, multiple: true, to: ledger) }
+    }
+
+    mutating func rollBack(to ledger: MessageLedger) { unanswered.settle(0, multiple: true) { _ in ledger.forget(1) } }
+
+    mutating func close(to ledger: MessageLedger, at now: Double) {
+        sending?.publish.isDiscarded = true
+        endPublish(to: ledger)
+        if unanswered.count > 0 { ledger.abandon(Array(unanswered.open.values), at: now) }
+        self = ChannelMessages()
+    }
+}

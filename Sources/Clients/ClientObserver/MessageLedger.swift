@@ -1,0 +1,233 @@
+import Primitives
+
+/// Follows the messages of all connections of a relay. It keeps hashes and no body, and its size is bounded.
+///
+/// A publish that ends without a confirm is *in doubt* until the same message is published again or delivered.
+package final class MessageLedger {
+    struct Publish {
+        let connection: Int
+        let route: Int
+        /// Nil if the connection ended within the message.
+        var fingerprint: Fingerprint?
+        /// Whether the application, and not its library, has chosen the ID.
+        let choosesIDs: Bool
+        var isDiscarded: Bool
+    }
+
+    private struct Address: Hashable {
+        let vhost: String
+        let exchange: String
+        /// A routing key, or a queue's name.
+        let key: String
+    }
+
+    private struct Route {
+        let address: Address
+        var queues: Set<Int> = []
+        var published = 0
+        var stored = 0
+        var lacksConfirms = false
+    }
+
+    private struct Doubt {
+        let publish: Publish
+        let time: Double
+        var reason: MessageSummary.Missing.Reason
+        var isResolved = false
+    }
+
+    /// The most routing keys, and the most queues.
+    private static let nameLimit = 20_000
+    private static let doubtLimit = 50_000
+    private static let unconfirmedLimit = 100_000
+    private static let generationSize = 190_000
+    private static let recentLimit = 1_000
+    /// A body that is confirmed this often does not tell messages apart.
+    private static let commonCount: UInt8 = 3
+
+    private var routes: [Route] = []
+    private var routeIndexes: [Address: Int] = [:]
+    private var queueIndexes: [Address: Int] = [:]
+    private var result = MessageSummary()
+    /// How often each body or ID that a queue has stored was confirmed. The older generation is forgotten in turn.
+    private var stored: (new: [Int: UInt8], old: [Int: UInt8]) = ([:], [:])
+    private var recent = Ring<Publish>()
+    private var doubts: [Doubt] = []
+    /// Indexes of `doubts`, by their bodies and IDs, and by the numbers that they do not share with other messages.
+    private var doubtsByHash: [Int: [Int]] = [:]
+    private var doubtsByNumber: [Int: [Int]] = [:]
+    private var unconfirmed = 0
+
+    package init() {}
+
+    // MARK: Names
+
+    /// Nil beyond the limit.
+    func route(in vhost: String, exchange: String, key: String) -> Int? {
+        let address = Address(vhost: vhost, exchange: exchange, key: key)
+        if let known = routeIndexes[address] { return known }
+        guard admits(routes.count, Self.nameLimit) else { return nil }
+        routeIndexes[address] = routes.count
+        routes.append(Route(address: address))
+        return routes.count - 1
+    }
+
+    func queue(in vhost: String, name: String) -> Int? {
+        let address = Address(vhost: vhost, exchange: "", key: name)
+        if let known = queueIndexes[address] { return known }
+        guard admits(result.queues.count, Self.nameLimit) else { return nil }
+        queueIndexes[address] = result.queues.count
+        result.queues.append(MessageSummary.Queue(vhost: vhost, name: name))
+        return result.queues.count - 1
+    }
+
+    private func admits(_ count: Int, _ limit: Int) -> Bool {
+        if count >= limit { result.isIncomplete = true }
+        return count < limit
+    }
+
+    // MARK: Publishing
+
+    /// - Returns: whether the caller must report the outcome, through `confirmed`, `abandon` or `forget`.
+    func published(_ publish: Publish, expectsAnswer: Bool) -> Bool {
+        routes[publish.route].published += 1
+        routes[publish.route].lacksConfirms = routes[publish.route].lacksConfirms || !expectsAnswer
+        if let fingerprint = publish.fingerprint, !doubts.isEmpty {
+            resolveDoubts(about: fingerprint, isStored: false)
+            for index in fingerprint.numbers.flatMap({ doubtsByNumber.removeValue(forKey: $0) ?? [] }) {
+                doubts[index].reason = .unrecognizable
+            }
+        }
+        recent.append(publish)
+        if recent.count > Self.recentLimit { recent.popFirst() }
+        guard expectsAnswer, admits(unconfirmed, Self.unconfirmedLimit) else { return false }
+        unconfirmed += 1
+        return true
+    }
+
+    func confirmed(_ publish: Publish) {
+        unconfirmed -= 1
+        routes[publish.route].stored += 1
+        if let fingerprint = publish.fingerprint { noteStored(fingerprint, confirms: 1) }
+    }
+
+    /// The confirm that follows a return does not mean that a queue has the message.
+    func returned(by route: Int) { routes[route].stored -= 1 }
+
+    /// For messages that the client has given up on purpose, or that died with it.
+    func forget(_ count: Int) { unconfirmed -= count }
+
+    /// Puts publishes of one connection in doubt, unless they have been stored or resent already.
+    func abandon(_ publishes: [Publish], at now: Double) {
+        unconfirmed -= publishes.count
+        for (route, publishes) in Dictionary(grouping: publishes, by: \.route) {
+            let neighbours = recent.filter { $0.route == route }
+            // A client can give a silent connection up, and resend through another, before this one is read.
+            let later = neighbours.filter { $0.connection > publishes[0].connection }.compactMap(\.fingerprint)
+            let (laterHashes, laterNumbers) = (Set(later.flatMap(\.hashes)), Set(later.flatMap(\.numbers)))
+            let counts = Dictionary(
+                neighbours.flatMap { Set($0.fingerprint?.numbers ?? []) }.map { ($0, 1) }, uniquingKeysWith: +)
+            for publish in publishes {
+                let own = publish.fingerprint?.numbers.filter {
+                    neighbours.count < 6 || 2 * counts[$0, default: 0] <= neighbours.count
+                }
+                doubt(publish, ownNumbers: own ?? [], later: (laterHashes, laterNumbers), at: now)
+            }
+        }
+    }
+
+    private func doubt(
+        _ publish: Publish, ownNumbers: [Int], later: (hashes: Set<Int>, numbers: Set<Int>), at now: Double
+    ) {
+        var doubt = Doubt(publish: publish, time: now, reason: .unrecognizable)
+        var hashes: [Int] = []
+        if let fingerprint = publish.fingerprint {
+            let hasOwnID = publish.choosesIDs && fingerprint.id != nil
+            let isCommon = timesConfirmed(fingerprint.body) ?? 0 >= Self.commonCount
+            hashes = isCommon ? fingerprint.id.map { [$0] } ?? [] : fingerprint.hashes
+            if hashes.contains(where: later.hashes.contains) { return }
+            if hashes.contains(where: { timesConfirmed($0) != nil }) {
+                routes[publish.route].stored += publish.isDiscarded ? 0 : 1
+                return
+            }
+            let isFixed = fingerprint.numbers.isEmpty && !fingerprint.hasTime
+            let isDistinct = !isCommon && fingerprint.isPlainText && (isFixed || !ownNumbers.isEmpty)
+            if hasOwnID || isDistinct, !ownNumbers.contains(where: later.numbers.contains) {
+                doubt.reason = publish.isDiscarded ? .unstored : .unanswered
+            }
+        }
+        guard admits(doubts.count, Self.doubtLimit) else { return }
+        for hash in hashes { doubtsByHash[hash, default: []].append(doubts.count) }
+        for number in ownNumbers { doubtsByNumber[number, default: []].append(doubts.count) }
+        doubts.append(doubt)
+    }
+
+    private func resolveDoubts(about fingerprint: Fingerprint, isStored: Bool) {
+        for index in fingerprint.hashes.flatMap({ doubtsByHash.removeValue(forKey: $0) ?? [] })
+        where !doubts[index].isResolved {
+            doubts[index].isResolved = true
+            if isStored { routes[doubts[index].publish.route].stored += 1 }
+        }
+    }
+
+    private func timesConfirmed(_ hash: Int) -> UInt8? { stored.new[hash] ?? stored.old[hash] }
+
+    private func noteStored(_ fingerprint: Fingerprint, confirms: UInt8) {
+        if stored.new.count >= Self.generationSize { stored = ([:], stored.new) }
+        stored.new[fingerprint.body] = min(Self.commonCount, (timesConfirmed(fingerprint.body) ?? 0) + confirms)
+        if let id = fingerprint.id { stored.new[id] = 0 }
+    }
+
+    // MARK: Consuming
+
+    func delivered(from queue: Int, by route: Int?) {
+        result.queues[queue].delivered += 1
+        if let route { routes[route].queues.insert(queue) }
+    }
+
+    func received(_ fingerprint: Fingerprint) {
+        noteStored(fingerprint, confirms: 0)
+        if !doubts.isEmpty { resolveDoubts(about: fingerprint, isStored: true) }
+    }
+
+    func acknowledged(in queue: Int) { result.queues[queue].acknowledged += 1 }
+
+    // MARK: The end
+
+    package func summary() -> MessageSummary {
+        for (index, route) in routes.enumerated() where route.address.exchange.isEmpty && route.published > 0 {
+            // A dead letter or a shovelled message can keep the key of the queue that it has left.
+            routes[index].queues = Set([queue(in: route.address.vhost, name: route.address.key)].compactMap(\.self))
+        }
+        var summary = result
+        var lacksConfirms: Set<Int> = []
+        for route in routes where route.published > 0 {
+            for queue in route.queues {
+                summary.queues[queue].published += route.published
+                summary.queues[queue].stored = (summary.queues[queue].stored ?? 0) + max(0, route.stored)
+                if route.lacksConfirms { lacksConfirms.insert(queue) }
+            }
+        }
+        for queue in lacksConfirms { summary.queues[queue].stored = nil }
+        var indexes: [[Int]: Int] = [:]
+        for doubt in doubts where !doubt.isResolved {
+            let publish = doubt.publish
+            let key = [publish.connection, publish.route, doubt.reason.hashValue]
+            if indexes[key] == nil {
+                indexes[key] = summary.missing.count
+                summary.missing.append(
+                    MessageSummary.Missing(
+                        connection: publish.connection, reason: doubt.reason,
+                        queues: routes[publish.route].queues.sorted()))
+            }
+            summary.missing[indexes[key, default: 0]].count += 1
+            summary.missing[indexes[key, default: 0]].time = doubt.time
+        }
+        return summary
+    }
+}
+
+extension Fingerprint {
+    /// A library may give each attempt a new ID, and an application a new body, so either one identifies the message.
+    fileprivate var hashes: [Int] { id.map { [body, $0] } ?? [body] }
+}

@@ -1,0 +1,105 @@
+"""`warren chaos run` says what became of the messages of programs on real libraries, and blames no correct one."""
+import os
+import re
+import shlex
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from chaos_run import Run
+from conftest import command
+from manual import blocks
+from single import ROOT
+
+LONG = pytest.mark.long
+LIBRARIES = {
+    "aio-pika": "on_aio_pika.py", "kombu": "on_kombu.py", "Bunny": "on_bunny.rb", "php-amqplib": "on_amqplib.php",
+    "the Java client": "OnJava.java", "amqp091-go": "on_amqp091.go"}
+
+
+@pytest.fixture(autouse=True)
+def support_for_programs(monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(ROOT / "Tests/Support"), prepend=os.pathsep)
+
+
+def libraries(usual):
+    return pytest.mark.parametrize("library", [
+        name if name == usual else pytest.param(name, marks=LONG) for name in LIBRARIES])
+
+
+def shop(directory, options, library, publisher, consumer="acknowledges"):
+    """The run, and how many orders the program itself found missing, of those that its library has sent."""
+    program = command(f"shop/{LIBRARIES[library]}")
+    run = Run(directory, f"--strict {options}", *command("shop/check.py"), publisher, consumer, *program)
+    missing, count = map(int, re.search(r"(\d+) of (\d+) orders never arrived", run.output).groups())
+    never_sent = 0 if publisher == "resends" else max(0, count - run.review["queues"][0]["published"])
+    return run, missing - never_sent
+
+
+def findings(run, kind):
+    return [finding for client in run.clients.values() for finding in client["findings"] if finding["kind"] == kind]
+
+
+@libraries("amqp091-go")
+def test_a_correct_program_passes(tmp_path, library):
+    # A robust connection of aio-pika has one address.
+    ignored = "--ignore single_address" if library == "aio-pika" else ""
+    with ThreadPoolExecutor() as pool:
+        runs = list(pool.map(lambda seed: shop(tmp_path, f"--seed {seed} {ignored}", library, "resends"), [1, 2]))
+    for run, missing in runs:
+        assert (run.status, run.findings, missing) == (0, {}, 0)
+        [queue] = run.review["queues"]
+        assert queue["left"] == 0 and queue["published"] >= queue["stored"] > 50 and queue["acknowledged"] > 50
+
+
+@libraries("aio-pika")
+@pytest.mark.parametrize("publisher", ["logs_failures", pytest.param("ignores_confirms", marks=LONG)])
+def test_each_message_that_was_not_resent_is_counted(tmp_path, library, publisher):
+    run, missing = shop(tmp_path, "--faults lose-acks,lose-confirms --calm 1 --seed 1", library, publisher)
+    found = findings(run, "not_resent")
+    assert sum(finding["messages"] for finding in found) == missing > 0 and run.status == 1
+    assert found[0]["call"].startswith(f"In {library}, ")
+
+
+@libraries("Bunny")
+def test_a_consumer_that_never_acknowledges_is_reported(tmp_path, library):
+    run, missing = shop(tmp_path, "--faults reset --calm 5 --seed 1", library, "resends", "never_acknowledges")
+    [finding] = findings(run, "never_acknowledged")
+    assert finding["messages"] == run.review["queues"][0]["left"] > missing > 0 and run.status == 1
+
+
+@pytest.mark.parametrize("worker, result", [
+    ("correct", r"^0 never charged, 0 charged twice"), ("acknowledges_first", r"^[1-9] never charged, 0 charged twice"),
+    pytest.param("not_idempotent", r"^0 never charged, [1-9] charged twice", marks=LONG)])
+def test_crashes_expose_a_worker_to_its_own_test(tmp_path, worker, result):
+    program = command("charges.py")
+    options = ["--strict", "--faults", "none", "--worker", shlex.join(map(str, [*program, worker]))]
+    run = Run(tmp_path, options, *program, "test")
+    assert re.search(result, run.output, re.MULTILINE)
+    assert (run.status, run.findings) == (0 if worker == "correct" else 1, {})
+
+
+def test_a_work_queue_that_vanishes_with_its_node_is_a_note(tmp_path):
+    program = """if True:
+        import os, pika
+        channel = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])).channel()
+        channel.queue_declare("jobs", auto_delete=True)
+        channel.confirm_delivery()
+        channel.basic_publish("", "jobs", b"job")
+        channel.basic_ack(next(channel.consume("jobs"))[0].delivery_tag)
+        channel.connection.close()"""
+    run = Run(tmp_path, "--faults none", "python", "-c", program)
+    [client] = run.clients.values()
+    assert run.findings == {} and "'jobs' as if from a work queue" in client["notes"][0]
+
+
+@LONG
+@pytest.mark.parametrize("seed", [1, 2])
+def test_celery_with_the_settings_of_the_manual_passes(tmp_path, seed):
+    guide = (ROOT / "docs/work-queues.md").read_text().split("### With Celery")[1]
+    source = blocks(guide, "python")[0].split("if __name__")[0]
+    (tmp_path / "shop.py").write_text(
+        "import os\n" + source.replace('"amqp://127.0.0.1:5672"', 'os.environ["AMQP_URLS"].split(",")'))
+    publisher = "import shop, time\nfor step in range(250):\n  shop.work.delay('ada', step)\n  time.sleep(0.1)"
+    script = f"python -m celery --app shop worker --concurrency 2 & python -c {shlex.quote(publisher)}; kill $!; wait"
+    run = Run(tmp_path, f"--strict --seed {seed}", "sh", "-c", script)
+    assert (run.status, run.findings) == (0, {})

@@ -1,0 +1,138 @@
+import AMQP
+import ClientObserver
+import Primitives
+import Testing
+
+/// A connection that publishes with confirms to the queue `q`, or takes messages from it.
+private struct Client {
+    private var tap: ClientTap
+    private var published: UInt64 = 0
+
+    init(_ number: Int, _ ledger: MessageLedger) {
+        tap = ClientTap(ledger: ledger, connection: number)
+        _ = tap.read(ProtocolHeader.octets[...], from: .client, at: 0)
+        send(ConfirmSelect(), from: .client)
+    }
+
+    mutating func send(
+        _ method: some MethodPayload, from sender: ClientTap.Sender, body: String? = nil, id: String? = nil
+    ) {
+        var writer = ByteWriter()
+        method.encodeFrame(channel: 1, into: &writer)
+        var bytes = writer.withUnsafeBytes { Array($0) }
+        func frame(_ type: UInt8, _ payload: [UInt8]) {
+            bytes += [type, 0, 1, 0, 0, 0, UInt8(payload.count)] + payload + [0xCE]
+        }
+        if let body {
+            let properties: [UInt8] = id.map { [0, 0x80, UInt8($0.utf8.count)] + $0.utf8 } ?? [0, 0]
+            frame(2, [0, 60, 0, 0, 0, 0, 0, 0, 0, 0, 0, UInt8(body.utf8.count)] + properties)
+            frame(3, Array(body.utf8))
+        }
+        _ = tap.read(bytes[...], from: sender, at: 1)
+    }
+
+    /// - Parameter answer: nil if the node sends neither a confirm nor a refusal.
+    mutating func publish(_ body: String, id: String? = nil, answer: Bool? = true) {
+        send(BasicPublish(exchange: "", routingKey: "q"), from: .client, body: body, id: id)
+        published += 1
+        if answer == true { send(BasicAck(deliveryTag: published), from: .node) }
+        if answer == false { send(BasicNack(deliveryTag: published), from: .node) }
+    }
+
+    mutating func loseNextPublishes() { tap.loses = .client }
+    mutating func end(isExcused: Bool = false) { tap.end(isExcused: isExcused, at: 2) }
+}
+
+struct MessageLedgerTests {
+    private let ledger = MessageLedger()
+
+    private var missing: [MessageSummary.Missing.Reason: Int] {
+        Dictionary(ledger.summary().missing.map { ($0.reason, $0.count) }, uniquingKeysWith: +)
+    }
+
+    /// Confirms messages 0 to 9, and loses 10 and 11 on their way to the node.
+    private func loseTwo(body: (Int) -> String, id: (Int) -> String? = { _ in nil }) {
+        var client = Client(1, ledger)
+        for number in 0..<10 { client.publish(body(number), id: id(number)) }
+        client.loseNextPublishes()
+        for number in 10..<12 { client.publish(body(number), id: id(number), answer: nil) }
+        client.end()
+    }
+
+    private func goOn(from first: Int, body: (Int) -> String, id: (Int) -> String? = { _ in nil }) {
+        var client = Client(2, ledger)
+        for number in first..<20 { client.publish(body(number), id: id(number)) }
+    }
+
+    @Test(arguments: [(10, 0), (11, 1), (12, 2)]) func onlyWhatIsNotResentIsLost(resumed: Int, lost: Int) {
+        loseTwo { "order \($0)" }
+        goOn(from: 12) { "order \($0)" }
+        var late = Client(3, ledger)
+        for number in resumed..<12 { late.publish("order \(number)") }
+        #expect(missing == (lost > 0 ? [.unstored: lost] : [:]))
+        let queue = ledger.summary().queues[0]
+        #expect(queue.published == 22 - lost && queue.stored == 20 - lost)
+    }
+
+    @Test(arguments: [10, 12]) func identicalBodiesDecideNothing(resumed: Int) {
+        loseTwo { _ in "tick" }
+        goOn(from: resumed) { _ in "tick" }
+        #expect(missing == [.unrecognizable: 2])
+    }
+
+    @Test(arguments: [10, 12]) func anIDTellsIdenticalBodiesApart(resumed: Int) {
+        loseTwo(body: { _ in "tick" }, id: { "id-\($0)" })
+        goOn(from: resumed, body: { _ in "tick" }, id: { "id-\($0)" })
+        #expect(missing == (resumed == 10 ? [:] : [.unstored: 2]))
+    }
+
+    @Test(arguments: [
+        ("2027-01-04T10:00:01.5Z", "2027-01-04T10:00:02.5Z"), ("1799000001", "1799000002"), ("try 100", "try 200"),
+        ("\u{1}a", "\u{1}b"), ("first", "second"),
+    ])
+    func aBodyThatChangesWithEachAttemptIsNotLost(first: String, second: String) {
+        loseTwo { "order \($0) \(first)" }
+        goOn(from: 10) { "order \($0) \(second)" }
+        #expect(missing == [.unrecognizable: 2])
+    }
+
+    @Test func aResendThatOvertakesTheEndOfItsConnectionCounts() {
+        var silent = Client(1, ledger)
+        silent.publish("order 10", answer: nil)
+        goOn(from: 10) { "order \($0)" }
+        silent.end()
+        #expect(missing.isEmpty)
+    }
+
+    @Test(arguments: [false, true]) func aDeliveryProvesThatAnUnconfirmedMessageWasStored(isDelivered: Bool) {
+        var (publisher, consumer) = (Client(1, ledger), Client(2, ledger))
+        publisher.publish("order 1", answer: nil)
+        publisher.end()
+        if isDelivered {
+            let got = BasicGetOk(deliveryTag: 1, redelivered: false, exchange: "", routingKey: "q", messageCount: 0)
+            consumer.send(got, from: .node, body: "order 1")
+        }
+        #expect(missing == (isDelivered ? [:] : [.unanswered: 1]))
+    }
+
+    @Test func aRefusedMessageIsNotStored() {
+        var client = Client(1, ledger)
+        client.publish("order 1", answer: false)
+        #expect(missing == [.unstored: 1])
+    }
+
+    @Test func aWorkerThatWasKilledOnPurposeLosesNothing() {
+        var client = Client(1, ledger)
+        client.publish("order 1", answer: nil)
+        client.end(isExcused: true)
+        #expect(missing.isEmpty)
+    }
+
+    @Test func tooManyRoutingKeysMakeTheSummaryIncomplete() {
+        var client = Client(1, ledger)
+        for number in 0...20_000 {
+            client.send(BasicPublish(exchange: "e", routingKey: "\(number)"), from: .client, body: "x")
+        }
+        #expect(ledger.summary().isIncomplete)
+    }
+}
