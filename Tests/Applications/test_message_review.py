@@ -56,7 +56,10 @@ def test_a_correct_program_passes(tmp_path, library):
 def test_each_message_that_was_not_resent_is_counted(tmp_path, library, publisher):
     run, missing = shop(tmp_path, "--faults lose-acks,lose-confirms --calm 1 --seed 1", library, publisher)
     found = findings(run, "not_resent")
-    assert sum(finding["messages"] for finding in found) == missing > 0 and run.status == 1
+    # The last fault may strike as the publisher ends, so that nobody can tell whether it would have resent.
+    late = re.search(r"Whether it lost (\d+) [^:]*: they had not been sent again", " ".join(run.output.split()))
+    lost = sum(finding["messages"] for finding in found)
+    assert 0 < lost <= missing <= lost + int(late[1] if late else 0) and run.status == 1
     assert found[0]["call"].startswith(f"In {library}, ")
 
 
@@ -72,7 +75,8 @@ def test_a_consumer_that_never_acknowledges_is_reported(tmp_path, library):
     pytest.param("not_idempotent", r"^0 never charged, [1-9] charged twice", marks=LONG)])
 def test_crashes_expose_a_worker_to_its_own_test(tmp_path, worker, result):
     program = command("charges.py")
-    options = ["--strict", "--faults", "none", "--worker", shlex.join(map(str, [*program, worker]))]
+    # `timeout` takes the worker out of its shell's process group.
+    options = ["--strict", "--faults", "none", "--worker", f"timeout 200 {shlex.join(map(str, program))} {worker}; true"]
     run = Run(tmp_path, options, *program, "test")
     assert re.search(result, run.output, re.MULTILINE)
     assert (run.status, run.findings) == (0 if worker == "correct" else 1, {})

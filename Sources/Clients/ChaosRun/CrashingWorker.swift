@@ -11,12 +11,15 @@ package struct CrashingWorker: Sendable {
     /// The seconds for which a worker runs undisturbed once it has a connection.
     private static let calm = 1.0
 
-    private let process: Subprocess
+    private var process: Subprocess
+    private let marker: String
     private let relay: ClientRelayControl
     private let watch: RunWatch
 
     package init(_ process: Subprocess, on cluster: Cluster, watch: RunWatch) {
         self.process = process
+        self.process.environment[Reaper.workerVariable] = cluster.directory
+        marker = "\(Reaper.workerVariable)=\(cluster.directory)"
         self.watch = watch
         relay = ClientRelayControl(cluster)
     }
@@ -26,7 +29,7 @@ package struct CrashingWorker: Sendable {
         do {
             for crashes in 0... {
                 let child = try process.start(.ownGroup)
-                defer { Subprocess.terminate(child, markedBy: nil) }
+                defer { Subprocess.terminate(child, markedBy: marker) }
                 let kind: ConnectionFault? =
                     crashes >= Self.crashLimit ? nil : crashes % 2 == 0 ? .crashAfterAck : .crashBeforeAck
                 guard try await awaitCrash(of: child, by: kind) else { return }
@@ -54,10 +57,10 @@ package struct CrashingWorker: Sendable {
                 return true
             }
             guard fault != nil else { continue }
-            let ports = ListeningSockets.connectedPorts(ofFamily: child)
+            let ports = ListeningSockets.connections(ofFamily: child)
             let ready = try await watch.openConnections().filter { $0.opened + Self.calm < ClientJournal.now }
             fault?.worker = child
-            fault?.workerPorts = ports.intersection(ready.compactMap(\.clientPort))
+            fault?.workerPorts = ports.filter { port, _ in ready.contains { $0.clientPort == port } }
             if let fault, fault.workerPorts?.isEmpty == false { try relay.begin(fault) }
         }
     }

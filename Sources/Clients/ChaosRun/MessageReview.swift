@@ -38,12 +38,15 @@ struct MessageReview {
     /// Whether a message that one of these queues had stored would have been seen.
     private func areDrained(_ queues: [Int]) -> Bool {
         !queues.isEmpty && run.connections.allSatisfy(\.activity.isDecoded)
-            && queues.map { run.messages.queues[$0] }.allSatisfy { left(in: $0.name, vhost: $0.vhost) == 0 }
+            && queues.map { run.messages.queues[$0] }.allSatisfy {
+                // A purge or an expiry also leaves nothing.
+                left(in: $0.name, vhost: $0.vhost) == 0 && $0.acknowledged >= max(1, $0.stored ?? 0)
+            }
     }
 
     private mutating func checkPublishes() {
         let connections = Dictionary(history.connections.map { ($0.id, $0) }) { first, _ in first }
-        var (lost, unrecognizable, unchecked, recent) = (0, 0, 0, 0)
+        var (lost, refused, unrecognizable, unchecked, recent) = (0, 0, 0, 0, 0)
         var firstLoss = Double.infinity
         for missing in run.messages.missing {
             guard let connection = connections[missing.connection] else { continue }
@@ -54,7 +57,9 @@ struct MessageReview {
             // A program that is ended while it publishes always leaves some messages unconfirmed.
             guard wentOn || isByFault else { continue }
             let isOld = run.ended - missing.time >= Self.patience
-            if missing.reason == .unrecognizable || run.messages.isIncomplete {
+            if missing.reason == .refused {
+                refused += missing.count
+            } else if missing.reason == .unrecognizable || run.messages.isIncomplete {
                 unrecognizable += missing.count
             } else if wentOn ? !hasExited && !isOld : !hasExited || !isOld {
                 recent += missing.count
@@ -67,10 +72,12 @@ struct MessageReview {
         }
         if lost > 0 {
             let evidence =
-                "It lost at least \(lost.counted("message")), the first at \((firstLoss - run.began).fixed(1)) s: "
+                "It lost at least \(lost.counted("message")), beginning at \((firstLoss - run.began).fixed(1)) s: "
                 + "not confirmed, not stored by any queue, and never sent again."
             findings.append(Finding(kind: .notResent, hasHappened: true, evidence: evidence, messages: lost))
         }
+        // A test may provoke a refusal on purpose.
+        if refused > 0 { notes.append("It did not resend \(refused.counted("message")) that got basic.nack.") }
         let reasons = [
             (
                 unrecognizable,
@@ -89,7 +96,8 @@ struct MessageReview {
         for connection in history.connections {
             for (name, subscription) in connection.activity.subscriptions where name != ClientActivity.temporaryQueues {
                 let key = [connection.activity.virtualHost, name]
-                let held = subscription.firstHeld.map { (connection.end?.time ?? run.ended) - $0 } ?? 0
+                let end = connection.end?.time ?? run.ended
+                let held = subscription.heldEarlier + end - (subscription.heldSince ?? end)
                 // An acknowledgement may follow the cancellation of its consumer.
                 let hasSettled =
                     subscription.hasSettled || subscription.active == 0 && connection.activity.acknowledged > 0
@@ -100,11 +108,13 @@ struct MessageReview {
         for (key, queue) in queues.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) })
         where !queue.hasSettled && queue.held >= Self.patience / 2 {
             let fact = "It held deliveries from '\(key[1])' for \(queue.held.duration), and never acknowledged one."
-            guard let left = left(in: key[1], vhost: key[0]), left > 0, hasExited || queue.held >= Self.patience else {
+            guard let left = left(in: key[1], vhost: key[0]), left > 0, queue.held >= Self.patience else {
                 notes.append(fact)
                 continue
             }
-            let evidence = "\(fact) The queue still has \(left.counted("message"))."
+            let evidence =
+                "\(fact) The queue still has \(left.counted("message"))."
+                + " If one job takes that long, let the test run until it is done."
             findings.append(Finding(kind: .neverAcknowledged, hasHappened: true, evidence: evidence, messages: left))
         }
     }

@@ -24,9 +24,12 @@ struct QueueAccount: Sendable {
                 return nil
             }
             let acknowledged = counts?.acknowledged ?? 0
+            let published = counts.flatMap { $0.published > 0 ? $0.published : nil }
+            // The copy that a resend makes has no confirm of its own.
+            let stored = [counts?.stored, left.map { $0 + acknowledged }].compactMap(\.self).max()
             return QueueAccount(
-                vhost: key[0], name: key[1], published: counts.flatMap { $0.published > 0 ? $0.published : nil },
-                stored: counts?.stored ?? left.map { $0 + acknowledged }, delivered: counts?.delivered ?? 0,
+                vhost: key[0], name: key[1], published: published, stored: stored.map { min($0, published ?? .max) },
+                delivered: counts?.delivered ?? 0,
                 acknowledged: acknowledged, left: left)
         }
         .sorted { ($1.delivered + ($1.left ?? 0), $0.title) < ($0.delivered + ($0.left ?? 0), $1.title) }

@@ -20,6 +20,8 @@ package struct AMQPObserver {
         var unacknowledged = OpenTags<Int32>()
         var messages = ChannelMessages()
         var hasSettled = false
+        /// Keys of `ClientActivity.subscriptions`.
+        var heldQueues: Set<String> = []
         var consumers: [String: Consumer] = [:]
         /// Those that wait for their tags.
         var starting: [Consumer] = []
@@ -48,6 +50,8 @@ package struct AMQPObserver {
     private var hasSentClose = false
     private var isWindingUp = false
     private var hasAskedForConfirm = false
+    /// A hash of the client's name.
+    private var client = 0
 
     init(ledger: MessageLedger?, connection: Int) {
         self.ledger = ledger
@@ -83,7 +87,7 @@ package struct AMQPObserver {
         case .channelClose:
             // The node drops a transaction that the client leaves open.
             if let ledger, channel.isTransactional { channel.messages.rollBack(to: ledger) }
-            release(channel)
+            release(channel, at: now)
             isWindingUp = true
         case .channelCloseOk: remove(number, at: now)
         case .txCommit: channel.messages.beginCommit()
@@ -129,7 +133,7 @@ package struct AMQPObserver {
             activity.autoAcknowledged += isAtRisk ? 1 : 0
             noteMessage(at: now)
             guard let consumer, !consumer.isAutoAck else { return }
-            if channel.unacknowledged.count == 0 || !channel.hasSettled { noteHeld(by: consumer, at: now) }
+            if channel.unacknowledged.count == 0 || !channel.hasSettled { noteHeld(by: consumer, on: channel, at: now) }
             channel.unacknowledged.insert(Int32(consumer.index ?? -1), at: tag)
             activity.unacknowledged += 1
             activity.mostUnacknowledged = max(activity.mostUnacknowledged, activity.unacknowledged)
@@ -151,7 +155,7 @@ package struct AMQPObserver {
         case .basicConsumeOk(let ok) where !channel.starting.isEmpty:
             channel.consumers[ok.consumerTag] = channel.starting.removeFirst()
         case .basicCancel(let cancel): unsubscribe(channel.consumers.removeValue(forKey: cancel.consumerTag))
-        case .channelClose: release(channel)
+        case .channelClose: release(channel, at: now)
         case .queueDeclareOk(let ok): channel.lastDeclared = ok.queue
         case .basicCancelOk: isWindingUp = false
         case .channelCloseOk:
@@ -209,9 +213,10 @@ package struct AMQPObserver {
         exchange == "celeryev" || exchange.hasSuffix(".pidbox")
     }
 
-    private mutating func noteHeld(by consumer: Consumer, at now: Double) {
-        if activity.subscriptions[consumer.queue]?.firstHeld == nil {
-            activity.subscriptions[consumer.queue]?.firstHeld = now
+    private mutating func noteHeld(by consumer: Consumer, on channel: Channel, at now: Double) {
+        if let subscription = activity.subscriptions[consumer.queue], subscription.heldSince == nil {
+            activity.subscriptions[consumer.queue]?.heldSince = now
+            channel.heldQueues.insert(consumer.queue)
         }
         if temporaryQueues.contains(consumer.name) && activity.temporaryWorkQueues.count < 16 {
             activity.temporaryWorkQueues.insert(consumer.name)
@@ -226,6 +231,7 @@ package struct AMQPObserver {
         // RabbitMQ's own libraries differ only in their platforms.
         let platform = text("product") == "RabbitMQ" ? text("platform") : nil
         activity.library = platform.map { "RabbitMQ \($0) client" } ?? text("product")
+        client = (activity.name ?? activity.library).hashValue
         understandsBlocked = properties["capabilities"]?.table?["connection.blocked"]?.boolean == true
     }
 
@@ -248,7 +254,9 @@ package struct AMQPObserver {
         // aio-pika gives each attempt a new ID.
         let choosesIDs = activity.library != "aiormq"
         channel.messages.beginPublish(
-            route.map { .init(connection: connection, route: $0, choosesIDs: choosesIDs, isDiscarded: isLost) },
+            route.map {
+                .init(connection: connection, client: client, route: $0, choosesIDs: choosesIDs, isDiscarded: isLost)
+            },
             expectsAnswer: channel.confirms || channel.isTransactional)
         if isBroadcast {
             activity.broadcasts += 1
@@ -304,7 +312,11 @@ package struct AMQPObserver {
     }
 
     /// A channel that is closing has no consumers any more, but confirms may still come.
-    private mutating func release(_ channel: Channel) {
+    private mutating func release(_ channel: Channel, at now: Double) {
+        while let queue = channel.heldQueues.popFirst() {
+            let since = activity.subscriptions[queue]?.heldSince.take() ?? now
+            activity.subscriptions[queue]?.heldEarlier += now - since
+        }
         for consumer in channel.consumers.values + channel.starting { unsubscribe(consumer) }
         activity.unconfirmed -= channel.unconfirmed.count
         activity.unacknowledged -= channel.unacknowledged.count

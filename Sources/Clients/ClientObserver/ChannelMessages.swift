@@ -13,11 +13,11 @@ struct ChannelMessages {
 
     mutating func beginPublish(_ publish: MessageLedger.Publish?, expectsAnswer: Bool) {
         if expectsAnswer { count += 1 }
-        sending = publish.map { ($0, ContentReader(route: $0.route, findsNumbers: true), expectsAnswer) }
+        sending = publish.map { ($0, ContentReader(route: $0.route, findsTerms: true), expectsAnswer) }
     }
 
     mutating func beginDelivery(by route: Int?) {
-        receiving = route.map { ContentReader(route: $0, findsNumbers: false) }
+        receiving = route.map { ContentReader(route: $0, findsTerms: false) }
     }
 
     mutating func clientSent(
@@ -45,10 +45,7 @@ struct ChannelMessages {
     }
 
     mutating func refuse(_ tag: UInt64, multiple: Bool, to ledger: MessageLedger, at now: Double) {
-        var refused: [MessageLedger.Publish] = []
-        unanswered.settle(tag, multiple: multiple) { refused.append($0) }
-        for index in refused.indices { refused[index].isDiscarded = true }
-        ledger.abandon(refused, at: now)
+        unanswered.settle(tag, multiple: multiple) { ledger.refused($0, at: now) }
     }
 
     mutating func beginCommit() { committed = count }

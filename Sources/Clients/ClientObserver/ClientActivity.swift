@@ -6,8 +6,10 @@ package struct ClientActivity: Codable, Equatable, Sendable {
         package var active = 0
         package var isAutoAck = false
         package var lacksPrefetch = false
-        /// The first delivery that had to be acknowledged.
-        package var firstHeld: Double?
+        /// The first delivery on an open channel that had to be acknowledged.
+        package var heldSince: Double?
+        /// The seconds from there until the close, for the channels that have closed.
+        package var heldEarlier = 0.0
         /// Whether the client has tried to acknowledge or reject anything on the consumer's channel.
         package var hasSettled = false
     }

@@ -6,12 +6,18 @@ import Primitives
 package final class MessageLedger {
     struct Publish {
         let connection: Int
+        /// A hash of the connection's name.
+        let client: Int
         let route: Int
         /// Nil if the connection ended within the message.
         var fingerprint: Fingerprint?
         /// Whether the application, and not its library, has chosen the ID.
         let choosesIDs: Bool
         var isDiscarded: Bool
+
+        fileprivate var terms: [BodyTerms.Term] { fingerprint?.terms?.all ?? [] }
+        /// The same if the client sends the same body to another exchange or queue.
+        fileprivate var diversion: Int? { fingerprint.map { $0.content ^ client } }
     }
 
     private struct Address: Hashable {
@@ -53,9 +59,10 @@ package final class MessageLedger {
     private var stored: (new: [Int: UInt8], old: [Int: UInt8]) = ([:], [:])
     private var recent = Ring<Publish>()
     private var doubts: [Doubt] = []
-    /// Indexes of `doubts`, by their bodies and IDs, and by the numbers that they do not share with other messages.
+    /// Indexes of `doubts`, by their bodies and IDs, and by the terms that they do not share with other messages.
     private var doubtsByHash: [Int: [Int]] = [:]
-    private var doubtsByNumber: [Int: [Int]] = [:]
+    private var doubtsByTerm: [BodyTerms.Term: [Int]] = [:]
+    private var doubtsByDiversion: [Int: [Int]] = [:]
     private var unconfirmed = 0
 
     package init() {}
@@ -88,15 +95,15 @@ package final class MessageLedger {
 
     // MARK: Publishing
 
-    /// - Returns: whether the caller must report the outcome, through `confirmed`, `abandon` or `forget`.
+    /// - Returns: whether the caller must report the outcome, by `confirmed`, `refused`, `abandon` or `forget`.
     func published(_ publish: Publish, expectsAnswer: Bool) -> Bool {
         routes[publish.route].published += 1
         routes[publish.route].lacksConfirms = routes[publish.route].lacksConfirms || !expectsAnswer
         if let fingerprint = publish.fingerprint, !doubts.isEmpty {
             resolveDoubts(about: fingerprint, isStored: false)
-            for index in fingerprint.numbers.flatMap({ doubtsByNumber.removeValue(forKey: $0) ?? [] }) {
-                doubts[index].reason = .unrecognizable
-            }
+            var similar = publish.diversion.flatMap { doubtsByDiversion.removeValue(forKey: $0) } ?? []
+            for term in publish.terms { similar += doubtsByTerm.removeValue(forKey: term) ?? [] }
+            for index in similar { doubts[index].reason = .unrecognizable }
         }
         recent.append(publish)
         if recent.count > Self.recentLimit { recent.popFirst() }
@@ -117,48 +124,60 @@ package final class MessageLedger {
     /// For messages that the client has given up on purpose, or that died with it.
     func forget(_ count: Int) { unconfirmed -= count }
 
+    func refused(_ publish: Publish, at now: Double) {
+        unconfirmed -= 1
+        add(Doubt(publish: publish, time: now, reason: .refused), hashes: publish.fingerprint?.hashes ?? [], terms: [])
+    }
+
     /// Puts publishes of one connection in doubt, unless they have been stored or resent already.
     func abandon(_ publishes: [Publish], at now: Double) {
         unconfirmed -= publishes.count
         for (route, publishes) in Dictionary(grouping: publishes, by: \.route) {
             let neighbours = recent.filter { $0.route == route }
             // A client can give a silent connection up, and resend through another, before this one is read.
-            let later = neighbours.filter { $0.connection > publishes[0].connection }.compactMap(\.fingerprint)
-            let (laterHashes, laterNumbers) = (Set(later.flatMap(\.hashes)), Set(later.flatMap(\.numbers)))
-            let counts = Dictionary(
-                neighbours.flatMap { Set($0.fingerprint?.numbers ?? []) }.map { ($0, 1) }, uniquingKeysWith: +)
+            let later = neighbours.filter { $0.connection > publishes[0].connection }
+            let laterHashes = Set(later.flatMap { $0.fingerprint?.hashes ?? [] })
+            let laterTerms = Set(later.flatMap(\.terms))
+            let counts = Dictionary(neighbours.flatMap { Set($0.terms) }.map { ($0, 1) }, uniquingKeysWith: +)
             for publish in publishes {
-                let own = publish.fingerprint?.numbers.filter {
+                let own = publish.terms.filter {
                     neighbours.count < 6 || 2 * counts[$0, default: 0] <= neighbours.count
                 }
-                doubt(publish, ownNumbers: own ?? [], later: (laterHashes, laterNumbers), at: now)
+                doubt(publish, ownTerms: own, later: (laterHashes, laterTerms), at: now)
             }
         }
     }
 
     private func doubt(
-        _ publish: Publish, ownNumbers: [Int], later: (hashes: Set<Int>, numbers: Set<Int>), at now: Double
+        _ publish: Publish, ownTerms: [BodyTerms.Term], later: (hashes: Set<Int>, terms: Set<BodyTerms.Term>),
+        at now: Double
     ) {
         var doubt = Doubt(publish: publish, time: now, reason: .unrecognizable)
-        var hashes: [Int] = []
-        if let fingerprint = publish.fingerprint {
-            let hasOwnID = publish.choosesIDs && fingerprint.id != nil
-            let isCommon = timesConfirmed(fingerprint.body) ?? 0 >= Self.commonCount
-            hashes = isCommon ? fingerprint.id.map { [$0] } ?? [] : fingerprint.hashes
-            if hashes.contains(where: later.hashes.contains) { return }
-            if hashes.contains(where: { timesConfirmed($0) != nil }) {
-                routes[publish.route].stored += publish.isDiscarded ? 0 : 1
-                return
-            }
-            let isFixed = fingerprint.numbers.isEmpty && !fingerprint.hasTime
-            let isDistinct = !isCommon && fingerprint.isPlainText && (isFixed || !ownNumbers.isEmpty)
-            if hasOwnID || isDistinct, !ownNumbers.contains(where: later.numbers.contains) {
-                doubt.reason = publish.isDiscarded ? .unstored : .unanswered
-            }
+        guard let fingerprint = publish.fingerprint else { return add(doubt, hashes: [], terms: []) }
+        let isCommon = timesConfirmed(fingerprint.body) ?? 0 >= Self.commonCount
+        let hashes = isCommon ? fingerprint.id.map { [$0] } ?? [] : fingerprint.hashes
+        if hashes.contains(where: later.hashes.contains) { return }
+        if hashes.contains(where: { timesConfirmed($0) != nil }) {
+            routes[publish.route].stored += publish.isDiscarded ? 0 : 1
+            return
         }
+        let hasNumber = ownTerms.contains { $0.kind == .number }
+        let terms = hasNumber ? ownTerms.filter { $0.kind != .word } : ownTerms
+        let isBodyDistinct = !isCommon && !terms.isEmpty && (hasNumber || fingerprint.terms?.hasAllWords == true)
+        let isIDDistinct =
+            publish.choosesIDs && fingerprint.id != nil
+            && (!fingerprint.hasRandomID || !isCommon && fingerprint.terms == nil)
+        if isBodyDistinct || isIDDistinct, !terms.contains(where: later.terms.contains) {
+            doubt.reason = publish.isDiscarded ? .unstored : .unanswered
+        }
+        add(doubt, hashes: hashes, terms: terms, isDivertible: !isCommon)
+    }
+
+    private func add(_ doubt: Doubt, hashes: [Int], terms: [BodyTerms.Term], isDivertible: Bool = true) {
         guard admits(doubts.count, Self.doubtLimit) else { return }
         for hash in hashes { doubtsByHash[hash, default: []].append(doubts.count) }
-        for number in ownNumbers { doubtsByNumber[number, default: []].append(doubts.count) }
+        for term in terms { doubtsByTerm[term, default: []].append(doubts.count) }
+        if isDivertible, let key = doubt.publish.diversion { doubtsByDiversion[key, default: []].append(doubts.count) }
         doubts.append(doubt)
     }
 
@@ -225,9 +244,4 @@ package final class MessageLedger {
         }
         return summary
     }
-}
-
-extension Fingerprint {
-    /// A library may give each attempt a new ID, and an application a new body, so either one identifies the message.
-    fileprivate var hashes: [Int] { id.map { [body, $0] } ?? [body] }
 }

@@ -15,8 +15,10 @@ package struct MessageSummary: Codable, Sendable {
     /// Messages of one connection and routing key that were neither confirmed, delivered nor sent again.
     package struct Missing: Codable, Sendable {
         package enum Reason: String, Codable, Sendable {
-            /// No node received them, or one refused them.
+            /// No node received them.
             case unstored
+            /// A node answered with `basic.nack`.
+            case refused
             /// A node received them, and may have stored them.
             case unanswered
             /// A later message may be the same one.

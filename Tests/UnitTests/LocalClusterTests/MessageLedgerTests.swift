@@ -96,6 +96,36 @@ struct MessageLedgerTests {
         #expect(missing == [.unrecognizable: 2])
     }
 
+    private static func random() -> String {
+        (0..<2).map { _ in String(UInt64.random(in: (1 << 60)...(.max)), radix: 16) }.joined()
+    }
+    private static let names = (0..<20).map { "job" + String(repeating: "x", count: $0) }
+
+    @Test func aNewRandomIDForEachAttemptDecidesNothing() {
+        loseTwo(body: { _ in "tick" }, id: { _ in Self.random() })
+        goOn(from: 10, body: { _ in "tick" }, id: { _ in Self.random() })
+        #expect(missing == [.unrecognizable: 2])
+    }
+
+    @Test(arguments: ["id", "trace_id"]) func aRandomValueIdentifiesAMessageUnlessItIsANonce(label: String) {
+        loseTwo { _ in "{'\(label)': '\(Self.random())'}" }
+        goOn(from: 12) { _ in "{'\(label)': '\(Self.random())'}" }
+        #expect(missing == [label == "id" ? .unstored : .unrecognizable: 2])
+    }
+
+    @Test(arguments: [10, 12]) func wordsIdentifyAMessageWithoutNumbers(resumed: Int) {
+        loseTwo { "\(Self.names[$0]) \(Self.random())" }
+        goOn(from: resumed) { "\(Self.names[$0]) again \(Self.random())" }
+        #expect(missing == [resumed == 10 ? .unrecognizable : .unstored: 2])
+    }
+
+    @Test func aMessageThatGoesToAnotherQueueIsNotLost() {
+        loseTwo { "order \($0)" }
+        var client = Client(2, ledger)
+        client.send(BasicPublish(exchange: "", routingKey: "spill"), from: .client, body: "order 10")
+        #expect(missing == [.unrecognizable: 1, .unstored: 1])
+    }
+
     @Test func aResendThatOvertakesTheEndOfItsConnectionCounts() {
         var silent = Client(1, ledger)
         silent.publish("order 10", answer: nil)
@@ -118,7 +148,7 @@ struct MessageLedgerTests {
     @Test func aRefusedMessageIsNotStored() {
         var client = Client(1, ledger)
         client.publish("order 1", answer: false)
-        #expect(missing == [.unstored: 1])
+        #expect(missing == [.refused: 1])
     }
 
     @Test func aWorkerThatWasKilledOnPurposeLosesNothing() {

@@ -88,7 +88,8 @@ package struct FaultRecord: Codable, Sendable {
     package var amount: Int?
     /// For a crash: the process group to kill, and the ports of its sockets.
     package var worker: Int32?
-    package var workerPorts: Set<Int>?
+    /// The worker's connections, with the processes that hold them. These may have left its group.
+    package var workerPorts: [Int: [Int32]]?
 
     package init(kind: String, text: String, nodes: [Int] = [], client: String? = nil, isPlanned: Bool = false) {
         id = .random(in: 1..<1 << 50)
@@ -105,7 +106,7 @@ package struct FaultRecord: Codable, Sendable {
     func covers(node: Int) -> Bool { nodes.isEmpty || nodes.contains(node) }
 
     func covers(_ connection: ConnectionRecord) -> Bool {
-        if let workerPorts { return connection.clientPort.map(workerPorts.contains) ?? false }
+        if let workerPorts { return connection.clientPort.map(workerPorts.keys.contains) ?? false }
         return covers(node: connection.node)
             && client.map { connection.name.lowercased().contains($0.lowercased()) } != false
     }

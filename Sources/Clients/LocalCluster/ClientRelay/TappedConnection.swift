@@ -132,7 +132,8 @@ final class TappedConnection {
         if !hasCrashed, let fault = faults.last(where: \.isCrash), let worker = fault.worker, worker > 1 {
             let hasSettled = tap.activity.acknowledged + tap.activity.autoAcknowledged > settled
             if tap.isLosing && tap.awaitsAcknowledgement || hasSettled && !tap.isLosing {
-                kill(-worker, SIGKILL)
+                let holders = history.clientPort.flatMap { fault.workerPorts?[$0] } ?? []
+                for process in [-worker] + holders.filter({ $0 > 1 }) { kill(process, SIGKILL) }
                 hasCrashed = true
                 recordHit(fault)
                 recordEnd(isByClient: true)

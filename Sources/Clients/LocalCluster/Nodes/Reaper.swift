@@ -3,6 +3,9 @@ import Primitives
 
 /// A process that ends a temporary cluster if its owner is killed, as by the timeout of a CI job.
 package struct Reaper {
+    /// The processes of a worker have the cluster's directory in this variable. The signals of a CI job miss them.
+    package static let workerVariable = "WARREN_CHAOS_WORKER"
+
     private let id: Int32
 
     /// The process reads from a pipe that only this program keeps open.
@@ -44,6 +47,7 @@ package struct Reaper {
     package static func serve(_ cluster: Cluster, keepsData: Bool) async throws(LocalFailure) {
         guard Files.exists(cluster.temporaryMarker) else { throw .failed("\(cluster.directory) is not temporary") }
         while try Interruption.awaitLine() {}
+        Subprocess.terminate(.max, markedBy: "\(workerVariable)=\(cluster.directory)")
         for _ in 0..<5 {
             Interruption.sleep(.milliseconds(500))
             if Files.exists(cluster.directory) { try? await end(cluster, keepsData: keepsData) }

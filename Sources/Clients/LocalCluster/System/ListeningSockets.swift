@@ -28,10 +28,17 @@ package struct ListeningSockets {
         return Set(found.map(\.name))
     }
 
-    /// The local ports of the connections that a process and its descendants have open.
-    package static func connectedPorts(ofFamily process: Int32) -> Set<Int> {
-        let files = Set(ProcessStatus.family(of: process, orWith: nil).flatMap { openFiles(of: $0.id) })
-        return Set(ListeningSockets(state: "01").sockets.filter { files.contains($0.name) }.compactMap(\.port))
+    /// The connections of a process and its descendants: for each local port, the processes that have it open.
+    package static func connections(ofFamily process: Int32) -> [Int: [Int32]] {
+        let sockets = ListeningSockets(state: "01").sockets
+        var holders: [Int: [Int32]] = [:]
+        for member in ProcessStatus.family(of: process, orWith: nil) {
+            let files = openFiles(of: member.id)
+            for port in sockets.filter({ files.contains($0.name) }).compactMap(\.port) {
+                holders[port, default: []].append(member.id)
+            }
+        }
+        return holders
     }
 
     /// The files and sockets that a process has open. It is empty if this user may not see them.

@@ -182,13 +182,13 @@ struct BandwidthCommand: LocalSubcommand {
     @Sendable private static func bytes(_ text: String) throws -> Int {
         let size = text.lowercased().hasSuffix("/s") ? String(text.dropLast(2)) : text
         guard case .absolute(let count)? = ResourceLimit.absolute(size), (1...1 << 40).contains(count) else {
-            throw ValidationError("expected a size such as 5000, 64KiB or 1MB")
+            throw ValidationError("expected a whole number of bytes, such as 5000, 64KiB or 1MB")
         }
         return Int(count)
     }
 
     func run(on cluster: Cluster) async throws {
-        let verb = "Allowed \(limit.grouped) bytes per second to"
+        let verb = "Allowed \(limit.counted("byte")) per second to"
         try await choice.hold(.bandwidth, verb, amount: limit, for: duration, in: cluster)
     }
 }
