@@ -38,6 +38,8 @@ package enum BrokerBug: Sendable {
     case declaresUnfenced
     /// A binding is answered while a node that lacks it may still have a lease.
     case bindsUnfenced
+    /// A declaration that changes nothing in the local metadata is answered without asking the leader.
+    case repeatsUnconfirmed
     /// A node confirms the messages that it routed without a lease, although it has missed a binding.
     case confirmsStaleRoutes
     /// The STOMP adapter writes the receipt of a SEND without waiting for its confirm.

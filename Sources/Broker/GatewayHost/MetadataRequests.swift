@@ -40,8 +40,20 @@ package final class MetadataRequests {
     package func propose(
         _ command: TopologyCommand, _ completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
-        let request = shard.propose(command, now: node.instant)
-        proposals[request.counter] = Proposal(command: command, completion: completion)
+        let proposal = Proposal(command: command, completion: completion)
+        guard shard.topology.isEnabled(.returningStores), shard.topology.outcome(ofRepeating: command) != nil else {
+            return append(proposal)
+        }
+        // A repeated declaration needs no entry, but this replica may lack a deletion that another node has answered.
+        let conclude = { [self] (isCurrent: Bool) in
+            guard isCurrent, let outcome = shard.topology.outcome(ofRepeating: command) else { return append(proposal) }
+            answer([(proposal, outcome)])
+        }
+        if planted(.repeatsUnconfirmed) { conclude(true) } else { confirm(conclude) }
+    }
+
+    private func append(_ proposal: Proposal) {
+        proposals[shard.propose(proposal.command, now: node.instant).counter] = proposal
         node.setNeedsFlush()
     }
 
@@ -64,7 +76,10 @@ package final class MetadataRequests {
     /// Handles a node event. Call it after the gateways and the `LeaseKeeper` have handled that event.
     package func handle(_ event: GatewayEvent) {
         switch event {
-        case .topologyApplied(let applied): answer(applied)
+        case .topologyApplied(let applied):
+            let own = applied.filter { $0.request.node == shard.node && $0.request.incarnation == shard.incarnation }
+            answer(
+                own.compactMap { one in proposals.removeValue(forKey: one.request.counter).map { ($0, one.outcome) } })
         case .topologyExpired(let counter): proposals.removeValue(forKey: counter)?.completion(.failure(.unavailable))
         case .metadataAnswer(let checkID, let isConfirmed): queries.removeValue(forKey: checkID)?(isConfirmed)
         case .metadataSyncRequest(let request): answer(request)
@@ -81,19 +96,19 @@ package final class MetadataRequests {
         if planted(.reportsForMainLoop) { report() } else { whenAllApplied(report) }
     }
 
-    private func answer(_ applied: [TopologyApplied]) {
+    /// A repeated declaration waits like the first one, which may not have been answered yet.
+    private func answer(_ concluded: [(Proposal, TopologyOutcome)]) {
         var answers: [() -> Void] = []
-        for one in applied where one.request.node == shard.node && one.request.incarnation == shard.incarnation {
-            guard let proposal = proposals.removeValue(forKey: one.request.counter) else { continue }
+        for (proposal, outcome) in concluded {
             guard let route = NewRoute(requestedBy: proposal.command, in: shard.topology), !planted(.bindsUnfenced),
                 !planted(.answersAlone)
             else {
-                answers.append { proposal.completion(.success(one.outcome)) }
+                answers.append { proposal.completion(.success(outcome)) }
                 continue
             }
             answers.append { [leases, barrier = leases.barrier(of: route)] in
                 leases.whenRoutesHold(through: barrier) {
-                    proposal.completion($0 ? .success(one.outcome) : .failure(.unavailable))
+                    proposal.completion($0 ? .success(outcome) : .failure(.unavailable))
                 }
             }
         }

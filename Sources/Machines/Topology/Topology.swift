@@ -193,6 +193,11 @@ extension Topology {
     /// not among them.
     package func bindings(vhost: String) -> [Binding] { box.state.hosts[Bytes(vhost)]?.sortedBindings ?? [] }
 
+    /// The outcome of declaring an exchange or a binding that exists; nil if the command has to be applied.
+    package func outcome(ofRepeating command: TopologyCommand) -> TopologyOutcome? {
+        box.state.outcome(ofRepeating: command)
+    }
+
     /// The bindings that come from an exchange, in canonical order.
     package func bindings(source: String, vhost: String) -> [Binding] {
         box.state.hosts[Bytes(vhost)]?.bindings(source: Bytes(source)) ?? []

@@ -42,7 +42,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "spooled-for-each-queue", "commit-abandoned", "deliver-ahead-ignored",
         "stream-not-delayed", "queue-marked-by-name",
         "unrelated-route-refused", "topic-waits-after-pause", "partition-hidden", "waiting-node-counted",
-        "announcement-kept",
+        "announcement-kept", "stale-repeat-answered",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -10,7 +10,7 @@ package struct ScenarioName: ExpressibleByArgument, Sendable {
         "mqtt-slow-commit", "lost-zone", "lost-node", "growth", "forgotten-candidacy", "bounded-waits", "slow-syncs",
         "slow-followers", "fast-worker", "cut-off-member", "closed-channels", "replaced-worker", "strict-worker",
         "blocked-letters", "delayed-targets", "follower-keys", "silent-subscribers", "abandoned-commit",
-        "stalled-publisher", "several-cuts", "waiting-node",
+        "stalled-publisher", "several-cuts", "waiting-node", "repeated-declarations",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

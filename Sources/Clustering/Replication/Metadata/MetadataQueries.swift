@@ -60,7 +60,10 @@ package final class MetadataQueries {
     /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
     package func awaitFollowers(now: Instant) -> UInt64 {
         shard.now = now
-        let others = Set(shard.peerNodes.filter { shard.states[$0] == .serving && supportsQueries($0) })
+        let others = Set(
+            shard.peerNodes.filter {
+                shard.states[$0] == .serving && supportsQueries($0) && reported[$0] != shard.topologyApplied
+            })
         let query = MetadataQuery(
             index: shard.topologyApplied, behind: others, deadline: now + Self.followerTimeout)
         return open(query) { number in

@@ -19,6 +19,21 @@ extension TopologyState {
         return .exchange(record, created: true)
     }
 
+    func outcome(ofRepeating command: TopologyCommand) -> TopologyOutcome? {
+        switch command {
+        case .declareExchange(let record):
+            guard let host = hosts[Bytes(record.vhost)], let current = host.exchanges[Bytes(record.name)]?.record,
+                current.difference(from: record) == nil,
+                current.historyQueue.map({ host.queues[Bytes($0)] != nil }) ?? true
+            else { return nil }
+            return .exchange(current, created: false)
+        case .bind(let binding):
+            guard case .done? = hosts[Bytes(binding.vhost)]?.answer(to: binding, key: binding.key) else { return nil }
+            return .done
+        default: return nil
+        }
+    }
+
     mutating func deleteExchange(
         vhost: String, name: String, ifUnused: Bool, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {

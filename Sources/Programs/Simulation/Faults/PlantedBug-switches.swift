@@ -140,6 +140,7 @@ extension PlantedBug {
         case .unrelatedRouteRefused: .refusesForAnyRoute
         case .topicWaitsAfterPause: .waitsAfterEveryPause
         case .partitionHidden: .hidesPartitions
+        case .staleRepeatAnswered: .repeatsUnconfirmed
         case .alarmedNodeChosen: .placesOnAlarmedNodes
         case .alarmsKeptOnMainLoop: .keepsAlarmsOnMainLoop
         case .leaderGuessed: .guessesLeader

@@ -283,4 +283,6 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case waitingNodeCounted = "waiting-node-counted"
     /// The nodes without a replica go on naming a leader that has stepped down.
     case announcementKept = "announcement-kept"
+    /// A node answers the declaration of an exchange or a binding that another node has already deleted.
+    case staleRepeatAnswered = "stale-repeat-answered"
 }

@@ -44,6 +44,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case stalledPublisher = "stalled-publisher"
     case severalCuts = "several-cuts"
     case waitingNode = "waiting-node"
+    case repeatedDeclarations = "repeated-declarations"
 
     var usesTenant: Bool {
         [.blockedLetters, .delayedTargets, .followerKeys, .silentSubscribers, .abandonedCommit, .stalledPublisher]
@@ -88,7 +89,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .cutOffMember: .publishPastCutMember
         case .closedChannels: .requestAfterClose
         case .forgottenCandidacy: .forgottenCandidacy
-        case .boundedWaits, .slowSyncs, .slowFollowers: .timedRequest
+        case .boundedWaits, .slowSyncs, .slowFollowers, .repeatedDeclarations: .timedRequest
         }
     }
 
@@ -102,6 +103,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .forgottenCandidacy: try ElectionScenarios(script: script).crashCandidates()
         case .boundedWaits: try WaitScenarios(script: script).timeRequestsAfterFaults()
         case .slowSyncs: try WaitScenarios(script: script).countSyncsOfFailover()
+        case .repeatedDeclarations: try WaitScenarios(script: script).repeatDeclarations()
         case .slowFollowers: try WaitScenarios(script: script).timeQuietQueueBesideBusyOnes()
         case .fastWorker: try WorkerScenarios(script: script).failLeadersOfFastWorkers()
         case .replacedWorker: try WorkerScenarios(script: script).replacePausedWorker()
@@ -160,6 +162,7 @@ extension PlantedBug {
         case .waitingNodeCounted, .announcementKept: .waitingNode
         case .leaseKeptAtStop: .boundedWaits
         case .firstEntrySyncedAlone: .slowSyncs
+        case .staleRepeatAnswered: .repeatedDeclarations
         case .slowCommitsIgnored: .slowFollowers
         case .damagedLeaderCampaigns: .damagedLeader
         case .unconfirmedRead: .deposedLeader
@@ -216,7 +219,7 @@ extension FaultPlan {
         case .severalCuts, .waitingNode:
             prepareForTiming(sync: .milliseconds(1))
             (nodes, shard.verifiesEveryStart) = (5, scenario == .waitingNode)
-        case .slowSyncs:
+        case .slowSyncs, .repeatedDeclarations:
             prepareForTiming(sync: WaitScenarios.slowSync)
             load.clientsRest = true
         case .slowFollowers:

@@ -168,6 +168,56 @@ struct WaitScenarios {
             "every failover took at least \(shortest.nanoseconds / 1_000_000) ms, which is three syncs or more")
     }
 
+    /// A declaration that changes nothing needs no sync. It still sees every deletion that has been answered, and it
+    /// waits until a new binding holds on all nodes.
+    func repeatDeclarations() throws {
+        let queue = try ScriptedQueue(script)
+        let name = FreshQueues.prefix + "repeated"
+        let exchange = ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "direct", durable: true)))
+        func binds(_ key: String, in topology: Topology) -> Bool {
+            topology.bindings(source: "amq.direct", vhost: "/").contains { $0.routingKey == Bytes(key) }
+        }
+        func require(_ condition: Bool, _ detail: String) throws {
+            try script.require(condition, invariant: "answers hold", detail)
+        }
+        let repeats = [exchange, bind(queue, key: "old"), declare(name)]
+        for request in repeats { try finish(begin(on: NodeID(1), request), "a declaration", within: .seconds(1)) }
+        try script.settle()
+        let applied = simulation.checker.topology.lastApplied
+        for node in simulation.nodes {
+            for request in repeats { try finish(begin(on: node, request), "a repetition", within: Self.slowSync / 2) }
+        }
+        try require(simulation.checker.topology.lastApplied == applied, "a repeated declaration was written")
+
+        let (leader, others) = try script.roles(in: .topology)
+        let (second, behind) = (others[0], others[1])
+        func setCut(_ isCut: Bool) {
+            for (from, to) in [leader, second].flatMap({ [($0, behind), (behind, $0)] }) {
+                if isCut { simulation.network.cut(from, to) } else { simulation.network.heal(from, to) }
+            }
+        }
+        setCut(true)
+        _ = try begin(on: leader, bind(queue, key: "new"))
+        try script.wait("\(second) has the binding", step: .milliseconds(1)) {
+            binds("new", in: try script.process(second).shard.topology)
+        }
+        try finish(begin(on: second, bind(queue, key: "new")), "a repeated binding", within: .seconds(3))
+        try require(!script.process(behind).broker.loop.lease.isHeld, "\(behind) lacks a binding, but has a lease")
+        let removals: [Method] = [
+            .exchangeDelete(ExchangeDelete(exchange: name)),
+            .queueUnbind(QueueUnbind(queue: queue.record.name, exchange: "amq.direct", routingKey: "old")),
+        ]
+        for removal in removals { try finish(begin(on: leader, ask(removal)), "a deletion", within: .seconds(2)) }
+        let timings = try repeats.prefix(2).map { try begin(on: behind, $0) }
+        try script.sleep(.milliseconds(100))
+        setCut(false)
+        for timing in timings { try finish(timing, "a declaration after a deletion", within: .seconds(5)) }
+        let topology = simulation.checker.topology
+        try require(
+            topology.exchange(name, vhost: "/") != nil && binds("old", in: topology),
+            "\(behind) answered a declaration that had no effect after a deletion")
+    }
+
     /// The leader's disk is fast, and its busy queues offer more than the followers' disks can write.
     func timeQuietQueueBesideBusyOnes() throws {
         let leader = NodeID(1)
