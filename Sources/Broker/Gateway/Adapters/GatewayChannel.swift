@@ -196,6 +196,6 @@ extension GatewayLoop {
     /// RabbitMQ 4.3 does not count a `basic.nack` towards the delivery limit, so a message that no consumer can handle
     /// is redelivered for ever. In Warren a queue has to ask for that behaviour.
     func nackReason(at queue: QueueRecord) -> ReturnReason {
-        node.topology.effectiveArguments(of: queue)["nack-mode"] == .string("returned") ? .unused : .refused
+        effectiveArguments(of: queue)["nack-mode"] == .string("returned") ? .unused : .refused
     }
 }

@@ -116,7 +116,7 @@ extension Subscription {
     }
 
     private var queueArguments: TopologyArguments? {
-        queueRecord.map { channel.access.topology.effectiveArguments(of: $0) }
+        queueRecord.map { channel.broker.effectiveArguments(of: $0) }
     }
 
     private static func isLimited(_ arguments: TopologyArguments) -> Bool {

@@ -197,9 +197,8 @@ final class DeadLetterOutbox {
 
     /// A letter that is larger than the queue's byte limit must not block those behind it.
     private func canEverFit(_ size: Int) -> Bool {
-        let topology = broker.node.topology
-        guard let record = topology.queue(group: group),
-            case .int(let limit)? = topology.effectiveArguments(of: record)["max-length-bytes"]
+        guard let record = broker.node.topology.queue(group: group),
+            case .int(let limit)? = broker.effectiveArguments(of: record)["max-length-bytes"]
         else { return true }
         return size <= limit
     }

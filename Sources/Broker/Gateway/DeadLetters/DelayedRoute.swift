@@ -47,7 +47,7 @@ package struct DelayedRoute {
         for queue in queues where !streams.contains(queue.group) {
             let isTemporary =
                 queue.isTransient
-                || topology.maySet("x-expires", of: queue) && topology.effectiveArguments(of: queue)["expires"] != nil
+                || topology.maySet("x-expires", of: queue) && broker.effectiveArguments(of: queue)["expires"] != nil
             receivers.insert(DelayedRoute.mark(of: queue, byIdentity: isTemporary || marksAll))
             if isTemporary { temporary.insert(queue.id) }
         }

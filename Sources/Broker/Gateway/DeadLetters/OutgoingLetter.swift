@@ -34,7 +34,7 @@ struct OutgoingLetter {
         throws(Obstacle)
     {
         let topology = broker.node.topology
-        let arguments = topology.effectiveArguments(of: queue)
+        let arguments = broker.effectiveArguments(of: queue)
         guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { throw .noExchange }
         let override = arguments["dead-letter-routing-key"]?.key
         let isMarked = topology.isEnabled(.returningStores)

@@ -13,16 +13,27 @@ package struct MetadataWork {
     var placer = DeclarationPlacer()
     var hasReportedPlacementTag = false
     var ignoredSettings = IgnoredSettings()
+    fileprivate var effectiveArguments: [GroupID: TopologyArguments] = [:]
     let filters = SubscriptionFilters()
     package var observer: (any TopologyObserver)?
 }
 
 extension GatewayLoop {
+    /// For work that is done for each message. The topology's own method matches the queue against every policy.
+    func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
+        if let known = metadataWork.effectiveArguments[queue.group] { return known }
+        let arguments = node.topology.effectiveArguments(of: queue)
+        if node.topology.queue(group: queue.group) != nil { metadataWork.effectiveArguments[queue.group] = arguments }
+        return arguments
+    }
+
     package func topologyChanged(_ changes: [TopologyChange]) {
         freshness.topologyGeneration += 1
         if changes.contains(where: \.mayChangeEffectiveArguments) {
             for handle in queues.values { handle.forgetTraits() }
+            metadataWork.effectiveArguments = [:]
         }
+        for case .queueDeleted(let record) in changes { metadataWork.effectiveArguments[record.group] = nil }
         metadataWork.filters.topologyChanged(changes)
         freshness.note(changes, in: node.topology)
         deadLetters.topologyChanged(changes)

@@ -89,11 +89,11 @@ extension Publisher {
     }
 
     private func mayRefuse(_ group: GroupID) -> Bool {
-        broker.node.topology.queue(group: group).map { broker.node.topology.refusesWhenFull($0) } ?? true
+        broker.node.topology.queue(group: group).map { broker.refusesWhenFull($0) } ?? true
     }
 }
 
-extension Topology {
+extension GatewayLoop {
     /// Whether a limit on the queue or on its groups makes it refuse messages, instead of dropping older ones.
     func refusesWhenFull(_ queue: QueueRecord) -> Bool {
         let arguments = effectiveArguments(of: queue)

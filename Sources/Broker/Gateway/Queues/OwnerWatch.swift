@@ -55,7 +55,7 @@ final class OwnerWatch {
     private var mustAnswerItself: Bool {
         let topology = broker.node.topology
         guard topology.isEnabled(.spools), let record = topology.queue(group: handle.group) else { return true }
-        return topology.refusesWhenFull(record) || topology.deduplication(of: record).replaces
+        return broker.refusesWhenFull(record) || topology.deduplication(of: record).replaces
             || topology.effectiveArguments(of: record)["consumer-disconnected-timeout"] != nil
     }
 
