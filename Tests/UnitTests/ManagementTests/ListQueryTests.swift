@@ -54,8 +54,30 @@ import Testing
         #expect(counts.map { answer[$0]?.integer } == [1, 3, 3, 2, 2, 2])
     }
 
+    private struct Item: Encodable {
+        let name: String
+        let stats: [String: Int]
+        let node: String?
+    }
+
+    @Test(arguments: [
+        ["page": "2", "page_size": "3", "sort_reverse": "true"], ["columns": "stats.acks,node"],
+        ["page": "1", "sort": "stats.acks", "name": "1", "columns": "name"], ["most": "stats.acks"], ["sort": "node"],
+    ])
+    func aListOfViewsGivesTheSameAsItsJSON(parameters: [String: String]) throws {
+        let views = (0..<20).map { Item(name: "q\($0)", stats: ["acks": $0 % 7], node: $0 % 3 == 0 ? nil : "n") }
+        let json = views.map { item -> JSON in
+            let members: [String: JSON?] = [
+                "name": .string(item.name), "stats": .object(item.stats.mapValues { .integer(Int64($0)) }),
+                "node": item.node.map(JSON.string),
+            ]
+            return .object(members.compactMapValues(\.self))
+        }
+        #expect(try query(parameters).apply(views) == query(parameters).apply(json))
+    }
+
     @Test func anEmptyListHasNoPages() throws {
-        let answer = try query(["page": "1"]).apply([])
+        let answer = try query(["page": "1"]).apply([JSON]())
         #expect(answer["page_count"]?.integer == 0 && answer["items"] == .array([]))
     }
 

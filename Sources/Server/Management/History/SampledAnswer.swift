@@ -12,10 +12,7 @@ enum SampledAnswer<Value: Encodable & Sendable>: ResponseEncodable, QueriedAnswe
     case plain(Value)
     case sampled(JSON)
 
-    var isFinal: Bool {
-        guard case .plain(let value) = self else { return true }
-        return (value as? any QueriedAnswer)?.isFinal ?? false
-    }
+    var unqueried: (any Encodable)? { if case .plain(let value) = self { value } else { nil } }
 
     func encode(to encoder: any Encoder) throws {
         switch self {
@@ -51,8 +48,7 @@ extension NodeView {
         // Samples are looked up by name, so the columns are selected only after adding them.
         query.columns = []
         let value = try await make(query)
-        var answer = try JSON(of: value)
-        if (value as? any QueriedAnswer)?.isFinal != true, let all = answer.array { answer = try query.apply(all) }
+        let answer = try query.apply(to: value) ?? JSON(of: value)
         let page = query.page == nil ? nil : answer["items"]?.array
         let plain = page ?? answer.array ?? [answer]
         let isPadded = owner != .node && parameters[Queries.recordedSamples[...]] != "true"

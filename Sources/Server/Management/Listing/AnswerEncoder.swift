@@ -14,23 +14,17 @@ struct AnswerEncoder: ResponseEncoder {
     func encode(_ value: some Encodable, from request: Request, context: some RequestContext) throws -> Response {
         let encoder = AnswerEncoder.plain
         let query = [.get, .head].contains(request.method) ? try ListQuery(request) : nil
-        guard let query, !query.isPlain, (value as? any QueriedAnswer)?.isFinal != true else {
+        guard let query, !query.isPlain, let answer = try query.apply(to: value) else {
             return try encoder.encode(value, from: request, context: context)
-        }
-        let text = try encoder.encode(value)
-        var answer = try JSONText.value(in: text)
-        switch answer {
-        case .array(let items): answer = try query.apply(items)
-        case .object: answer = answer.narrowed(to: query.columns)
-        default: break
         }
         return try encoder.encode(answer, from: request, context: context)
     }
 }
 
-/// A response to which the `ListQuery` may already have been applied. If `isFinal`, the encoder does not apply it.
+/// A response to which the `ListQuery` may already have been applied.
 protocol QueriedAnswer {
-    var isFinal: Bool { get }
+    /// What the query still has to be applied to, if anything.
+    var unqueried: (any Encodable)? { get }
 }
 
 struct JSONAnswer: ResponseEncodable {

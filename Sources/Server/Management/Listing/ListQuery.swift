@@ -85,24 +85,53 @@ package struct ListQuery: Sendable {
             let ranked = items.map { (item: Item) -> (rank: Double, name: String, item: Item) in
                 (most.reduce(0.0) { $0 - value(item, $1).number }, name(item), item)
             }
-            items = ranked.stablySorted { ($0.rank, $0.name) < ($1.rank, $1.name) }.map(\.item)
+            items = ranked.sorted { ($0.rank, $0.name) < ($1.rank, $1.name) }.map(\.item)
         } else if let sort {
-            items = items.map { ($0, value($0, sort)) }.stablySorted { $0.1.precedes($1.1) }.map(\.0)
+            items = items.map { ($0, value($0, sort)) }.sorted { $0.1.precedes($1.1) }.map(\.0)
         }
         if isReversed && most.isEmpty { items.reverse() }
         return items
     }
 
-    /// Sorts, filters and pages a list, and selects its columns. Throws 400 for a page out of range.
-    package func apply(_ items: [JSON]) throws -> JSON {
-        func name(_ item: JSON) -> String { item["name"]?.string ?? "" }
-        var items = sorted(items, name: name) { $0[path: $1] }
-        guard let page else { return .array(items.map { $0.narrowed(to: columns) }) }
-        let total = items.count
-        if let filter = page.name { items = items.filter { filter.matches(name($0)) } }
-        let range = try page.range(of: items.count)
-        return page.answer(items[range].map { $0.narrowed(to: columns) }, found: items.count, of: total).json
+    /// Sorts, filters and pages a list, and selects its columns. Only what decides the page is encoded for all items.
+    ///
+    /// - Throws: 400 for a page out of range.
+    package func apply(_ items: [some Encodable]) throws -> JSON {
+        func encode(_ indexes: some Collection<Int>, only paths: [[String]]) throws -> [JSON] {
+            if let items = items as? [JSON] { return indexes.map { items[$0] } }
+            guard !paths.isEmpty else { return try JSON(of: indexes.map { items[$0] }).array ?? [] }
+            let members = Set(paths.compactMap(\.first))
+            return try JSON(of: indexes.map { Projection(value: items[$0], members: members) }).array ?? []
+        }
+        var order = Array(items.indices)
+        if sortFields.isEmpty && page?.name == nil {
+            if isReversed { order.reverse() }
+        } else {
+            let keys = try encode(order, only: sortFields + [["name"]])
+            func name(_ index: Int) -> String { keys[index]["name"]?.string ?? "" }
+            if let filter = page?.name { order = order.filter { filter.matches(name($0)) } }
+            order = sorted(order, name: name) { keys[$0][path: $1] }
+        }
+        let shown = try encode(order[page?.range(of: order.count) ?? order.indices], only: columns)
+            .map { $0.narrowed(to: columns) }
+        return page?.answer(shown, found: order.count, of: items.count).json ?? .array(shown)
     }
+
+    /// Applies the query to a list, or its columns to an object. Returns nil if a `QueriedAnswer` needs neither.
+    func apply(to value: any Encodable) throws -> JSON? {
+        if let answer = value as? any QueriedAnswer { return try answer.unqueried.flatMap { try apply(to: $0) } }
+        if let list = value as? any EncodableList { return try list.selected(by: self) }
+        let answer = try JSON(of: value)
+        return try answer.array.map { try apply($0) } ?? answer.narrowed(to: columns)
+    }
+}
+
+private protocol EncodableList {
+    func selected(by query: ListQuery) throws -> JSON
+}
+
+extension Array: EncodableList where Element: Encodable {
+    fileprivate func selected(by query: ListQuery) throws -> JSON { try query.apply(self) }
 }
 
 extension ListQuery.Page {
@@ -169,7 +198,7 @@ extension JSON {
     /// The sort order of JSON values: null, Booleans, numbers, strings by their bytes, then arrays and objects.
     fileprivate func precedes(_ other: JSON) -> Bool {
         switch (self, other) {
-        case (.string(let a), .string(let b)): a.utf8.lexicographicallyPrecedes(b.utf8)
+        case (.string(let a), .string(let b)): a.precedesInBytes(b)
         case (.bool(let a), .bool(let b)): !a && b
         default: (rank, number) < (other.rank, other.number)
         }
@@ -186,13 +215,4 @@ extension JSON {
     }
 
     fileprivate var number: Double { double ?? 0 }
-}
-
-extension Array {
-    fileprivate func stablySorted(_ precedes: (Element, Element) -> Bool) -> [Element] {
-        enumerated().sorted { a, b in
-            if precedes(a.element, b.element) { return true }
-            return !precedes(b.element, a.element) && a.offset < b.offset
-        }.map(\.element)
-    }
 }

@@ -140,7 +140,7 @@ struct Queues {
         case page(PageView<QueueView>)
         case chosen(JSON)
 
-        var isFinal: Bool { if case .all = self { false } else { true } }
+        var unqueried: (any Encodable)? { if case .all(let queues) = self { queues } else { nil } }
 
         func encode(to encoder: any Encoder) throws {
             switch self {
