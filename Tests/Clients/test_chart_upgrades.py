@@ -115,3 +115,9 @@ def test_an_upgrade_cannot_rename_a_cluster(api):
     assert "--set fullnameOverride=queues" in refusal(api, "named", CHART, "--set=fullnameOverride=other")
     apply(api, "named", CHART, "--set=image.tag=0.3.1")
     assert identities(api) == before
+
+
+def test_a_size_that_kubernetes_spells_differently_is_no_change(api):
+    apply(api, "sized", CHART, "--set=replicas=4,storage.size=1.5Gi")
+    assert "storage.size=1536Mi" in refusal(api, "sized", CHART, "--set=storage.size=2Gi,scaleDownTo=3")
+    apply(api, "sized", CHART, "--set=storage.size=1.5Gi,scaleDownTo=3")

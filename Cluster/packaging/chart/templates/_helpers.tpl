@@ -63,6 +63,10 @@ Refuses an upgrade that deletes pods by accident, even with --no-hooks or while 
   {{- /* Kubernetes would refuse the StatefulSet only after the Job has removed the nodes. */}}
   {{- $claim := (first $live.spec.volumeClaimTemplates).spec }}
   {{- $storage := dict "size" $claim.resources.requests.storage "className" (get $claim "storageClassName") }}
+  {{- /* Kubernetes returns a size in its canonical form, such as 1536Mi for 1.5Gi. */}}
+  {{- if eq (toString .Values.storage.size) (dig "metadata" "annotations" "warren/storage-size" "" $live) }}
+    {{- $_ := unset $storage "size" }}
+  {{- end }}
   {{- range $key, $value := $storage }}
     {{- if ne $value (get $.Values.storage $key) }}
       {{- fail (printf "the storage cannot be changed. Use --set %sstorage.%s=%s" $prefix $key $value) }}

@@ -4,9 +4,11 @@ kind: StatefulSet
 metadata:
   name: {{ include "warren.fullname" . | quote }}
   labels: {{ include "warren.labels" . }}
-  {{- with .Values.scaleDownTo }}
-  annotations: {warren/scaled-down-to: {{ quote . }}}
-  {{- end }}
+  annotations:
+    warren/storage-size: {{ quote .Values.storage.size }}
+    {{- with .Values.scaleDownTo }}
+    warren/scaled-down-to: {{ quote . }}
+    {{- end }}
 spec:
   serviceName: {{ include "warren.fullname" . }}-nodes
   # From 3 to 31. Without Helm, run `warren cluster forget` before a pod goes (see docs/reference/kubernetes.md).
