@@ -240,3 +240,16 @@ tests:
           - exp_labels: {severity: warning, job: warren}
             exp_annotations: {summary: 2 queues would not survive the loss of a zone; p in /; q in v.}
       - {alertname: WarrenNoZoneTolerance, eval_time: 19m}
+
+  - name: Dropped messages are reported for five minutes
+    interval: 1m
+    input_series:
+      - {series: 'rabbitmq_channel_messages_unroutable_dropped_total{job="warren", instance="a"}', values: 0 0 0 1x10}
+    alert_rule_test:
+      - {alertname: WarrenUnroutableMessages, eval_time: 2m}
+      - alertname: WarrenUnroutableMessages
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren}
+            exp_annotations: {summary: Messages have been dropped because no queue was bound for them.}
+      - {alertname: WarrenUnroutableMessages, eval_time: 10m}

@@ -105,6 +105,13 @@ groups:
         annotations:
           summary: "A shovel or federation link holds messages that its target does not confirm."
 
+      - alert: WarrenUnroutableMessages
+        expr: sum without (instance) (increase(rabbitmq_channel_messages_unroutable_dropped_total{job="warren"}[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Messages have been dropped because no queue was bound for them.
+
       # Only a queue's leader reports its length. max_over_time bridges the scrapes that miss it during a failover.
       # Streams are left out, because reading does not shorten them. Paused queues have the next alert.
       - alert: WarrenBacklogGrowing

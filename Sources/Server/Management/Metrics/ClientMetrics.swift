@@ -17,6 +17,8 @@ struct ClientMetrics {
             self.help = help
             self.value = { Double(value($0)) }
         }
+
+        var kind: Exposition.Kind { name.hasSuffix("_total") ? .counter : .gauge }
     }
 
     private static let levels: [Series<ChannelSnapshot>] = [
@@ -29,27 +31,28 @@ struct ClientMetrics {
         },
         Series("consumer_prefetch", "Prefetch count of each consumer") { $0.prefetch },
     ]
-    private static let publishes: [Series<ChannelSnapshot>] = [
-        Series("channel_messages_published_total", "Messages published on a channel") { $0.traffic.received },
-        Series("channel_messages_confirmed_total", "Publishes that were confirmed") { $0.traffic.confirmed },
-        Series("channel_messages_unroutable_returned_total", "Unroutable messages returned") { $0.traffic.returned },
-        Series("channel_messages_unroutable_dropped_total", "Unroutable messages dropped") { $0.traffic.dropped },
+    private static let publishes: [Series<MessageTraffic>] = [
+        Series("channel_messages_published_total", "Messages published on a channel") { $0.received },
+        Series("channel_messages_confirmed_total", "Publishes that were confirmed") { $0.confirmed },
+        Series("channel_messages_unroutable_returned_total", "Unroutable messages returned") { $0.returned },
+        Series("channel_messages_unroutable_dropped_total", "Unroutable messages dropped") { $0.dropped },
     ]
-    private static let deliveries: [Series<ChannelSnapshot>] = [
-        Series("channel_get_ack_total", "Gets with manual acknowledgement") { $0.traffic.deliveries.gets },
-        Series("channel_get_total", "Gets with automatic acknowledgement") { $0.traffic.deliveries.autoAckGets },
-        Series("channel_get_empty_total", "Gets that found no message") { $0.traffic.deliveries.emptyGets },
+    private static let deliveries: [Series<MessageTraffic>] = [
+        Series("channel_get_ack_total", "Gets with manual acknowledgement") { $0.deliveries.gets },
+        Series("channel_get_total", "Gets with automatic acknowledgement") { $0.deliveries.autoAckGets },
+        Series("channel_get_empty_total", "Gets that found no message") { $0.deliveries.emptyGets },
         Series("channel_messages_delivered_ack_total", "Deliveries with manual acknowledgement") {
-            $0.traffic.deliveries.toConsumers
+            $0.deliveries.toConsumers
         },
         Series("channel_messages_delivered_total", "Deliveries with automatic acknowledgement") {
-            $0.traffic.deliveries.toAutoAckConsumers
+            $0.deliveries.toAutoAckConsumers
         },
-        Series("channel_messages_redelivered_total", "Redeliveries") { $0.traffic.deliveries.redelivered },
-        Series("channel_messages_acked_total", "Acknowledged deliveries") { $0.traffic.deliveries.acknowledged },
+        Series("channel_messages_redelivered_total", "Redeliveries") { $0.deliveries.redelivered },
+        Series("channel_messages_acked_total", "Acknowledged deliveries") { $0.deliveries.acknowledged },
     ]
     private static let ofChannels = [
-        "channel_metrics": levels, "channel_exchange_metrics": publishes, "channel_queue_metrics": deliveries,
+        "channel_metrics": levels, "channel_exchange_metrics": publishes.map(ofChannel),
+        "channel_queue_metrics": deliveries.map(ofChannel),
     ]
     private static let ofConnections: [String: [Series<ConnectionSnapshot>]] = [
         "connection_coarse_metrics": [
@@ -64,8 +67,21 @@ struct ClientMetrics {
 
     let view: NodeView
     let families: Set<String>
+    var prefix = DetailedMetrics.prefix
 
-    func add(to metrics: inout Exposition, isWanted: (_ vhost: String) -> Bool) async throws {
+    private static func ofChannel(_ series: Series<MessageTraffic>) -> Series<ChannelSnapshot> {
+        Series(series.name, series.help) { UInt64(series.value($0.traffic)) }
+    }
+
+    /// The node's counters include closed channels, so that an alert sees the messages of brief ones.
+    static func addTotals(of node: NodeFigures, to metrics: inout Exposition) {
+        for series in publishes + deliveries {
+            let sum = node.protocols.reduce(0) { $0 + series.value($1.traffic) }
+            metrics.family(series.kind, "rabbitmq_" + series.name, series.help, sum)
+        }
+    }
+
+    func add(to metrics: inout Exposition, isWanted: (_ vhost: String) -> Bool = { _ in true }) async throws {
         func write<Subject>(_ all: [String: [Series<Subject>]], of subjects: [(ClientIdentity, UInt16, Subject)]) {
             let labelled = subjects.filter { isWanted($0.0.vhost) }.map { client, number, subject in
                 let id = Bytes(client.connectionName).withUnsafeBytes {
@@ -77,10 +93,7 @@ struct ClientMetrics {
                 return (labels, subject)
             }
             for series in families.sorted().flatMap({ all[$0] ?? [] }) {
-                metrics.family(
-                    series.name.hasSuffix("_total") ? .counter : .gauge, DetailedMetrics.prefix + series.name,
-                    series.help,
-                    labelled.map { ($0, series.value($1)) })
+                metrics.family(series.kind, prefix + series.name, series.help, labelled.map { ($0, series.value($1)) })
             }
         }
         if !families.isDisjoint(with: ClientMetrics.ofChannels.keys) {

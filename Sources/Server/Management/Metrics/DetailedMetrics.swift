@@ -29,7 +29,7 @@ struct DetailedMetrics {
     /// Of two series with one name, the first counts.
     private static let queueFamilies: [(name: String, metrics: [QueueMetric])] = [
         ("queue_coarse_metrics", QueueMetric.depths), ("queue_consumer_count", QueueMetric.consumers),
-        ("queue_metrics", QueueMetric.consumers + QueueMetric.details),
+        ("queue_metrics", QueueMetric.consumers + QueueMetric.details + QueueMetric.capacity),
         ("queue_delivery_metrics", QueueMetric.deliveries),
         ("queue_exchange_metrics", [QueueMetric.published(as: "queue_exchange_messages_published_total")]),
         ("channel_queue_exchange_metrics", [QueueMetric.published(as: "queue_messages_published_total")]),
@@ -63,15 +63,7 @@ struct DetailedMetrics {
 
     private func addNode(_ node: NodeFigures, to metrics: inout Exposition) {
         let prefix = DetailedMetrics.prefix
-        if families.contains("node_persister_metrics") {
-            metrics.family(
-                .counter, prefix + "io_write_bytes_total", "Bytes written to the log", Double(node.writtenBytes))
-            metrics.family(
-                .counter, prefix + "io_sync_ops_total", "Syncs of the log", Double(node.syncs.counts.reduce(0, +)))
-            metrics.family(
-                .counter, prefix + "io_sync_time_seconds_total", "Time taken to write and sync the log",
-                Double(node.syncs.sum) / 1e9)
-        }
+        if families.contains("node_persister_metrics") { metrics.logWrites(node, prefix: prefix) }
         let names = families.flatMap { DetailedMetrics.nodeFamilies[$0] ?? [] }
         guard !names.isEmpty else { return }
         metrics.write(only: Dictionary(uniqueKeysWithValues: names.map { ("rabbitmq_" + $0, prefix + $0) })) {

@@ -65,6 +65,7 @@ struct Metrics {
         metrics.identity(node, endpoint: endpoint)
         metrics.process(node, DescriptorCount())
         metrics.churn(node.churn)
+        metrics.logWrites(node, prefix: "rabbitmq_")
         metrics.family(.gauge, "rabbitmq_connections", "Connections currently open", Double(node.clients.connections))
         metrics.family(.gauge, "rabbitmq_channels", "Channels currently open", Double(node.clients.channels))
         metrics.family(.gauge, "rabbitmq_consumers", "Consumers currently connected", Double(node.clients.consumers))
@@ -86,8 +87,11 @@ struct Metrics {
 
     private func aggregated() async throws -> Response {
         let queues = try await view.queueTotals()
-        var metrics = Metrics.general(try await node(), queues, endpoint: "aggregated")
+        let node = try await node()
+        var metrics = Metrics.general(node, queues, endpoint: "aggregated")
+        ClientMetrics.addTotals(of: node, to: &metrics)
         queues.messages.write(to: &metrics)
+        queues.writeCapacity(to: &metrics)
         queues.work.write(to: &metrics, prefix: "warren_")
         try await StreamMetrics(view, queues.streams).addTotals(to: &metrics)
         let links = try await LinkMetrics(view)
@@ -111,7 +115,9 @@ struct Metrics {
         totals.add(queues)
         var metrics = Metrics.general(try await node(), totals, endpoint: endpoint)
         metrics.queues(
-            QueueMetric.depths + QueueMetric.consumers + QueueMetric.details, of: queues, prefix: "rabbitmq_")
+            QueueMetric.depths + QueueMetric.consumers + QueueMetric.details + QueueMetric.capacity, of: queues,
+            prefix: "rabbitmq_")
+        try await ClientMetrics(view: view, families: ClientMetrics.families, prefix: "rabbitmq_").add(to: &metrics)
         metrics.queues(
             QueueMetric.raft + [QueueMetric.commitLatency], of: queues.filter { !$0.isTransient },
             prefix: "rabbitmq_")

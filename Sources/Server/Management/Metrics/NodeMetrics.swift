@@ -141,6 +141,14 @@ extension Exposition {
             node.protocols.compactMap { figures in figures.messageSizes.map { (figures.labels, $0) } })
     }
 
+    mutating func logWrites(_ node: NodeFigures, prefix: String) {
+        family(.counter, prefix + "io_write_bytes_total", "Bytes written to the log", Double(node.writtenBytes))
+        family(.counter, prefix + "io_sync_ops_total", "Syncs of the log", Double(node.syncs.counts.reduce(0, +)))
+        family(
+            .counter, prefix + "io_sync_time_seconds_total", "Time taken to write and sync the log",
+            Double(node.syncs.sum) / 1e9)
+    }
+
     /// Writes the counters of messages that were removed without an ack, under RabbitMQ's names where they exist.
     mutating func removals(_ node: NodeFigures) {
         let deaths: [(DeathReason, String, String)] = [

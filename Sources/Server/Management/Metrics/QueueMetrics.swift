@@ -60,6 +60,14 @@ struct QueueMetric {
             },
         ] + outcomes
 
+    /// The second name is the older one.
+    static let capacity = ["queue_consumer_capacity", "queue_consumer_utilisation"].map { name in
+        QueueMetric(
+            kind: .gauge, name: name, help: "The share of time in which a queue's consumers can take a message",
+            isLeaderOnly: true
+        ) { $0.details?.consumerCapacity ?? 0 }
+    }
+
     private static let outcomes = [
         counter("queue_messages_redelivered_total", "Messages redelivered to consumers", \.redelivered),
         counter("queue_messages_acked_total", "Messages acknowledged by consumers", \.manuallyAcknowledged),

@@ -1,3 +1,5 @@
+import QueueHost
+
 /// The sums over a node's replicas, so that a scrape need not keep the figures of each queue.
 struct QueueTotals {
     struct Sums {
@@ -31,10 +33,18 @@ struct QueueTotals {
     /// The queues that this node leads, and those among them that tolerate no further failure.
     private(set) var led = 0
     private(set) var critical = 0
+    /// The lowest among the queues that have consumers. RabbitMQ's sum would hide a slow consumer from an alert.
+    private var capacity = 1.0
     /// In seconds.
     private(set) var slowestCommit = 0.0
     /// The streams, and the queues that keep a history.
     private(set) var streams: [QueueFigures] = []
+
+    func writeCapacity(to exposition: inout Exposition) {
+        for metric in QueueMetric.capacity {
+            exposition.family(.gauge, "rabbitmq_" + metric.name, metric.help, capacity)
+        }
+    }
 
     mutating func add(_ queues: [QueueFigures]) {
         for queue in queues {
@@ -44,6 +54,7 @@ struct QueueTotals {
             if queue.stream != nil { streams.append(queue) }
             guard queue.isLeader else { continue }
             led += 1
+            if queue.status.consumers > 0 { capacity = min(capacity, queue.details?.consumerCapacity ?? 1) }
             if queue.isCritical { critical += 1 }
             if !queue.isTransient { slowestCommit = max(slowestCommit, QueueMetric.commitLatency.value(queue)) }
         }
