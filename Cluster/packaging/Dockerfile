@@ -34,7 +34,7 @@ RUN groupadd --system --non-unique --gid 999 rabbitmq \
     && for tool in ctl -diagnostics -upgrade -queues -streams -plugins admin; do \
         ln -s warren /usr/local/bin/rabbitmq$tool; done
 COPY Cluster/packaging/docker-entrypoint.sh Cluster/packaging/rabbitmq-server /usr/local/bin/
-ENV WARREN_RABBITMQ_DIR=/etc/rabbitmq RABBITMQ_LOG_BASE=/var/log/rabbitmq
+ENV WARREN_RABBITMQ_DIR=/etc/rabbitmq RABBITMQ_LOG_BASE=/var/log/rabbitmq RABBITMQCTL_TOKEN_DIR=/var/lib/warren
 COPY --from=build /warren/warren /warren/warren-simulator* /usr/local/bin/
 COPY --from=build /warren/LICENCES /usr/share/doc/warren/copyright
 COPY --from=build /warren/docs /usr/share/doc/warren/docs

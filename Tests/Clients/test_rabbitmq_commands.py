@@ -1,4 +1,4 @@
-"""The commands of RabbitMQ that the container image offers for health checks and stop hooks."""
+"""The commands of RabbitMQ that the container image offers for health checks, start scripts and stop hooks."""
 import json
 import re
 import subprocess
@@ -121,14 +121,91 @@ def test_the_declarations_of_testcontainers(container):
     assert "when you restart" in container.expect(75, "rabbitmq-plugins enable rabbitmq_stomp")
 
 
+@pytest.fixture
+def script(container, tmp_path):
+    """Runs a start script under `bash -e`, with the image's `rabbitmq-server`."""
+    (tmp_path / "warren").symlink_to(BINARY)
+    (tmp_path / "warren.conf").touch()
+    for name in ("rabbitmq-server", "docker-entrypoint.sh"):
+        text = (ROOT / "Cluster/packaging" / name).read_text()
+        (tmp_path / name).write_text(text.replace("/etc/warren/warren.conf", str(tmp_path / "warren.conf")))
+        (tmp_path / name).chmod(0o755)
+    container.variables |= {
+        "PATH": f"{tmp_path}:/usr/bin:/bin", "RABBITMQCTL_TOKEN_DIR": str(tmp_path), "RABBITMQ_DEFAULT_USER": "guest",
+        "RABBITMQ_DEFAULT_PASS": "guest"}
+
+    def run(status, text):
+        (tmp_path / "script").write_text(text)
+        # A detached node keeps the script's output open.
+        container.expect(status, f"cd {tmp_path} && bash -e script >output 2>&1")
+        return (tmp_path / "output").read_text()
+
+    yield run
+    subprocess.run([tmp_path / "rabbitmqctl", "stop"], env=container.variables, capture_output=True, check=False)
+
+
+def test_a_start_script_replaces_guest_and_goes_on(container, script, tmp_path):
+    script(0, """
+        rabbitmq-server -detached
+        if rabbitmqctl list_users | grep -q guest; then
+            rabbitmqctl delete_user guest
+            rabbitmqctl add_user -- admin -first
+            echo sesame | rabbitmqctl change_password admin
+            rabbitmqctl set_user_tags admin administrator monitoring
+        fi
+        rabbitmqctl add_vhost eu
+        rabbitmqctl add_vhost eu
+        rabbitmqctl set_permissions -p eu admin '.*' '.*' '^a'
+        rabbitmqctl set_policy -p eu --apply-to queues --priority=2 short '^a' '{"max-length": 3}'
+        rabbitmqctl set_vhost_limits -p eu '{"max-queues": 5}'
+        rabbitmqadmin -u admin -p sesame -V eu declare queue name=a
+        rabbitmqctl stop
+        rabbitmq-server -detached
+        rabbitmqctl await_startup""")
+    assert container.expect(0, "rabbitmqctl list_users") == (
+        "Listing users ...\nuser\ttags\nadmin\t[administrator, monitoring]\n")
+    assert container.expect(0, "rabbitmqctl -s list_permissions -p eu") == "admin\t.*\t.*\t^a\n"
+    assert container.expect(0, "rabbitmqctl -q list_queues -p eu name policy") == "name\tpolicy\na\tshort\n"
+    assert json.loads(container.expect(0, "rabbitmqctl list_vhosts --formatter json")) == [{"name": "/"}, {"name": "eu"}]
+    assert "exists" in container.expect(69, "rabbitmqctl add_user admin other")
+    container.expect(69, "rabbitmqctl set_user_tags nobody management", "rabbitmqctl set_permissions nobody a b c")
+
+    [token] = tmp_path.glob(".rabbitmqctl-*")
+    assert token.stat().st_mode & 0o777 == 0o600
+    admin = "rabbitmqadmin --host 127.0.0.1 --port $WARREN_MANAGEMENT_TCP_PORT"
+    container.expect(1, f"{admin} list users", f"{admin} -u rabbitmqctl -p '' list users",
+                     f"{admin} -u rabbitmqctl -p {token.read_text().split()[1][:-1]} list users")
+    admin += " --username admin --password sesame"
+    container.expect(0, f"{admin} export {tmp_path}/saved", f"{admin} -V eu delete queue name=a")
+    assert container.expect(0, f"{admin} list queues") == ""
+    container.expect(0, f"{admin} import {tmp_path}/saved")
+    assert container.expect(0, f"{admin} list queues vhost name") == "vhost\tname\neu\ta\n"
+
+
+@pytest.mark.parametrize("status, line, cause", [
+    (64, "rabbitmq-server -detachd", "no option -detachd"), (69, "rabbitmqctl add_user ann secret", "no node answers"),
+    (1, "WARREN_HEARTBEAT=often rabbitmq-server -detached", "often")])
+def test_a_start_script_does_not_succeed_without_a_broker(script, status, line, cause):
+    assert cause in script(status, line)
+
+
+def test_definitions_can_be_switched_off_as_in_rabbitmq(script, tmp_path):
+    (tmp_path / "rabbitmq").mkdir()
+    for application in ("rabbit", "rabbitmq_management"):
+        (tmp_path / "rabbitmq/advanced.config").write_text(f"[{{{application}, [{{load_definitions, none}}]}}].")
+        assert "load_definitions" not in script(0, "WARREN_RABBITMQ_DIR=$PWD/rabbitmq warren config check")
+
+
 @pytest.mark.parametrize("line, advice", [
-    ("rabbitmqctl add_user alice sesame", "'warren user add'"),
-    ("rabbitmqctl -p shop list_queues name", "'warren queue list'"),
+    ("rabbitmqctl add_user alice sesame --pre-hashed-password", "'warren user add'"),
+    ("rabbitmqctl -p shop list_consumers", "'warren connection consumers'"),
+    ("rabbitmqctl stop_app", "classic_config.nodes"),
+    ("rabbitmqctl join_cluster rabbit@seed", "classic_config.nodes"),
     ("rabbitmqctl status --formatter json", "'warren status'"),
     ("rabbitmq-queues rebalance all", "'warren queue rebalance'"),
     ("rabbitmq-plugins directories", "enable, disable"),
     ("rabbitmq-plugins enable --offline rabbitmq_sharding", "rabbitmq_sharding"),
-    ("rabbitmqadmin list queues", "Only 'declare'"),
+    ("rabbitmqadmin get queue=jobs", "Only import"),
     ("rabbitmqadmin declare user password=sesame", "name= is missing"),
     ("rabbitmqctl eval ok.", "no direct equivalent"),
     ("rabbitmqctl", "Missing subcommand"),

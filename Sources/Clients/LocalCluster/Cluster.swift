@@ -138,7 +138,7 @@ package struct Cluster: Sendable {
     var environmentOfNodes: [String: String] {
         ProcessInfo.processInfo.environment.filter { name, value in
             name != Cluster.positionsVariable && (name, value) != ("WARREN_RABBITMQ_DIR", "/etc/rabbitmq")
-                && (!name.hasPrefix("RABBITMQ_") || name.hasPrefix("RABBITMQ_DEFAULT_"))
+                && (!name.hasPrefix("RABBITMQ") || name.hasPrefix("RABBITMQ_DEFAULT_"))
         }
     }
 

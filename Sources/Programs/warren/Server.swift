@@ -67,7 +67,7 @@ struct Server: Service {
     private func run(
         _ configuration: ServerConfiguration, discovery: PeerDiscovery?, reusing earlier: OpenedStore? = nil
     ) async throws {
-        let managementLogins = try configuration.managementLogins()
+        var managementLogins = try configuration.managementLogins()
         let own = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
         let definitions =
@@ -115,6 +115,7 @@ struct Server: Service {
                     onListening: { opened.yield() }, onEnd: { end.yield($0) }
                 ), eventLoop: loop)
         }.get()
+        managementLogins.toolToken = ToolToken.issue(for: configuration)
         let view = try await loop.submit { [options = configuration.managementOptions] in
             NodeView(
                 node.value.broker, eventLoop: loop, historyMemory: options.historyMemory, faults: configuration.faults,

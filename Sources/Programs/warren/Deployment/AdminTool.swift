@@ -3,10 +3,10 @@ import Foundation
 import ManagementClient
 import ManagementFormat
 
-/// `rabbitmqadmin declare`, by which Testcontainers creates objects in the container's node.
+/// The commands of `rabbitmqadmin` that Testcontainers and set-up scripts use.
 struct AdminTool: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "rabbitmqadmin", abstract: "Declares objects on the Warren node of this machine.",
+        commandName: "rabbitmqadmin", abstract: "Declares, lists and imports the objects of a Warren node.",
         discussion: "Use 'warren' for everything else.")
 
     /// The route of each kind of object. A part in braces is a field.
@@ -16,6 +16,11 @@ struct AdminTool: AsyncParsableCommand {
         "operator_policy": "operator-policies/{vhost}/{name}", "parameter": "parameters/{component}/{vhost}/{name}",
         "permission": "permissions/{vhost}/{user}", "user": "users/{name}", "vhost": "vhosts/{name}",
         "vhost_limit": "vhost-limits/{vhost}/{name}",
+    ]
+    private static let columns = [
+        "queues": ["name", "messages"], "exchanges": ["name", "type"], "vhosts": ["name"], "users": ["name", "tags"],
+        "bindings": ["source", "destination", "routing_key"], "policies": ["vhost", "name", "pattern", "definition"],
+        "permissions": ["user", "vhost", "configure", "write", "read"],
     ]
     private static let textFields = [
         "name", "vhost", "type", "queue_type", "source", "destination", "destination_type", "routing_key", "pattern",
@@ -28,9 +33,24 @@ struct AdminTool: AsyncParsableCommand {
     ]
 
     @Option(name: [.customShort("V"), .long], help: "The virtual host.")
-    var vhost = "/"
+    var vhost: String?
 
-    @Option(name: .shortAndLong, help: "The user. The default is the node's default_user.")
+    @Option(name: [.customShort("H"), .long], help: "The node's host. The default is the node of this machine.")
+    var host: String?
+
+    @Option(name: [.customShort("P"), .long], help: "The port of its HTTP API.")
+    var port: UInt16?
+
+    @Flag(name: .shortAndLong, help: "Use HTTPS.")
+    var ssl = false
+
+    @Option(name: .customLong("ssl-ca-cert-file"), help: "The authority that has signed the node's certificate.")
+    var authority: String?
+
+    @Option(name: .shortAndLong, help: "The format of a list: tsv or raw_json.")
+    var format: String?
+
+    @Option(name: .shortAndLong, help: "The user. The default is this machine's default_user, or guest for --host.")
     var username: String?
 
     @Option(name: .shortAndLong, help: "That user's password.")
@@ -39,14 +59,65 @@ struct AdminTool: AsyncParsableCommand {
     @Flag(name: .shortAndLong, help: "Print nothing on success.")
     var quiet = false
 
-    @Argument(help: "'declare', the kind of object, and its fields as name=value.")
+    @Argument(help: "'declare' or 'delete' with a kind and name=value fields, 'list KINDS', or 'import FILE'.")
     var words: [String] = []
 
     func run() async throws {
-        guard words.count >= 2, words[0] == "declare", let route = AdminTool.routes[words[1]] else {
-            let kinds = AdminTool.routes.keys.sorted().joined(separator: ", ")
-            throw ValidationError("Only 'declare' is supported, for: \(kinds). See 'warren --help' for the rest.")
+        do {
+            switch (words.first, words.dropFirst().first) {
+            case ("declare", let kind?), ("delete", let kind?): try await change(kind)
+            case ("list", let kinds?): try await list(kinds)
+            case ("import", let file?) where words.count == 2:
+                _ = try await client().post(definitionsPath, try DefinitionsArgument.read(file))
+                if !quiet { print("Imported definitions from \"\(file)\"") }
+            case ("export", let file?) where words.count == 2:
+                try DefinitionsArgument.write(try await client().get(definitionsPath), to: file)
+            default: throw Self.unsupported
+            }
+        } catch let failure as ManagementFailure {
+            complain(failure.description)
+            throw ExitCode.failure
         }
+    }
+
+    private static var unsupported: ValidationError {
+        let kinds = routes.keys.sorted().joined(separator: ", ")
+        return ValidationError(
+            "Only import, export, list, declare and delete are supported, for: \(kinds). "
+                + "See 'warren --help' for the rest.")
+    }
+
+    private var definitionsPath: [String] { ["definitions"] + [vhost].compactMap(\.self) }
+
+    private func client() throws -> ManagementClient {
+        guard host != nil || port != nil || ssl else {
+            var local = try LocalNode.ofImage()
+            local.login = (username ?? local.login.user, password ?? local.login.password)
+            return try local.client(timeout: .seconds(60), logsIn: true)
+        }
+        let name = host.map { $0.contains(":") ? "[\($0)]" : $0 } ?? "localhost"
+        guard let address = NodeAddress("\(ssl ? "https" : "http")://\(name):\(port ?? 15672)") else {
+            throw ValidationError("--host is not a valid address.")
+        }
+        return ManagementClient(
+            nodes: [address], user: username ?? "guest", password: password ?? "guest",
+            trust: authority.map { .authorities(file: $0) } ?? .system, silenceLimit: .seconds(60))
+    }
+
+    private func list(_ kinds: String) async throws {
+        guard let usual = Self.columns[kinds] else { throw Self.unsupported }
+        guard [nil, "tsv", "raw_json"].contains(format) else {
+            throw ValidationError("--format must be tsv or raw_json.")
+        }
+        let isInHost = ["queues", "exchanges", "bindings", "policies"].contains(kinds)
+        let items = try await client().list([kinds] + [isInHost ? vhost : nil].compactMap(\.self))
+        try ToolListing(isJSON: format == "raw_json")
+            .print(items, named: kinds, columns: words.count > 2 ? Array(words.dropFirst(2)) : usual)
+    }
+
+    private func change(_ kind: String) async throws {
+        // A binding is deleted by a key that only a listing gives.
+        guard let route = Self.routes[kind], words[0] == "declare" || kind != "binding" else { throw Self.unsupported }
         var fields = try fields()
         let path = try route.split(separator: "/").map { part -> String in
             guard part.hasPrefix("{") else { return String(part) }
@@ -56,24 +127,18 @@ struct AdminTool: AsyncParsableCommand {
             }
             return name == "destination_type" ? String(value.prefix(1)) : value
         }
-        do {
-            var local = try LocalNode.ofImage()
-            local.login = (username ?? local.login.user, password ?? local.login.password)
-            let client = try local.client(timeout: .seconds(60), logsIn: true)
-            if words[1] == "binding" {
-                _ = try await client.post(path, .object(fields))
-            } else {
-                try await client.put(path, .object(fields))
-            }
-        } catch let failure as ManagementFailure {
-            complain(failure.description)
-            throw ExitCode.failure
+        if words[0] == "delete" {
+            try await client().delete(path)
+        } else if kind == "binding" {
+            _ = try await client().post(path, .object(fields))
+        } else {
+            try await client().put(path, .object(fields))
         }
-        if !quiet { print("\(words[1]) declared") }
+        if !quiet { print("\(kind) \(words[0])d") }
     }
 
     private func fields() throws -> [String: JSON] {
-        var fields: [String: JSON] = ["vhost": .string(vhost)]
+        var fields: [String: JSON] = ["vhost": .string(vhost ?? "/")]
         if ["queue", "exchange"].contains(words[1]) { fields["durable"] = true }
         if words[1] == "binding" { fields["destination_type"] = "queue" }
         for word in words.dropFirst(2) {

@@ -37,7 +37,20 @@ struct LocalNode {
             try ConfigurationSources.parse(FileManager.default.fileExists(atPath: file) ? ["--config", file] : []))
     }
 
-    /// The options with which a `warren` command reaches the node as its default user.
+    static func isServer(_ process: pid_t) -> Bool {
+        let words = FileManager.default.contents(atPath: "/proc/\(process)/cmdline")?.split(separator: 0) ?? []
+        return words.count > 1 && String(decoding: words[0], as: UTF8.self).hasSuffix("warren")
+            && words[1].elementsEqual("server".utf8)
+    }
+
+    /// The same node, with the login of its `ToolToken` if it has one.
+    var asOperator: LocalNode {
+        var node = self
+        node.login = ToolToken(of: configuration)?.login ?? login
+        return node
+    }
+
+    /// The options with which a `warren` command reaches the node.
     ///
     /// The certificate is not verified: it rarely names the listener's address, and the traffic stays on this machine.
     var commandOptions: [String] {

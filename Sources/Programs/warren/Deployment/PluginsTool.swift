@@ -87,7 +87,7 @@ struct PluginsTool {
     private func restart(_ client: ManagementClient, as next: LocalNode) async throws {
         guard next.isValid,
             let nodes = try? await client.get(["nodes"]).array, nodes.count == 1,
-            let process = nodes[0]["os_pid"]?.string.flatMap({ pid_t($0) }), PluginsTool.runsThisProgram(process),
+            let process = nodes[0]["os_pid"]?.string.flatMap({ pid_t($0) }), LocalNode.isServer(process),
             await PluginsTool.isAllDurable(client),
             (try? await client.metrics())?.contains("\nrabbitmq_connections 0\n") == true,
             kill(process, SIGUSR2) == 0
@@ -121,9 +121,4 @@ struct PluginsTool {
     }
 
     /// The node's process ID means another process if this one is in another container.
-    private static func runsThisProgram(_ process: pid_t) -> Bool {
-        let words = FileManager.default.contents(atPath: "/proc/\(process)/cmdline")?.split(separator: 0) ?? []
-        return words.count > 1 && String(decoding: words[0], as: UTF8.self).hasSuffix("warren")
-            && words[1].elementsEqual("server".utf8)
-    }
 }

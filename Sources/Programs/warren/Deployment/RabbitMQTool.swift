@@ -3,7 +3,7 @@ import Foundation
 import ManagementClient
 import Settings
 
-/// The subcommands of RabbitMQ's tools that health checks and stop hooks use.
+/// The subcommands of RabbitMQ's tools that health checks, start scripts and stop hooks use.
 ///
 /// The container image links the tools' names to `warren`, which then runs this command instead of its own.
 struct RabbitMQTool: AsyncParsableCommand {
@@ -19,11 +19,14 @@ struct RabbitMQTool: AsyncParsableCommand {
     static var command: any ParsableCommand.Type { name == "rabbitmqadmin" ? AdminTool.self : RabbitMQTool.self }
 
     static let configuration = CommandConfiguration(
-        commandName: name, abstract: "Runs RabbitMQ's health checks and stop hooks on the Warren node of this machine.",
+        commandName: name, abstract: "Runs RabbitMQ's health checks and set-up commands on this machine's Warren node.",
         discussion: "Use 'warren' for everything else.")
 
-    @Flag(name: [.short, .long, .customShort("s"), .customLong("silent")], help: "Print nothing if a check passes.")
+    @Flag(name: .shortAndLong, help: "Print nothing if a check passes, and no title above a list.")
     var quiet = false
+
+    @Flag(name: .shortAndLong, help: "Like --quiet, and print no column names.")
+    var silent = false
 
     @Option(name: .shortAndLong, help: "How long to wait, in seconds.")
     var timeout: String?
@@ -37,8 +40,8 @@ struct RabbitMQTool: AsyncParsableCommand {
     @Option(name: [.customLong("erlang-cookie"), .customLong("pid"), .customShort("P")], help: "Has no effect.")
     var ignored: [String] = []
 
-    @Option(name: [.customShort("p"), .long], help: "Has no effect.")
-    var vhost: String?
+    @Option(name: [.customShort("p"), .long], help: "The virtual host.")
+    var vhost = "/"
 
     @Argument(parsing: .allUnrecognized, help: "The subcommand and its arguments.")
     var words: [String] = []
@@ -55,15 +58,21 @@ struct RabbitMQTool: AsyncParsableCommand {
         guard let subcommand = words.first else { throw ValidationError("Missing subcommand.") }
         let local = try LocalNode.ofImage()
         do {
-            if Self.name == "rabbitmq-plugins", let tool = PluginsTool(words, on: local) {
+            if Self.name == "rabbitmq-plugins", let tool = PluginsTool(words, on: local.asOperator) {
                 try await tool.run()
             } else if let probe = RabbitMQProbe(words) {
                 try await check(probe, on: local)
-                if !quiet { print(subcommand == "ping" ? "Ping succeeded" : "ok") }
+                if !quiet && !silent { print(subcommand == "ping" ? "Ping succeeded" : "ok") }
             } else if words == ["cluster_status"] {
                 try await check(.running, on: local)
                 // As a probe, this must not fail because another node is down.
                 try? await runWarren(["cluster", "status"], on: local)
+            } else if Self.name == "rabbitmqctl", let action = try setup?.action() {
+                try await check(.alive, on: local)
+                try await check(.startup, on: local)
+                try await action(try local.asOperator.client(timeout: .seconds(try seconds(default: 60)), logsIn: true))
+            } else if ["stop", "shutdown"].contains(subcommand), let token = ToolToken(of: local.configuration) {
+                try await stop(token.process)
             } else if let arguments = try warrenArguments() {
                 try await runWarren(arguments, on: local)
             } else {
@@ -78,8 +87,22 @@ struct RabbitMQTool: AsyncParsableCommand {
         }
     }
 
+    private var setup: SetupCommand? {
+        SetupCommand(words, vhost: vhost, listing: ToolListing(hasTitle: !quiet && !silent, hasHeader: !silent))
+    }
+
+    private func stop(_ process: pid_t) async throws {
+        let limit = try seconds(default: 120)
+        if kill(process, SIGTERM) == 0 {
+            _ = try await Polling.wait(seconds: limit) { !LocalNode.isServer(process) }
+        }
+        guard LocalNode.isServer(process) else { return }
+        complain("the node has not stopped")
+        throw ExitCode(EX_TEMPFAIL)
+    }
+
     private func runWarren(_ arguments: [String], on local: LocalNode) async throws {
-        var command = try Warren.parseAsRoot(arguments + local.commandOptions) as? any AsyncParsableCommand
+        var command = try Warren.parseAsRoot(arguments + local.asOperator.commandOptions) as? any AsyncParsableCommand
         try await command?.run()
     }
 

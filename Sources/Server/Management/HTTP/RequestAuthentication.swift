@@ -11,8 +11,7 @@ import Topology
 struct RequestAuthentication: RouterMiddleware {
     let view: NodeView
     let origins: TrustedOrigins
-    /// False with `management.disable_basic_auth`.
-    let acceptsBasic: Bool
+    let logins: ManagementLogins
 
     func handle(
         _ request: Request, context: ManagementContext,
@@ -23,17 +22,18 @@ struct RequestAuthentication: RouterMiddleware {
         let words = header.split(separator: " ")
         let isBearer = words.first?.lowercased() == "bearer"
         // A Basic challenge makes a browser ask for a password.
-        let scheme = isBearer || !acceptsBasic ? "Bearer" : "Basic"
+        let scheme = isBearer || !logins.acceptsBasic ? "Bearer" : "Basic"
         let token = isBearer && words.count == 2 ? Credentials.password(user: "", Array(words[1].utf8)) : nil
         guard let credentials = token ?? Credentials(httpAuthorization: header) else {
             throw RequestAuthentication.refusal("Login failed", scheme)
         }
-        guard isBearer || acceptsBasic else {
+        let isTool = isTool(credentials)
+        guard isBearer || isTool || logins.acceptsBasic else {
             throw RequestAuthentication.refusal("Basic authentication is disabled; use a token", scheme)
         }
         let (principal, record): (Principal, UserRecord?)
         do {
-            (principal, record) = try await logIn(credentials, context)
+            (principal, record) = isTool ? (Self.tool, nil) : try await logIn(credentials, context)
         } catch let refusal as LoginRefusal {
             context.logger.warning(
                 "login refused: \(refusal)",
@@ -69,6 +69,16 @@ struct RequestAuthentication: RouterMiddleware {
             log(request, RequestAuthentication.status(of: answer), context)
             throw answer
         }
+    }
+
+    private static let tool = Principal(
+        name: ManagementLogins.toolUser, tags: ["administrator"], grants: .issued([], topics: []))
+
+    private func isTool(_ credentials: Credentials) -> Bool {
+        guard let token = logins.toolToken?.utf8, case .password(ManagementLogins.toolUser, let given) = credentials
+        else { return false }
+        // The time must not show how much of a guess is right.
+        return given.count == token.count && zip(given, token).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
     /// The HTTP status of an error, for the audit log.

@@ -79,6 +79,7 @@ struct AdvancedConfig {
         let path = prefix + (AdvancedConfig.renamedParts[name] ?? name)
         let key = AdvancedConfig.renamedKeys[path] ?? path
         if term == .atom("undefined") { return key == "consumer_timeout" ? [single(key, "infinity")] : [] }
+        if term == .atom("none") && key == "load_definitions" { return [] }
         if let settings = loginSettings(key, term) ?? nodeSettings(key, term) { return settings }
         if let text = AdvancedConfig.value(term) { return [single(key, text)] }
         guard let elements = term.elements else { return [unsupported(key)] }
