@@ -25,12 +25,18 @@ package struct JSONText {
     /// Whether only the grammar of RFC 8259 is accepted.
     private(set) var isStrict = false
     var position = 0
+    var valueCount = 0
+    private(set) var valueLimit = Int.max
 
     /// Reads the value that a document holds.
     ///
     /// - Throws: the first place that cannot be read.
-    package static func value(in content: Data) throws(JSONProblem) -> JSON {
+    package static func value(in content: Data) throws(JSONProblem) -> JSON { try value(inBytes: Array(content)) }
+
+    /// - Parameter valueLimit: bounds the memory, because a small value takes some 35 times the bytes of its text.
+    package static func value(inBytes content: [UInt8], valueLimit: Int = .max) throws(JSONProblem) -> JSON {
         var text = try JSONText(content)
+        text.valueLimit = valueLimit
         try text.skipSpace()
         let fence = text.skipOpeningFence()
         try text.skipSpace()
@@ -41,9 +47,6 @@ package struct JSONText {
         guard text.next == nil else { throw text.unexpected("expected the end of the document") }
         return value
     }
-
-    /// Reads the value that a document holds, for modules that do not use Foundation.
-    package static func value(inBytes content: [UInt8]) throws(JSONProblem) -> JSON { try value(in: Data(content)) }
 
     /// Reads a document in UTF-8 that follows the grammar of RFC 8259 exactly.
     package static func strictValue(in content: [UInt8]) throws(JSONProblem) -> JSON {
@@ -61,17 +64,17 @@ package struct JSONText {
         isStrict = true
     }
 
-    private init(_ content: Data) throws(JSONProblem) {
+    private init(_ content: [UInt8]) throws(JSONProblem) {
         let start = [UInt8](content.prefix(2))
         let isBigEndian = start == [0xFE, 0xFF] || (start.first == 0 && start.count == 2)
         if isBigEndian || start == [0xFF, 0xFE] || start.last == 0 {
-            let text = String(data: content, encoding: isBigEndian ? .utf16BigEndian : .utf16LittleEndian)
+            let text = String(data: Data(content), encoding: isBigEndian ? .utf16BigEndian : .utf16LittleEndian)
             guard content.count.isMultiple(of: 2), let text else {
                 throw JSONProblem(line: 1, column: 1, reason: "the document is neither UTF-8 nor UTF-16")
             }
             bytes = Array(text.utf8)
         } else {
-            bytes = Array(content)
+            bytes = content
         }
         isValid = String(validating: bytes, as: UTF8.self) != nil
         _ = skip("\u{FEFF}")

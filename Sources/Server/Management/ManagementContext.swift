@@ -16,6 +16,8 @@ struct ManagementContext: RequestContext {
     var principal = Principal.nobody
     /// Set by `RequestAuthentication`: throws 401 if the user was deleted or changed since the login.
     var confirmPrincipal: @Sendable () async throws -> Void = {}
+    /// Set by `BodyAdmission`.
+    var bodyShare: BodyShare?
 
     init(source: ApplicationRequestContextSource) {
         coreContext = CoreRequestContextStorage(source: source)

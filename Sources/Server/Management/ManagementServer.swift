@@ -44,10 +44,10 @@ package struct ManagementServer: Sendable {
         ClusterSizeCheck(view: view, target: targetClusterSize).addRoutes(to: api)
         let origins = TrustedOrigins(trustedOrigins)
         LoginRoutes(logins: logins, origins: origins).addRoutes(to: router)
-        let restricted = api.add(
-            middleware: RequestAuthentication(view: view, origins: origins, acceptsBasic: logins.acceptsBasic))
+        let restricted = api.add(middleware: RequestAuthentication(view: view, origins: origins, logins: logins))
         restricted.add(middleware: CurrentMetadata(view: view))
         restricted.add(middleware: ScanAdmission(view: view))
+        restricted.add(middleware: BodyAdmission(view: view))
         checks.addRoutes(to: restricted)
         Overview(view: view, managementListeners: listeners).addRoutes(to: restricted)
         Nodes(view: view).addRoutes(to: restricted)

@@ -117,7 +117,7 @@ package struct Access {
     }
 
     /// Checks that the user has any permission for a resource, as RabbitMQ does before it says whether that exists.
-    func checkAny(_ name: String, _ resource: TopologyResource) throws(Refusal) {
+    package func checkAny(_ name: String, _ resource: TopologyResource) throws(Refusal) {
         let kind: PermissionRequest.ResourceKind = if case .exchange = resource { .exchange } else { .queue }
         let permission = best(of: PermissionKind.allCases, kind, name) ?? .configure
         try require(decision(permission, kind, name), permission, resource)

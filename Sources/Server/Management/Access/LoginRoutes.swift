@@ -16,6 +16,9 @@ package struct ManagementLogins: Sendable {
     /// After how long the console logs its user out; nil for never.
     package var sessionMinutes: UInt32?
     package var passwordRule = PasswordRule.any
+    /// The password with which `toolUser` is an administrator; nil outside the container image.
+    package var toolToken: String?
+    package static let toolUser = "rabbitmqctl"
 
     package init(acceptsBasic: Bool, hidesPasswordForm: Bool, providers: [ConsoleLogin]) {
         self.acceptsBasic = acceptsBasic
@@ -85,7 +88,7 @@ struct LoginRoutes {
     ) async throws -> Response {
         try origins.check(request)
         let bytes = try await request.bytes(context, upTo: LoginRoutes.bodyLimit)
-        guard let body = try? JSONText.value(in: Data(bytes.readableBytesView)) else {
+        guard let body = try? JSONText.value(inBytes: bytes) else {
             throw HTTPError(.badRequest, message: "the request body is not JSON")
         }
         let id = try body.text(of: "resource")

@@ -61,7 +61,7 @@ struct Backups {
             }
             let body = try await request.bytes(context, upTo: BackupMessages.partLimit)
             return try await restore(
-                Bytes([UInt8](body.readableBytesView)), from: PublishingID(publisher: publisher, number: first),
+                Bytes(body), from: PublishingID(publisher: publisher, number: first),
                 into: queue)
         }
         group.post("queues/:vhost/:name/restore/pause") { request, context in

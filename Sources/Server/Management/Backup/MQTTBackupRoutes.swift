@@ -44,7 +44,7 @@ struct MQTTBackupRoutes {
             try context.principal.checkAdministrator()
             let store = try await MQTTStorePath(view, context)
             let body = try await request.bytes(context, upTo: BackupMessages.partLimit)
-            return try await restore(body.withUnsafeReadableBytes { Bytes(copying: $0) }, into: store)
+            return try await restore(body.withUnsafeBytes { Bytes(copying: $0) }, into: store)
         }
     }
 

@@ -118,7 +118,7 @@ struct StreamBackupRoutes {
     private func part(_ request: Request, _ context: ManagementContext) async throws -> StreamBackupPart {
         let body = try await request.bytes(context, upTo: BackupMessages.partLimit)
         do {
-            return try StreamBackupPart(decoding: body.withUnsafeReadableBytes { Bytes(copying: $0) })
+            return try StreamBackupPart(decoding: body.withUnsafeBytes { Bytes(copying: $0) })
         } catch {
             throw HTTPError(.badRequest, message: "the body is not a valid part of a stream's backup: \(error)")
         }

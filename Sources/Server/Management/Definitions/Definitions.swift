@@ -60,9 +60,9 @@ struct Definitions {
     private func read(
         _ request: Request, _ context: ManagementContext, into vhost: String?
     ) async throws -> ImportedDefinitions {
-        let body = try await request.bytes(
-            context, upTo: ImportedDefinitions.sizeLimit, refusal: "definitions must not be larger than")
-        var content = Data(body.readableBytesView)
+        let refusal = "definitions must not be larger than"
+        var content = Data(
+            try await request.bytes(context, upTo: ImportedDefinitions.sizeLimit, valueLimit: .max, refusal: refusal))
         if let type = request.headers[.contentType], let form = MultipartForm(contentType: type) {
             guard let file = form.field("file", in: content) else {
                 throw HTTPError(.badRequest, message: "the form has no field 'file'")

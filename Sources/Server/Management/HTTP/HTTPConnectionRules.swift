@@ -22,6 +22,8 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     /// Requests whose responses are not complete, oldest first.
     private var exchanges = Ring<Exchange>()
     private var isReadingRequest = false
+    /// False while a large body waits for its turn.
+    private var wantsInput = true
     /// Pieces that the socket has not taken.
     private var unwritten = 0
     private var lastActivity = NIODeadline.distantPast
@@ -38,8 +40,8 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
 
     private func watch(_ context: ChannelHandlerContext) {
         timer = context.eventLoop.assumeIsolated().scheduleTask(deadline: lastActivity + idleLimit) {
-            // The client does not count as idle while the server is computing a response.
-            if !self.exchanges.isEmpty && !self.isReadingRequest && self.unwritten == 0 {
+            // The client does not count as idle while the server is computing a response, or is not reading.
+            if !self.exchanges.isEmpty && !(self.isReadingRequest && self.wantsInput) && self.unwritten == 0 {
                 self.lastActivity = context.eventLoop.now
             }
             guard context.eventLoop.now >= self.lastActivity + self.idleLimit else { return self.watch(context) }
@@ -66,6 +68,17 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
             isReadingRequest = false
             context.fireChannelRead(data)
         }
+    }
+
+    package func channelReadComplete(context: ChannelHandlerContext) {
+        wantsInput = false
+        context.fireChannelReadComplete()
+    }
+
+    package func read(context: ChannelHandlerContext) {
+        if !wantsInput && isReadingRequest { lastActivity = context.eventLoop.now }
+        wantsInput = true
+        context.read()
     }
 
     private func sendContinueIfDue(_ context: ChannelHandlerContext) {

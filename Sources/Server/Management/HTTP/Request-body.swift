@@ -1,4 +1,3 @@
-import Foundation
 import Gateway
 import HTTPTypes
 import Hummingbird
@@ -7,17 +6,40 @@ import ManagementFormat
 import NIOCore
 
 extension Request {
+    /// A smaller body needs no share of the `BodyBudget`.
+    private static let smallBody = 64 << 10
+    /// Ten times the longest list of message IDs.
+    static let usualValueLimit = 100_000
+    /// How long one upload may keep others waiting.
+    private static let uploadSeconds = 60
+
     /// Reads the whole body. The user is checked again, because the body may arrive long after the headers.
     ///
-    /// - Throws: 413 if the body is too large, 401 if the user has been changed or deleted.
+    /// - Parameter valueLimit: how many JSON values may be parsed from it.
+    /// - Throws: 413 if the body is too large, 408 if it holds up others, 401 if the user has been changed or deleted.
     func bytes(
-        _ context: ManagementContext, upTo limit: Int, refusal: String = "the request body is larger than"
-    ) async throws -> ByteBuffer {
-        let bytes: ByteBuffer
-        do {
-            bytes = try await body.collect(upTo: limit)
-        } catch is NIOTooManyBytesError {
-            throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
+        _ context: ManagementContext, upTo limit: Int, valueLimit: Int = 0,
+        refusal: String = "the request body is larger than"
+    ) async throws -> [UInt8] {
+        let tooLarge = HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
+        let size = headers[.contentLength].flatMap { Int($0) } ?? limit
+        var bytes: [UInt8] = []
+        var admitted: ContinuousClock.Instant?
+        for try await part in body {
+            guard size <= limit, bytes.count + part.readableBytes <= limit else { throw tooLarge }
+            if let share = context.bodyShare, bytes.count + part.readableBytes > Self.smallBody {
+                if admitted == nil {
+                    // The bytes, one copy of them, and the values, each of which has at least two bytes of text.
+                    try await share.take(2 * size + 140 * min(valueLimit, size / 2))
+                    admitted = .now
+                    bytes.reserveCapacity(size)
+                } else if let admitted, .now - admitted > .seconds(Self.uploadSeconds), await share.budget.isContended {
+                    throw HTTPError(
+                        .requestTimeout, message: "the request body did not arrive within \(Self.uploadSeconds) seconds"
+                    )
+                }
+            }
+            part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
         }
         try await context.confirmPrincipal()
         return bytes
@@ -26,16 +48,20 @@ extension Request {
     /// Parses the body as a JSON object. An empty body or `[]` means `{}`, and `2.0` becomes the integer 2.
     ///
     /// - Throws: 400 if the body is not a JSON object, and the errors of `bytes`.
-    func json(_ context: ManagementContext) async throws -> JSON { try await exactJSON(context).withWholeNumbers }
+    func json(_ context: ManagementContext, valueLimit: Int = usualValueLimit) async throws -> JSON {
+        try await exactJSON(context, valueLimit: valueLimit).withWholeNumbers
+    }
 
     /// Like `json(_:)`, but `2.0` stays a floating-point number.
-    func exactJSON(_ context: ManagementContext, upTo limit: Int? = nil) async throws -> JSON {
-        let bytes = try await bytes(context, upTo: limit ?? context.maxUploadSize)
-        guard bytes.readableBytes > 0 else { return .object([:]) }
+    func exactJSON(
+        _ context: ManagementContext, upTo limit: Int? = nil, valueLimit: Int = usualValueLimit
+    ) async throws -> JSON {
+        let bytes = try await bytes(context, upTo: limit ?? context.maxUploadSize, valueLimit: valueLimit)
+        guard !bytes.isEmpty else { return .object([:]) }
         let problem = "the request body is not a JSON object of the expected form"
         let value: JSON
         do {
-            value = try JSONText.value(in: Data(bytes.readableBytesView))
+            value = try JSONText.value(inBytes: bytes, valueLimit: valueLimit)
         } catch {
             throw HTTPError(.badRequest, message: "\(problem): \(error)")
         }

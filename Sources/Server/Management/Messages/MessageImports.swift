@@ -16,7 +16,7 @@ struct MessageImports {
     private static let messageLimit = 10_000
     private static let bodyLimit = 384 << 20
     private static let claimLimit = 20_000
-    private static let uploadSeconds = 60
+    private static let valueLimit = 100 * messageLimit
 
     private struct Target: Sendable {
         let queue: QueueRecord
@@ -27,17 +27,18 @@ struct MessageImports {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.post("queues/:vhost/:name/messages/import") { request, context -> ChangeReport in
             let target = try await target(context)
-            return try await view.lanes.imports.run { try await run(request, for: target, context) }
+            // An empty batch reports an alarm before the body takes any memory.
+            _ = try await publish([], to: target.queue)
+            // JSON takes up to six bytes for a byte of text, and `stored` repeats the body.
+            let limit = max(context.maxUploadSize, 8 * min(target.sizeLimit, MessageImports.bodyLimit / 8))
+            let body = try await request.exactJSON(context, upTo: limit, valueLimit: MessageImports.valueLimit)
+            return try await view.lanes.imports.run { try await run(body, of: request, for: target, context) }
         }
     }
 
-    private func run(_ request: Request, for target: Target, _ context: ManagementContext) async throws -> ChangeReport
-    {
-        // An empty batch reports an alarm before the body takes any memory.
-        _ = try await publish([], to: target.queue)
-        // JSON takes up to six bytes for a byte of text, and `stored` repeats the body.
-        let limit = max(context.maxUploadSize, 8 * min(target.sizeLimit, MessageImports.bodyLimit / 8))
-        let body = try await read(request, upTo: limit, context)
+    private func run(
+        _ body: JSON, of request: Request, for target: Target, _ context: ManagementContext
+    ) async throws -> ChangeReport {
         let asked = try ChangeRequest(body, request, known: ["id", "first", "messages"])
         try asked.refuseUnknown()
         guard asked.members["id"] == nil || asked.members["first"] != nil else {
@@ -49,20 +50,6 @@ struct MessageImports {
         if !asked.isDryRun { try await store(messages, in: target.queue, context) }
         report.messages = messages.count
         return report.brief
-    }
-
-    /// The time is limited, because the upload occupies a lane.
-    private func read(_ request: Request, upTo limit: Int, _ context: ManagementContext) async throws -> JSON {
-        try await withThrowingTaskGroup(of: JSON.self) { tasks in
-            tasks.addTask { try await request.exactJSON(context, upTo: limit) }
-            tasks.addTask {
-                let seconds = MessageImports.uploadSeconds
-                try await Task.sleep(for: .seconds(seconds))
-                throw HTTPError(.requestTimeout, message: "the request body did not arrive within \(seconds) seconds")
-            }
-            defer { tasks.cancelAll() }
-            return try await tasks.next() ?? .null
-        }
     }
 
     private func target(_ context: ManagementContext) async throws -> Target {

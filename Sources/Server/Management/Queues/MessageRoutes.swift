@@ -20,13 +20,27 @@ struct MessageRoutes {
         var routed: Bool
     }
 
+    /// What a publish needs of its request, whose JSON is freed before the queues make their copies.
+    private struct Outgoing {
+        let key: String
+        let payload: Bytes
+        let properties: Bytes
+
+        init(_ request: Request, _ context: ManagementContext) async throws {
+            let body = try await request.exactJSON(context)
+            key = try body.name(of: "routing_key")
+            payload = try MessageRoutes.payload(body)
+            properties = try BasicProperties(body["properties"] ?? .null).encoded()
+        }
+    }
+
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.post("queues/:vhost/:name/get") { request, context in
             try await get(try context.name("name"), MessageRequest(try await request.json(context)), context)
         }
         group.post("exchanges/:vhost/:name/publish") { request, context in
             let exchange = Exchanges.name(try context.name("name"))
-            return try await publish(exchange, try await request.exactJSON(context), context)
+            return try await publish(exchange, try await Outgoing(request, context), context)
         }
     }
 
@@ -53,17 +67,16 @@ struct MessageRoutes {
         }
     }
 
-    private func publish(_ exchange: String, _ body: JSON, _ context: ManagementContext) async throws -> Publication {
-        let key = try body.name(of: "routing_key")
-        let payload = try MessageRoutes.payload(body)
-        let properties = try BasicProperties(body["properties"] ?? .null).encoded()
-        return try await view.withChannel(to: try context.part("vhost"), context) { channel in
+    private func publish(_ exchange: String, _ sent: Outgoing, _ context: ManagementContext) async throws -> Publication
+    {
+        try await view.withChannel(to: try context.part("vhost"), context) { channel in
             let isAlarmed = try await view.read { $0.loop?.alarms.reason != nil }
             if isAlarmed {
                 throw HTTPError(
                     .serviceUnavailable, message: "publishers are blocked: a memory or disk alarm is in effect")
             }
-            let outcome = try await channel.publish(payload, to: exchange, key: key, properties: properties)
+            let outcome = try await channel.publish(
+                sent.payload, to: exchange, key: sent.key, properties: sent.properties)
             if case .refused(let reason) = outcome {
                 throw HTTPError(.badRequest, message: "the message was rejected: \(reason)")
             }
@@ -72,14 +85,14 @@ struct MessageRoutes {
     }
 
     static func payload(_ body: JSON) throws -> Bytes {
-        let text = try body.text(of: "payload")
+        var text = try body.text(of: "payload")
         switch body["payload_encoding"] ?? "string" {
-        case "string": return Bytes(text)
+        case "string": return text.withUTF8 { Bytes(copying: UnsafeRawBufferPointer($0)) }
         case "base64":
             guard let data = Data(base64Encoded: text) else {
                 throw HTTPError(.badRequest, message: "'payload' is not base64")
             }
-            return Bytes([UInt8](data))
+            return data.withUnsafeBytes { Bytes(copying: $0) }
         case let other:
             throw HTTPError(.badRequest, message: "unsupported encoding \(other): use \"string\" or \"base64\"")
         }

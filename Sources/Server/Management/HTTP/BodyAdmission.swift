@@ -1,0 +1,65 @@
+import Gateway
+import Hummingbird
+import Topology
+
+/// Gives each request a `BodyShare`, and ends it with the response, because the parsed body lives that long.
+struct BodyAdmission: RouterMiddleware {
+    let view: NodeView
+    let budget = BodyBudget()
+
+    func handle(
+        _ request: Request, context: ManagementContext,
+        next: (Request, ManagementContext) async throws -> Response
+    ) async throws -> Response {
+        guard request.method != .get, request.method != .head else { return try await next(request, context) }
+        let share = BodyShare(of: budget) { [context] in try await checkPermission(for: request, context) }
+        var context = context
+        context.bodyShare = share
+        do {
+            let response = try await next(request, context)
+            await share.end()
+            return response
+        } catch {
+            await share.end()
+            throw error
+        }
+    }
+
+    /// Refuses a user who may do nothing to what the path names. The route checks the rest.
+    private func checkPermission(for request: Request, _ context: ManagementContext) async throws {
+        guard !context.principal.isAdministrator else { return }
+        guard let vhost = try? context.part("vhost") else { return try context.principal.checkPolicymaker() }
+        let kind = request.uri.path.split(separator: "/").dropFirst().first
+        let name = try? context.part("name")
+        return try await view.operate(in: vhost, for: context.principal) { operations, _, answer in
+            let access = operations.access
+            switch (kind, name) {
+            case ("queues", let name?): try access.checkAny(access.plain(queue: name), .queue(name, vhost: vhost))
+            case ("exchanges", let name?):
+                try access.checkAny(Exchanges.name(name), .exchange(name, vhost: vhost))
+            default: break
+            }
+            answer(.success(()))
+        }
+    }
+}
+
+/// One request's share of the `BodyBudget`.
+actor BodyShare {
+    let budget: BodyBudget
+    private let checkPermission: @Sendable () async throws -> Void
+    private var taken = 0
+
+    init(of budget: BodyBudget, checkPermission: @escaping @Sendable () async throws -> Void) {
+        self.budget = budget
+        self.checkPermission = checkPermission
+    }
+
+    func take(_ bytes: Int) async throws {
+        try await checkPermission()
+        await budget.take(bytes)
+        taken += bytes
+    }
+
+    fileprivate func end() async { if taken > 0 { await budget.giveBack(taken) } }
+}

@@ -1,0 +1,75 @@
+"""Large HTTP requests wait for each other, and stay within the node's memory limit."""
+import base64
+import http.client
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from single import Node
+
+LARGEST = 20_000_000
+MOVE = "queues/%2F/q/messages/move"
+
+
+def filled(start, part, end):
+    return start + part * ((LARGEST - len(start) - len(end)) // len(part)) + end
+
+
+def begin(node, path, length, user="guest"):
+    connection = http.client.HTTPConnection("127.0.0.1", node.http, timeout=200)
+    connection.putrequest("POST", f"/api/{path}")
+    connection.putheader("Authorization", "Basic " + base64.b64encode(f"{user}:guest".encode()).decode())
+    connection.putheader(*(("Content-Length", length) if length else ("Transfer-Encoding", "chunked")))
+    connection.endheaders()
+    return connection
+
+
+def post(node, path, body, is_chunked=False):
+    connection = begin(node, path, None if is_chunked else len(body))
+    connection.send(b"%x\r\n%s\r\n0\r\n\r\n" % (len(body), body) if is_chunked else body)
+    with connection.getresponse() as answer:
+        return answer.status, answer.read().decode()
+
+
+@pytest.fixture
+def node(tmp_path):
+    node = Node(tmp_path, "vm_memory_high_watermark.absolute=160MiB")
+    node.put("queues/%2F/q", {"durable": True})
+    yield node
+    node.stop()
+
+
+@pytest.mark.parametrize("path, parts, status, text", [
+    (MOVE, (b'{"ids":[', b'{"a":0},', b"0]}"), 400, "more than 100000 values"),
+    (MOVE, (b'{"ids":"', b"x", b'"}'), 400, "destination"),
+    ("exchanges/%2F/amq.direct/publish", (b'{"routing_key":"","payload":"', b"x", b'"}'), 400, "larger"),
+], ids=["small values", "one text", "publish"])
+def test_ten_of_the_largest_requests_raise_no_alarm(node, path, parts, status, text):
+    body = filled(*parts)
+    with ThreadPoolExecutor(10) as pool:
+        answers = list(pool.map(lambda number: post(node, path, body, is_chunked=number % 2), range(10)))
+    assert all(answer[0] == status and text in answer[1] for answer in answers), answers
+    with open(f"/proc/{node.process.pid}/status") as file:
+        peak = next(int(line.split()[1]) for line in file if line.startswith("VmHWM"))
+    assert peak < 160 << 10 and "alarm raised" not in node.text()
+
+
+@pytest.mark.parametrize("path", [MOVE, "exchanges/%2F/amq.default/publish", "rebalance/queues"])
+def test_a_user_without_permission_is_refused_before_the_body_has_arrived(node, path):
+    node.put("users/visitor", {"password": "guest", "tags": "management"})
+    node.put("permissions/%2F/visitor", {"configure": "", "write": "", "read": ""})
+    connection = begin(node, path, LARGEST, "visitor")
+    connection.send(b" " * 100_000)
+    assert connection.getresponse().status in (401, 403)
+
+
+def test_a_small_request_passes_an_unfinished_upload_and_a_large_one_follows_its_end(node):
+    stalled = begin(node, MOVE, LARGEST)
+    stalled.send(b" " * 10_000_000)
+    message = {"routing_key": "q", "payload": "x", "payload_encoding": "string", "properties": {}}
+    path = "exchanges/%2F/amq.default/publish"
+    with ThreadPoolExecutor() as pool:
+        large = pool.submit(post, node, path, json.dumps(message | {"payload": "x" * 5_000_000}).encode())
+        assert post(node, path, json.dumps(message).encode())[0] == 200 and not large.done()
+        stalled.close()
+        assert large.result()[0] == 200
