@@ -59,8 +59,8 @@ def test_a_table_shows_the_spread_failures_and_who_is_ahead(results):
         "Runs: 1 or 2 or 3, with `--seconds 3`. warren 1.0, rabbitmq 1.0, nats 1.0. 2 cores.", "",
         "- `distant-window-100` failed on RabbitMQ: &lt;!-- end --&gt;"]
     assert tables.behind(results).splitlines()[2:] == [
-        "| network | Window 100, messages/s | 30,000 | NATS, not syncing: 160,000 |",
-        "| network | Window 100: median confirm, ms | 4 | RabbitMQ: 2 |"]
+        "| Network delay | Window 100, messages/s | 30,000 | NATS, not syncing: 160,000 |",
+        "| Network delay | Window 100: median confirm, ms | 4 | RabbitMQ: 2 |"]
 
 
 def test_overlapping_ranges_are_a_tie_unless_the_medians_are_far_apart(results):
@@ -83,7 +83,7 @@ def test_a_caption_has_only_the_conditions_that_its_page_lacks(results):
 
 
 def test_warren_stays_behind_where_it_was_not_measured_again(results):
-    row = "| shovels | One shovel, messages/s | 1 | RabbitMQ: 2 |"
+    row = "| Shovels | One shovel, messages/s | 1 | RabbitMQ: 2 |"
     assert row in tables.rewrite(f"<!-- benchmark: behind -->\n{row}\n<!-- end -->", results)
 
 

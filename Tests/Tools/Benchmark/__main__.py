@@ -29,7 +29,7 @@ def measure(options: argparse.Namespace, cases: dict[Case, list[str]], results: 
         programs.compile_helpers(directory, with_nats=bool(brokers & {"nats", "nats-sync"}))
         system.isolate()
         with programs.shared(directory, list(servers.values())), \
-                contextlib.closing(Clusters(servers, directory)) as clusters:
+                contextlib.closing(Clusters(servers, directory, options.etcd)) as clusters:
             driver = Driver(servers["warren"].path, directory, options.seconds)
             Runner(driver, clusters, results, options.queues).run(cases, options.runs, options.resume)
 

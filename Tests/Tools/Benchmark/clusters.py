@@ -12,6 +12,7 @@ from peers import Broker, Cluster, RabbitMQCluster, WarrenCluster
 from single import free_port
 from waiting import wait_for
 
+from .lavinmq import LavinMQCluster
 from .nats import NATSCluster
 from .plan import Setup
 from .programs import Server
@@ -54,6 +55,11 @@ def await_members(cluster: Cluster) -> None:
         status, members = node.ask("GET", "nodes")
         return status == 200 and all(member.get("running") for member in members)
 
+    if isinstance(cluster, LavinMQCluster):
+        wait_for(lambda: sum(node.is_leader for node in cluster.nodes) == 1, 90, "one leader")
+        for node in cluster.nodes:
+            node.wait_until_ready()
+        return
     wait_for(lambda: all(map(sees_all, cluster.nodes)), 90, "all nodes to see each other")
 
 
@@ -65,8 +71,8 @@ def group(node: Broker) -> int:
 class Clusters:
     """Starts each broker's cluster when it is first needed, and keeps it for as long as the setup stays the same."""
 
-    def __init__(self, servers: dict[str, Server], directory: Path) -> None:
-        self.servers, self.directory = servers, directory
+    def __init__(self, servers: dict[str, Server], directory: Path, etcd: Path) -> None:
+        self.servers, self.directory, self.etcd = servers, directory, etcd
         self.setup = Setup.PLAIN
         self.running: dict[str, Contestant] = {}
         self.cleanups = {broker: contextlib.ExitStack() for broker in servers}
@@ -100,6 +106,8 @@ class Clusters:
             stack.callback(shutil.rmtree, home, ignore_errors=True)
             if broker.startswith("nats"):
                 cluster = NATSCluster(home, syncs=broker == "nats-sync")
+            elif broker == "lavinmq":
+                cluster = LavinMQCluster(home, self.etcd)
             else:
                 cluster = (self.rabbitmq if broker == "rabbitmq" else self.warren)(home, name, secure)
             for node in cluster.nodes:

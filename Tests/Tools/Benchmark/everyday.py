@@ -95,6 +95,17 @@ def connections(application: Application) -> Step:
     return send
 
 
+def subscribers(application: Application) -> Step:
+    channel = application.channel()
+
+    def come_and_go() -> None:
+        queue = channel.queue_declare("", exclusive=True).queue
+        channel.queue_bind(queue, "amq.topic", queue)
+        channel.basic_cancel(channel.basic_consume(queue, callback=lambda _: None))
+
+    return come_and_go
+
+
 def fan_out(application: Application) -> Step:
     channel, key = application.channel(confirms=True), uuid.uuid4().hex
     for _ in range(20):
@@ -102,7 +113,8 @@ def fan_out(application: Application) -> Step:
     return lambda: channel.basic_publish(message(64 << 10), "amq.direct", key)
 
 
-PROGRAMS = {"rpc": rpc, "transactions": transactions, "connections": connections, "fan-out": fan_out}
+PROGRAMS = {"rpc": rpc, "transactions": transactions, "connections": connections, "subscribers": subscribers,
+            "fan-out": fan_out}
 
 
 def repeat(step: Step, seconds: float) -> tuple[int, float]:

@@ -1,4 +1,4 @@
-"""Measures the figures of docs/benchmarks.md for Warren, RabbitMQ and NATS JetStream, in alternating runs.
+"""Measures the figures of docs/benchmarks.md for Warren and its peers, in alternating runs.
 
 It needs root, and starts the clusters in its own network namespace. The exit status is 1 if a run failed.
 """
@@ -31,10 +31,12 @@ def parse() -> argparse.Namespace:
         ("peers", HOME / "peers", "a Debian system with both peers, installed if missing (default: in .build)"),
         ("rabbitmq", os.environ.get("WARREN_RABBITMQ_SERVER"), "a rabbitmq-server to use instead"),
         ("nats", None, "a nats-server, 2.10 or newer, to use instead"),
+        ("lavinmq", None, "a lavinmq executable, 2.9 or newer; without it, LavinMQ is left out"),
+        ("etcd", "etcd", "the etcd that LavinMQ needs (default: from PATH)"),
     ]:
         add(f"--{name}", type=Path, default=default, metavar="PATH", help=text)
     options = parser.parse_intermixed_args()
-    available = [broker for broker in BROKERS if broker != "other" or options.other]
+    available = [broker for broker in BROKERS if broker not in ("other", "lavinmq") or getattr(options, broker)]
     options.brokers = options.brokers or available
     if unknown := {*options.names} - {*SECTIONS, *CASES} | {*options.brokers} - {*available}:
         parser.error(f"unknown section, case or broker: {', '.join(sorted(unknown))}")

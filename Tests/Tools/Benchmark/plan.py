@@ -2,9 +2,10 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from functools import partial
 
 BROKERS = {"warren": "Warren", "other": "Other Warren", "rabbitmq": "RabbitMQ", "classic": "RabbitMQ, classic",
-           "nats-sync": "NATS, syncing", "nats": "NATS, not syncing"}
+           "nats-sync": "NATS, syncing", "nats": "NATS, not syncing", "lavinmq": "LavinMQ"}
 AMQP = ("warren", "other", "rabbitmq")
 SYNCING = (*AMQP, "nats-sync")
 
@@ -47,15 +48,21 @@ class Row:
     def more_is_better(self) -> bool:
         return self.figure.endswith("_per_s")
 
+    @property
+    def unit(self) -> str:
+        """Empty if the title names it."""
+        return "/s" if self.case.is_everyday else ""
+
 
 @dataclass(frozen=True)
 class Section:
+    title: str
     rows: list[Row]
-    brokers: tuple[str, ...] = tuple(BROKERS)
+    brokers: tuple[str, ...] = tuple(broker for broker in BROKERS if broker != "lavinmq")
 
 
 def window(size: int) -> Row:
-    return Row(f"Window {size:,}, messages/s", Case(f"window-{size}", f"--window {size}"))
+    return Row(f"Window {size:,}, messages/s", Case(f"window-{size}", f"--window {size}", tuple(BROKERS)))
 
 
 def distant(row: Row) -> Row:
@@ -71,7 +78,8 @@ def slow_disk(milliseconds: int) -> list[Row]:
 
 def fault(name: str, clients: str = "survivor") -> Row:
     setup = Setup.OWN_DISKS if name == "stall" else Setup.FAULTS
-    case = Case(f"{name}-{clients}", f"--fault {name} --clients {clients}", AMQP, setup)
+    brokers = (*AMQP, "lavinmq") if name in ("kill", "stop", "pause") else AMQP
+    case = Case(f"{name}-{clients}", f"--fault {name} --clients {clients}", brokers, setup)
     return Row(f"Failover after `{name}`, ms", case, "outage_ms")
 
 
@@ -81,21 +89,22 @@ def requests(name: str) -> list[Row]:
     return [Row(f"`{name}`: {title}, ms", fault(name).case, figure) for figure, title in titles.items()]
 
 
-def everyday(sync_ms: int) -> Section:
-    def row(title: str, name: str, options: str = "", backlog: int = 0) -> Row:
-        case = Case(f"slow-{name}" if sync_ms else name, options or name, (*AMQP, "classic"),
-                    Setup.SLOW_DISKS if sync_ms else Setup.PLAIN, backlog=backlog, sync_ms=sync_ms, is_everyday=True)
-        return Row(title, case, "drained_per_s" if backlog else "confirmed_per_s" if options else "done_per_s")
+def application(title: str, name: str, options: str = "", backlog: int = 0, sync_ms: int = 0) -> Row:
+    case = Case(f"slow-{name}" if sync_ms else name, options or name, (*AMQP, "classic", "lavinmq"),
+                Setup.SLOW_DISKS if sync_ms else Setup.PLAIN, backlog=backlog, sync_ms=sync_ms, is_everyday=True)
+    return Row(title, case, "drained_per_s" if backlog else "confirmed_per_s" if options else "done_per_s")
 
-    jobs = "--size 200 --window 1000"
-    return Section([
+
+def everyday(sync_ms: int) -> list[Row]:
+    row, jobs = partial(application, sync_ms=sync_ms), "--size 200 --window 1000"
+    return [
         row("One worker, prefetch 1", "worker-1", f"{jobs} --prefetch 1", 3_000),
         row("One worker, prefetch 10", "worker-10", f"{jobs} --prefetch 10", 10_000),
         row("Ten workers, prefetch 1", "workers", f"{jobs} --prefetch 1 --consumers 10", 1_500 if sync_ms else 6_000),
         row("RPC round trips", "rpc"), row("One publish per transaction", "transactions"),
         row("A connection for each message", "connections"),
         row("Messages of 1 MiB", "large", "--size 1048576 --window 8 --prefetch 10"),
-        row("64 KiB to 20 queues", "fan-out")])
+        row("64 KiB to 20 queues", "fan-out")]
 
 
 PACED = Case("paced", "--rate 2000 --window 2000")
@@ -116,37 +125,48 @@ STREAMS = [
     Row("Stream, 1 KiB: bytes written per byte and node", LARGE, "written")]
 
 SECTIONS = {
-    "headline": Section([replace(row, title=title) for title, row in {
+    "headline": Section("Headline", [
+        replace(row, title=title) for title, row in {
         "Failover after a crash, ms": fault("kill"),
         "Failover after a machine dies or freezes, ms": fault("pause"),
         "A crash, for the failed node's own clients, ms": fault("kill", "leader"),
         "A dead machine, for its own clients, ms": fault("pause", "leader"),
         "Confirmed messages of 1 KiB per second, 100 in flight": window(100),
-        "Messages of 64 KiB to 20 queues, per second": everyday(0).rows[-1]}.items()], (*AMQP, "classic")),
-    "queues": Section([
+        "Messages of 64 KiB to 20 queues, per second": everyday(0)[-1]}.items()], (*AMQP, "classic")),
+    "queues": Section("Queues", [
         window(1), window(1000),
         Row("Window 1,000 with TLS, messages/s", Case("tls", "--window 1000", AMQP, route="tls")),
         Row("Window 1,000 with 10,000 groups, messages/s", Case("groups", "--window 1000 --keys 10000", ("warren",))),
         *QUEUES, Row("2,000 messages/s: 99th percentile, ms", PACED, "p99_ms")]),
-    "everyday": everyday(0),
-    "everyday-slow": everyday(5),
-    "streams": Section([*STREAMS, Row("Replay, 1 KiB, messages/s", REPLAY, "drained_per_s")]),
-    "disks": Section([row for milliseconds in (1, 5, 20, 50) for row in slow_disk(milliseconds)]),
-    "network": Section([
+    "everyday": Section("Everyday loads", everyday(0)),
+    "everyday-slow": Section("Everyday loads, syncs of 5 ms", everyday(5)),
+    "lavinmq": Section("Beside LavinMQ", [
+        window(1), window(1000), *everyday(0), application("A subscriber comes and goes", "subscribers"),
+        *(fault(name) for name in ("kill", "pause"))], ("warren", "other", "lavinmq")),
+    "streams": Section("Streams", [
+        *STREAMS, Row("Replay, 1 KiB, messages/s", REPLAY, "drained_per_s")]),
+    "disks": Section("Slow disks", [
+        row for milliseconds in (1, 5, 20, 50) for row in slow_disk(milliseconds)]),
+    "network": Section("Network delay", [
         distant(window(100)), distant(Row("Window 100: median confirm, ms", window(100).case, "median_ms"))]),
-    "failover": Section([fault(name) for name in ("kill", "stop", "pause", "partition", "stall")]),
-    "requests": Section([row for name in ("kill", "stop", "pause") for row in requests(name)]),
-    "reconnect": Section([fault(name, "leader") for name in ("kill", "pause")]),
-    "shovels": Section([
+    "failover": Section("Failover", [
+        fault(name) for name in ("kill", "stop", "pause", "partition", "stall")]),
+    "requests": Section("Requests during a failover", [
+        row for name in ("kill", "stop", "pause") for row in requests(name)]),
+    "reconnect": Section("Clients of the failed node", [
+        fault(name, "leader") for name in ("kill", "pause")]),
+    "shovels": Section("Shovels", [
         Row("One shovel, messages/s", Case("shovel", "", AMQP, Setup.SHOVEL, backlog=10_000), "drained_per_s")]),
-    "many-queues": Section([Row(title, MANY, figure) for figure, title in {
+    "many-queues": Section("Many queues", [
+        Row(title, MANY, figure) for figure, title in {
         "queues": "Queues", "declare_s": "Declaring all queues, s",
         "resident_kib": "Resident memory per idle queue and node, KiB", "idle_percent": "An idle node, % of a core",
         "kill_ms": "Longest wait for a confirm after `kill -9`, ms",
         "return_ms": "Longest wait during the node's return, ms",
         "restart_s": "From the restart until the node confirms, s", "page_ms": "A page of 100 queues, ms",
         "sorted_ms": "The same, sorted by length, ms", "metrics_ms": "`/metrics`, ms"}.items()]),
-    "zones": Section([Row("Queues", ZONE, "queues"), Row("Longest wait for a confirm, ms", ZONE, "kill_ms")]),
+    "zones": Section("The loss of a zone", [
+        Row("Queues", ZONE, "queues"), Row("Longest wait for a confirm, ms", ZONE, "kill_ms")]),
 }
 CASES = {row.case.name: row.case for section in SECTIONS.values() for row in section.rows}
 

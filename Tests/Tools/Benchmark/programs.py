@@ -38,6 +38,8 @@ class Server:
             found = (plugin.name.removeprefix("rabbit-") for plugin in home.glob("plugins/rabbit-*"))
             return f"RabbitMQ {next(found, 'of unknown version')}"
         text = run(*self.command(), "--version").strip()
+        if broker == "lavinmq":
+            return "LavinMQ " + text.split()[-1]
         if broker.startswith("nats"):
             return "NATS " + text.split()[-1].lstrip("v")
         return f"{'other ' if broker == 'other' else ''}Warren {text}"

@@ -109,19 +109,19 @@ def behind(results: Results, published: str = "") -> str:
 
     Empty if no peer has been compared.
     """
-    peers = [broker for broker in BROKERS if broker not in ("warren", "other")]
-    rows = [(name, row) for name, section in SECTIONS.items() if name != "headline" for row in section.rows]
-    if not any(lead(row, peer, results) for _, row in rows for peer in peers):
+    rows = [(section.title, row, [broker for broker in section.brokers if broker not in ("warren", "other")])
+            for name, section in SECTIONS.items() if name != "headline" for row in section.rows]
+    if not any(lead(row, peer, results) for _, row, peers in rows for peer in peers):
         return ""
     lines = []
-    for name, row in rows:
-        if not results.series(row.case.name, "warren"):
-            lines += [old for old in published.splitlines() if old.startswith(f"| {name} | {row.title} |")]
+    for title, row, peers in rows:
+        if not any(lead(row, peer, results) for peer in peers):
+            lines += [old for old in published.splitlines() if old.startswith(f"| {title} | {row.title} |")]
         elif ahead := [peer for peer in peers if is_behind(row, peer, results)]:
-            own, *others = (middle(values(row, results.series(row.case.name, broker)))
+            own, *others = (middle(values(row, results.series(row.case.name, broker))) + row.unit
                             for broker in ("warren", *ahead))
             better = "; ".join(f"{BROKERS[peer]}: {figure}" for peer, figure in zip(ahead, others, strict=True))
-            lines.append(f"| {name} | {row.title} | {own} | {better} |")
+            lines.append(f"| {title} | {row.title} | {own} | {better} |")
     if not lines:
         return "Warren is behind in none of the measured rows."
     return "\n".join(["| Section | Median | Warren | Ahead of Warren |", "|---|---|---|---|", *lines])
