@@ -159,6 +159,8 @@ def test_a_start_script_replaces_guest_and_goes_on(container, script, tmp_path):
         rabbitmqctl set_policy -p eu --apply-to queues --priority=2 short '^a' '{"max-length": 3}'
         rabbitmqctl set_vhost_limits -p eu '{"max-queues": 5}'
         rabbitmqadmin -u admin -p sesame -V eu declare queue name=a
+        rabbitmqctl set_parameter shovel copy '{"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://",
+            "dest-queue": "out"}'
         rabbitmqctl stop
         rabbitmq-server -detached
         rabbitmqctl await_startup""")
@@ -177,9 +179,9 @@ def test_a_start_script_replaces_guest_and_goes_on(container, script, tmp_path):
                      f"{admin} -u rabbitmqctl -p {token.read_text().split()[1][:-1]} list users")
     admin += " --username admin --password sesame"
     container.expect(0, f"{admin} export {tmp_path}/saved", f"{admin} -V eu delete queue name=a")
-    assert container.expect(0, f"{admin} list queues") == ""
+    assert container.expect(0, f"{admin} -V eu list queues") == ""
     container.expect(0, f"{admin} import {tmp_path}/saved")
-    assert container.expect(0, f"{admin} list queues vhost name") == "vhost\tname\neu\ta\n"
+    assert container.expect(0, f"{admin} -V eu list queues vhost name") == "vhost\tname\neu\ta\n"
 
 
 @pytest.mark.parametrize("status, line, cause", [

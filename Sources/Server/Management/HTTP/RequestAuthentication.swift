@@ -27,13 +27,14 @@ struct RequestAuthentication: RouterMiddleware {
         guard let credentials = token ?? Credentials(httpAuthorization: header) else {
             throw RequestAuthentication.refusal("Login failed", scheme)
         }
-        let isTool = isTool(credentials)
+        let isTool = isTool(credentials) && (context.isLoopback || context.hasArrived(at: context.host))
         guard isBearer || isTool || logins.acceptsBasic else {
             throw RequestAuthentication.refusal("Basic authentication is disabled; use a token", scheme)
         }
         let (principal, record): (Principal, UserRecord?)
         do {
-            (principal, record) = isTool ? (Self.tool, nil) : try await logIn(credentials, context)
+            (principal, record) =
+                try await isTool ? (view.read { Self.tool(in: $0.topology) }, nil) : logIn(credentials, context)
         } catch let refusal as LoginRefusal {
             context.logger.warning(
                 "login refused: \(refusal)",
@@ -71,8 +72,14 @@ struct RequestAuthentication: RouterMiddleware {
         }
     }
 
-    private static let tool = Principal(
-        name: ManagementLogins.toolUser, tags: ["administrator"], grants: .issued([], topics: []))
+    /// It may enter every virtual host, because a shovel with a local URI requires that of its author.
+    private static func tool(in topology: Topology) -> Principal {
+        let name = ManagementLogins.toolUser
+        let entries = topology.virtualHosts.map {
+            Permissions(user: name, vhost: $0.name, configure: "", write: "", read: "")
+        }
+        return Principal(name: name, tags: ["administrator"], grants: .issued(entries, topics: []))
+    }
 
     private func isTool(_ credentials: Credentials) -> Bool {
         guard let token = logins.toolToken?.utf8, case .password(ManagementLogins.toolUser, let given) = credentials
