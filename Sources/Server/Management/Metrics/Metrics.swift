@@ -7,6 +7,9 @@ import Topology
 /// `/metrics`, `/metrics/per-object` and `/metrics/detailed` for Prometheus. As in RabbitMQ, they cover this node and
 /// need no login.
 struct Metrics {
+    /// The series of more connections and channels could exceed a scraper's limits, which fails the whole scrape.
+    private static let clientLimit = 500
+
     let view: NodeView
     let listeners: [ManagementListener]
     /// Whether `/metrics` answers like `/metrics/per-object`.
@@ -113,11 +116,16 @@ struct Metrics {
         let queues = try await view.queueFigures()
         var totals = QueueTotals()
         totals.add(queues)
-        var metrics = Metrics.general(try await node(), totals, endpoint: endpoint)
+        let node = try await node()
+        var metrics = Metrics.general(node, totals, endpoint: endpoint)
         metrics.queues(
             QueueMetric.depths + QueueMetric.consumers + QueueMetric.details + QueueMetric.capacity, of: queues,
             prefix: "rabbitmq_")
-        try await ClientMetrics(view: view, families: ClientMetrics.families, prefix: "rabbitmq_").add(to: &metrics)
+        if node.clients.connections + node.clients.channels <= Metrics.clientLimit {
+            try await ClientMetrics(view: view, families: ClientMetrics.families, prefix: "rabbitmq_").add(to: &metrics)
+        } else {
+            ClientMetrics.addTotals(of: node, to: &metrics)
+        }
         metrics.queues(
             QueueMetric.raft + [QueueMetric.commitLatency], of: queues.filter { !$0.isTransient },
             prefix: "rabbitmq_")
