@@ -63,7 +63,7 @@ def test_a_user_without_permission_is_refused_before_the_body_has_arrived(node, 
     assert connection.getresponse().status in (401, 403)
 
 
-def test_a_small_request_passes_an_unfinished_upload_and_a_large_one_follows_its_end(node):
+def test_a_small_request_passes_an_unfinished_upload_and_a_large_one_ends_it(node):
     stalled = begin(node, MOVE, LARGEST)
     stalled.send(b" " * 10_000_000)
     message = {"routing_key": "q", "payload": "x", "payload_encoding": "string", "properties": {}}
@@ -71,5 +71,4 @@ def test_a_small_request_passes_an_unfinished_upload_and_a_large_one_follows_its
     with ThreadPoolExecutor() as pool:
         large = pool.submit(post, node, path, json.dumps(message | {"payload": "x" * 5_000_000}).encode())
         assert post(node, path, json.dumps(message).encode())[0] == 200 and not large.done()
-        stalled.close()
-        assert large.result()[0] == 200
+        assert large.result()[0] == 200 and stalled.getresponse().status == 408

@@ -69,7 +69,9 @@ struct Definitions {
             }
             content = file
         }
-        return try ImportedDefinitions(content, into: vhost, by: context.principal.name, passwordRule: passwordRule)
+        let read = try ImportedDefinitions(content, into: vhost, by: context.principal.name, passwordRule: passwordRule)
+        await context.bodyShare?.reduce(toBytes: content.count, values: 0)
+        return read
     }
 
     private func importDefinitions(_ request: Request, _ context: ManagementContext, into vhost: String?) async throws

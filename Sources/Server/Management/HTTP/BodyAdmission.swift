@@ -17,10 +17,10 @@ struct BodyAdmission: RouterMiddleware {
         context.bodyShare = share
         do {
             let response = try await next(request, context)
-            await share.end()
+            await share.reduce(toBytes: 0, values: 0)
             return response
         } catch {
-            await share.end()
+            await share.reduce(toBytes: 0, values: 0)
             throw error
         }
     }
@@ -42,24 +42,4 @@ struct BodyAdmission: RouterMiddleware {
             answer(.success(()))
         }
     }
-}
-
-/// One request's share of the `BodyBudget`.
-actor BodyShare {
-    let budget: BodyBudget
-    private let checkPermission: @Sendable () async throws -> Void
-    private var taken = 0
-
-    init(of budget: BodyBudget, checkPermission: @escaping @Sendable () async throws -> Void) {
-        self.budget = budget
-        self.checkPermission = checkPermission
-    }
-
-    func take(_ bytes: Int) async throws {
-        try await checkPermission()
-        await budget.take(bytes)
-        taken += bytes
-    }
-
-    fileprivate func end() async { if taken > 0 { await budget.giveBack(taken) } }
 }

@@ -22,8 +22,8 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     /// Requests whose responses are not complete, oldest first.
     private var exchanges = Ring<Exchange>()
     private var isReadingRequest = false
-    /// False while a large body waits for its turn.
-    private var wantsInput = true
+    /// Since when the server has asked for no input, as while a large body waits for its turn.
+    private var unreadSince: NIODeadline?
     /// Pieces that the socket has not taken.
     private var unwritten = 0
     private var lastActivity = NIODeadline.distantPast
@@ -41,7 +41,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     private func watch(_ context: ChannelHandlerContext) {
         timer = context.eventLoop.assumeIsolated().scheduleTask(deadline: lastActivity + idleLimit) {
             // The client does not count as idle while the server is computing a response, or is not reading.
-            if !self.exchanges.isEmpty && !(self.isReadingRequest && self.wantsInput) && self.unwritten == 0 {
+            if !self.exchanges.isEmpty && !(self.isReadingRequest && self.unreadSince == nil) && self.unwritten == 0 {
                 self.lastActivity = context.eventLoop.now
             }
             guard context.eventLoop.now >= self.lastActivity + self.idleLimit else { return self.watch(context) }
@@ -71,13 +71,13 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     }
 
     package func channelReadComplete(context: ChannelHandlerContext) {
-        wantsInput = false
+        unreadSince = unreadSince ?? context.eventLoop.now
         context.fireChannelReadComplete()
     }
 
     package func read(context: ChannelHandlerContext) {
-        if !wantsInput && isReadingRequest { lastActivity = context.eventLoop.now }
-        wantsInput = true
+        let now = context.eventLoop.now
+        if let since = unreadSince.take(), isReadingRequest { lastActivity = min(now, lastActivity + (now - since)) }
         context.read()
     }
 

@@ -6,12 +6,11 @@ import ManagementFormat
 import NIOCore
 
 extension Request {
-    /// A smaller body needs no share of the `BodyBudget`.
-    private static let smallBody = 64 << 10
     /// Ten times the longest list of message IDs.
     static let usualValueLimit = 100_000
-    /// How long one upload may keep others waiting.
-    private static let uploadSeconds = 60
+
+    /// Nil if the body is chunked.
+    var announcedSize: Int? { headers[.contentLength].flatMap { Int($0) } }
 
     /// Reads the whole body. The user is checked again, because the body may arrive long after the headers.
     ///
@@ -21,26 +20,25 @@ extension Request {
         _ context: ManagementContext, upTo limit: Int, valueLimit: Int = 0,
         refusal: String = "the request body is larger than"
     ) async throws -> [UInt8] {
-        let tooLarge = HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
-        let size = headers[.contentLength].flatMap { Int($0) } ?? limit
-        var bytes: [UInt8] = []
-        var admitted: ContinuousClock.Instant?
-        for try await part in body {
-            guard size <= limit, bytes.count + part.readableBytes <= limit else { throw tooLarge }
-            if let share = context.bodyShare, bytes.count + part.readableBytes > Self.smallBody {
-                if admitted == nil {
-                    // The bytes, one copy of them, and the values, each of which has at least two bytes of text.
-                    try await share.take(2 * size + 140 * min(valueLimit, size / 2))
-                    admitted = .now
-                    bytes.reserveCapacity(size)
-                } else if let admitted, .now - admitted > .seconds(Self.uploadSeconds), await share.budget.isContended {
-                    throw HTTPError(
-                        .requestTimeout, message: "the request body did not arrive within \(Self.uploadSeconds) seconds"
-                    )
+        let size = announcedSize ?? limit
+        let share = size > BodyShare.freeBytes ? context.bodyShare : nil
+        @Sendable func read() async throws -> [UInt8] {
+            var bytes: [UInt8] = []
+            for try await part in body {
+                let total = bytes.count + part.readableBytes
+                guard max(size, total) <= limit else {
+                    throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
                 }
+                if let share, total > BodyShare.freeBytes {
+                    // A value has at least two bytes of text.
+                    try await share.noteInput(ofBytes: size, values: min(valueLimit, size / 2))
+                    bytes.reserveCapacity(size)
+                }
+                part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
             }
-            part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
+            return bytes
         }
+        let bytes = if let share { try await share.supervise(read) } else { try await read() }
         try await context.confirmPrincipal()
         return bytes
     }
@@ -65,6 +63,9 @@ extension Request {
         } catch {
             throw HTTPError(.badRequest, message: "\(problem): \(error)")
         }
+        if bytes.count > BodyShare.freeBytes {
+            await context.bodyShare?.reduce(toBytes: bytes.count, values: value.valueCount)
+        }
         if value == [] { return [:] }
         guard case .object = value else { throw HTTPError(.badRequest, message: problem) }
         return value
@@ -72,6 +73,14 @@ extension Request {
 }
 
 extension JSON {
+    fileprivate var valueCount: Int {
+        switch self {
+        case .array(let elements): elements.reduce(1) { $0 + $1.valueCount }
+        case .object(let members): members.values.reduce(1) { $0 + $1.valueCount }
+        default: 1
+        }
+    }
+
     /// Returns a required string field. Throws 400 if it is missing or has another type.
     func text(of key: String) throws -> String {
         guard let text = self[key]?.string else { throw HTTPError(.badRequest, message: "'\(key)' must be a string") }
