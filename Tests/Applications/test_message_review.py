@@ -76,7 +76,8 @@ def test_a_consumer_that_never_acknowledges_is_reported(tmp_path, library):
 def test_crashes_expose_a_worker_to_its_own_test(tmp_path, worker, result):
     program = command("charges.py")
     # `timeout` takes the worker out of its shell's process group.
-    options = ["--strict", "--faults", "none", "--worker", f"timeout 200 {shlex.join(map(str, program))} {worker}; true"]
+    script = f"timeout 200 {shlex.join(map(str, program))} {worker}; true"
+    options = ["--strict", "--faults", "none", "--worker", script]
     run = Run(tmp_path, options, *program, "test")
     assert re.search(result, run.output, re.MULTILINE)
     assert (run.status, run.findings) == (0 if worker == "correct" else 1, {})

@@ -40,7 +40,7 @@ def test_unroutable_messages_and_slow_consumers_show_on_both_pages(connect, name
     channel = connect().channel()
     for is_mandatory in (False, True):
         channel.basic_publish("", f"{name}-nowhere", b"", mandatory=is_mandatory)
-    for counter, earlier in zip(counters, before):
+    for counter, earlier in zip(counters, before, strict=True):
         Management.wait(lambda counter=counter, earlier=earlier: sums(counter)[0] > earlier and sums(counter)[1] >= 1)
 
     channel.queue_declare(name, durable=True)

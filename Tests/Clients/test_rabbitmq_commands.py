@@ -168,7 +168,8 @@ def test_a_start_script_replaces_guest_and_goes_on(container, script, tmp_path):
         "Listing users ...\nuser\ttags\nadmin\t[administrator, monitoring]\n")
     assert container.expect(0, "rabbitmqctl -s list_permissions -p eu") == "admin\t.*\t.*\t^a\n"
     assert container.expect(0, "rabbitmqctl -q list_queues -p eu name policy") == "name\tpolicy\na\tshort\n"
-    assert json.loads(container.expect(0, "rabbitmqctl list_vhosts --formatter json")) == [{"name": "/"}, {"name": "eu"}]
+    hosts = json.loads(container.expect(0, "rabbitmqctl list_vhosts --formatter json"))
+    assert hosts == [{"name": "/"}, {"name": "eu"}]
     assert "exists" in container.expect(69, "rabbitmqctl add_user admin other")
     container.expect(69, "rabbitmqctl set_user_tags nobody management", "rabbitmqctl set_permissions nobody a b c")
 
