@@ -60,6 +60,7 @@ def test_each_message_that_was_not_resent_is_counted(tmp_path, library, publishe
     late = re.search(r"Whether it lost (\d+) [^:]*: they had not been sent again", " ".join(run.output.split()))
     lost = sum(finding["messages"] for finding in found)
     assert 0 < lost <= missing <= lost + int(late[1] if late else 0) and run.status == 1
+    assert run.review["queues"][0]["stored"] < run.review["queues"][0]["published"]
     assert found[0]["call"].startswith(f"In {library}, ")
 
 

@@ -25,10 +25,11 @@ struct QueueAccount: Sendable {
             }
             let acknowledged = counts?.acknowledged ?? 0
             let published = counts.flatMap { $0.published > 0 ? $0.published : nil }
-            // The copy that a resend makes has no confirm of its own.
+            // The copy that a resend makes has no confirm of its own, but an acknowledgement can come twice.
+            let most = published.map { $0 - (counts?.failed ?? 0) } ?? .max
             let stored = [counts?.stored, left.map { $0 + acknowledged }].compactMap(\.self).max()
             return QueueAccount(
-                vhost: key[0], name: key[1], published: published, stored: stored.map { min($0, published ?? .max) },
+                vhost: key[0], name: key[1], published: published, stored: stored.map { min($0, most) },
                 delivered: counts?.delivered ?? 0,
                 acknowledged: acknowledged, left: left)
         }

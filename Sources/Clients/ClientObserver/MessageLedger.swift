@@ -31,6 +31,7 @@ package final class MessageLedger {
         let address: Address
         var queues: Set<Int> = []
         var published = 0
+        var failed = 0
         var stored = 0
         var lacksConfirms = false
     }
@@ -98,6 +99,7 @@ package final class MessageLedger {
     /// - Returns: whether the caller must report the outcome, by `confirmed`, `refused`, `abandon` or `forget`.
     func published(_ publish: Publish, expectsAnswer: Bool) -> Bool {
         routes[publish.route].published += 1
+        if publish.isDiscarded { routes[publish.route].failed += 1 }
         routes[publish.route].lacksConfirms = routes[publish.route].lacksConfirms || !expectsAnswer
         if let fingerprint = publish.fingerprint, !doubts.isEmpty {
             resolveDoubts(about: fingerprint, isStored: false)
@@ -126,6 +128,7 @@ package final class MessageLedger {
 
     func refused(_ publish: Publish, at now: Double) {
         unconfirmed -= 1
+        routes[publish.route].failed += 1
         add(Doubt(publish: publish, time: now, reason: .refused), hashes: publish.fingerprint?.hashes ?? [], terms: [])
     }
 
@@ -223,6 +226,7 @@ package final class MessageLedger {
         for route in routes where route.published > 0 {
             for queue in route.queues {
                 summary.queues[queue].published += route.published
+                summary.queues[queue].failed += route.failed
                 summary.queues[queue].stored = (summary.queues[queue].stored ?? 0) + max(0, route.stored)
                 if route.lacksConfirms { lacksConfirms.insert(queue) }
             }

@@ -5,6 +5,8 @@ package struct MessageSummary: Codable, Sendable {
         package let name: String
         /// Every attempt, to the default exchange or with a key by which this queue has been reached.
         package var published = 0
+        /// The attempts that reached no node, or that a node refused.
+        package var failed = 0
         /// Nil if some publishes asked for no confirm, or none is known.
         package var stored: Int?
         package var delivered = 0
