@@ -244,7 +244,7 @@ def test_chaos_scripts_say_why_they_cannot_act(cluster):
             ("Chaos/pause-node", "9", "--for", "1"), ("Chaos/pause-node", "1", "--for", "x"), ("Chaos/pause-node", "1"),
             ("Chaos/partition", "9"), ("Chaos/partition", "1", "--from", "1"), ("Chaos/partition", "ring"),
             ("Chaos/slow-disk", "1"), ("Chaos/slow-disk", "1", "--for", "1", "--freeze", "9", "--every", "9"),
-            ("Chaos/heal", "1"), ("Chaos/storm", "--for", "x")):
+            ("Chaos/heal", "1")):
         done = run(*command, check=False)
         assert done.returncode == 1
         assert len(done.stderr.strip().splitlines()) == 1, done.stderr

@@ -243,6 +243,6 @@ def test_a_failover_lasts_until_queues_are_led_again(tmp_path, browser):
     try:
         browser.get(f"http://127.0.0.1:{node.http}/")
         row = browser.execute_async_script(EVENTS)
-        assert row[1:] == ["3", "32 ms", "58 ms", "70 ms", "a", "its link was lost"]
+        assert row[1:] == ["3", "32 ms", "58 ms", "70 ms", "a", "its process exited or its connections were reset"]
     finally:
         node.stop()

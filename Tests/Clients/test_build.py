@@ -201,7 +201,7 @@ def test_bench_names_the_kind_of_build(connect):
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.splitlines()[0].endswith(f"({build} build)")
     assert re.findall(r"'Cluster/build (--\w+)' makes a faster one", " ".join(done.stdout.split())) == (
-        [FASTER[build]] if build in FASTER else [])
+        [FASTER[build]] if build in ("demo", "debug") else [])
 
 
 APT = """#!/bin/sh
