@@ -132,7 +132,8 @@ def script(container, tmp_path):
         (tmp_path / name).chmod(0o755)
     container.variables |= {
         "PATH": f"{tmp_path}:/usr/bin:/bin", "RABBITMQCTL_TOKEN_DIR": str(tmp_path), "RABBITMQ_DEFAULT_USER": "guest",
-        "RABBITMQ_DEFAULT_PASS": "guest"}
+        "RABBITMQ_DEFAULT_PASS": "guest", "RABBITMQ_CONFIG_FILE": str(tmp_path / "rabbitmq.conf")}
+    (tmp_path / "rabbitmq.conf").write_text(f"mqtt.listeners.tcp.default = {free_port()}\n")
 
     def run(status, text):
         (tmp_path / "script").write_text(text)
@@ -153,6 +154,7 @@ def test_a_start_script_replaces_guest_and_goes_on(container, script, tmp_path):
             echo sesame | rabbitmqctl change_password admin
             rabbitmqctl set_user_tags admin administrator monitoring
         fi
+        rabbitmq-plugins enable rabbitmq_mqtt
         rabbitmqctl add_vhost eu
         rabbitmqctl add_vhost eu
         rabbitmqctl set_permissions -p eu admin '.*' '.*' '^a'
@@ -180,13 +182,14 @@ def test_a_start_script_replaces_guest_and_goes_on(container, script, tmp_path):
                      f"{admin} -u rabbitmqctl -p {token.read_text().split()[1][:-1]} list users")
     admin += " --username admin --password sesame"
     container.expect(0, f"{admin} export {tmp_path}/saved", f"{admin} -V eu delete queue name=a")
-    assert container.expect(0, f"{admin} -V eu list queues") == ""
+    assert container.expect(0, f"{admin} -V eu list queues") == "No items\n"
     container.expect(0, f"{admin} import {tmp_path}/saved")
-    assert container.expect(0, f"{admin} -V eu list queues vhost name") == "vhost\tname\neu\ta\n"
+    assert container.expect(0, f"{admin} -V eu -f tsv list queues vhost name") == "vhost\tname\neu\ta\n"
 
 
 @pytest.mark.parametrize("status, line, cause", [
     (64, "rabbitmq-server -detachd", "no option -detachd"), (69, "rabbitmqctl add_user ann secret", "no node answers"),
+    (69, "rabbitmqctl stop", "no node answers"),
     (1, "WARREN_HEARTBEAT=often rabbitmq-server -detached", "often")])
 def test_a_start_script_does_not_succeed_without_a_broker(script, status, line, cause):
     assert cause in script(status, line)
@@ -202,6 +205,7 @@ def test_definitions_can_be_switched_off_as_in_rabbitmq(script, tmp_path):
 @pytest.mark.parametrize("line, advice", [
     ("rabbitmqctl add_user alice sesame --pre-hashed-password", "'warren user add'"),
     ("rabbitmqctl -p shop list_consumers", "'warren connection consumers'"),
+    ("""rabbitmqctl set_policy ha . '{"ha-mode":"all"}' """, "is replicated"),
     ("rabbitmqctl stop_app", "classic_config.nodes"),
     ("rabbitmqctl join_cluster rabbit@seed", "classic_config.nodes"),
     ("rabbitmqctl status --formatter json", "'warren status'"),

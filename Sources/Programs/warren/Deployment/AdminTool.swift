@@ -47,7 +47,7 @@ struct AdminTool: AsyncParsableCommand {
     @Option(name: .customLong("ssl-ca-cert-file"), help: "The authority that has signed the node's certificate.")
     var authority: String?
 
-    @Option(name: .shortAndLong, help: "The format of a list: tsv or raw_json.")
+    @Option(name: .shortAndLong, help: "The format of a list: table, tsv or raw_json.")
     var format: String?
 
     @Option(name: .shortAndLong, help: "The user. The default is this machine's default_user, or guest for --host.")
@@ -106,12 +106,12 @@ struct AdminTool: AsyncParsableCommand {
 
     private func list(_ kinds: String) async throws {
         guard let usual = Self.columns[kinds] else { throw Self.unsupported }
-        guard [nil, "tsv", "raw_json"].contains(format) else {
-            throw ValidationError("--format must be tsv or raw_json.")
+        guard [nil, "table", "tsv", "raw_json"].contains(format) else {
+            throw ValidationError("--format must be table, tsv or raw_json.")
         }
         let isInHost = ["queues", "exchanges", "bindings", "policies"].contains(kinds)
         let items = try await client().list([kinds] + [isInHost ? vhost : nil].compactMap(\.self))
-        try ToolListing(isJSON: format == "raw_json")
+        try ToolListing(isJSON: format == "raw_json", isFramed: format ?? "table" == "table")
             .print(items, named: kinds, columns: words.count > 2 ? Array(words.dropFirst(2)) : usual)
     }
 

@@ -75,7 +75,7 @@ struct PluginsTool {
                 isSaved ? "\(next.plugins?.origin ?? "another setting") overrides \(path)" : "cannot write \(path)")
             throw ExitCode(EX_CANTCREAT)
         }
-        let client = try local.client(timeout: .seconds(20), logsIn: true)
+        let client = try local.asOperator.client(timeout: .seconds(20), logsIn: true)
         guard !options.contains("--offline"), (try? await client.metrics()) != nil else {
             return print("The change takes effect when the node starts.")
         }
@@ -98,7 +98,9 @@ struct PluginsTool {
         let began = ContinuousClock.now
         var failure: String? = "the node has not restarted"
         _ = try await Polling.wait(seconds: 300) {
-            guard let uptime = try? await client.get(["nodes"]).array?.first?["uptime"]?.integer,
+            // The restarted node has a new token.
+            guard let client = try? local.asOperator.client(timeout: .seconds(20), logsIn: true),
+                let uptime = try? await client.get(["nodes"]).array?.first?["uptime"]?.integer,
                 .milliseconds(uptime) <= .now - began
             else { return false }
             failure = await RabbitMQProbe.ports.failure(of: client, configuration: next.configuration)

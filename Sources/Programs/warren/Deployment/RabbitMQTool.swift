@@ -58,7 +58,7 @@ struct RabbitMQTool: AsyncParsableCommand {
         guard let subcommand = words.first else { throw ValidationError("Missing subcommand.") }
         let local = try LocalNode.ofImage()
         do {
-            if Self.name == "rabbitmq-plugins", let tool = PluginsTool(words, on: local.asOperator) {
+            if Self.name == "rabbitmq-plugins", let tool = PluginsTool(words, on: local) {
                 try await tool.run()
             } else if let probe = RabbitMQProbe(words) {
                 try await check(probe, on: local)
@@ -71,13 +71,15 @@ struct RabbitMQTool: AsyncParsableCommand {
                 try await check(.alive, on: local)
                 try await check(.startup, on: local)
                 try await action(try local.asOperator.client(timeout: .seconds(try seconds(default: 60)), logsIn: true))
-            } else if ["stop", "shutdown"].contains(subcommand), let token = ToolToken(of: local.configuration) {
-                try await stop(token.process)
+            } else if ["stop", "shutdown"].contains(subcommand) {
+                try await stop(local)
             } else if let arguments = try warrenArguments() {
                 try await runWarren(arguments, on: local)
             } else {
                 let isKnown = RabbitMQProbe([subcommand]) != nil || RabbitMQProbe([subcommand, ""]) != nil
-                complain("'\(Self.name) \(subcommand)' is not supported\(isKnown ? " in this form" : "").")
+                let hasOption = words.contains { $0.hasPrefix("--") }
+                let form = isKnown ? " in this form" : hasOption ? " with these options" : ""
+                complain("'\(Self.name) \(subcommand)' is not supported\(form).")
                 complain(RabbitMQEquivalents.advice(for: subcommand, of: Self.name))
                 throw ExitCode(EX_USAGE)
             }
@@ -91,7 +93,12 @@ struct RabbitMQTool: AsyncParsableCommand {
         SetupCommand(words, vhost: vhost, listing: ToolListing(hasTitle: !quiet && !silent, hasHeader: !silent))
     }
 
-    private func stop(_ process: pid_t) async throws {
+    private func stop(_ local: LocalNode) async throws {
+        guard let process = ToolToken(of: local.configuration)?.process else {
+            try await check(.alive, on: local)
+            complain(RabbitMQEquivalents.advice(for: "stop", of: Self.name))
+            throw ExitCode(EX_USAGE)
+        }
         let limit = try seconds(default: 120)
         if kill(process, SIGTERM) == 0 {
             _ = try await Polling.wait(seconds: limit) { !LocalNode.isServer(process) }

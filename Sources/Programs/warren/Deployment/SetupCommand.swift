@@ -7,7 +7,9 @@ import ManagementFormat
 struct SetupCommand {
     typealias Action = (ManagementClient) async throws -> Void
 
-    private static let valueOptions = ["priority", "apply-to", "description", "default-queue-type", "formatter"]
+    private static let valueOptions = [
+        "priority", "apply-to", "description", "default-queue-type", "tags", "formatter",
+    ]
 
     private let name: String
     private var arguments: [String] = []
@@ -54,7 +56,9 @@ struct SetupCommand {
         guard let user = arguments.first else { return nil }
         let (path, rest) = (["users", user], Array(arguments.dropFirst()))
         func password() throws -> JSON {
-            guard let text = rest.first ?? readLine(), !text.isEmpty else { throw ValidationError("Missing password.") }
+            guard let text = rest.first ?? readLine()?.trimmingCharacters(in: .whitespaces), !text.isEmpty else {
+                throw ValidationError("Missing password.")
+            }
             return .string(text)
         }
         /// A `PUT` replaces the whole user.
@@ -105,12 +109,14 @@ struct SetupCommand {
     private func hostAction() throws -> Action? {
         switch (name, arguments.count) {
         case ("add_vhost", 1):
-            let fields = ["description": options["description"], "default_queue_type": options["default-queue-type"]]
+            let fields = [
+                "description": options["description"], "default_queue_type": options["default-queue-type"],
+                "tags": options["tags"],
+            ].compactMapValues { $0.map(JSON.string) }
             return { client in
                 // A repeated script must not reset the settings.
-                if try await client.list(["vhosts"]).contains(where: { $0["name"]?.string == arguments[0] }) { return }
-                try await client.put(
-                    ["vhosts", arguments[0]], .object(fields.compactMapValues { $0.map(JSON.string) }))
+                let exists = try await client.list(["vhosts"]).contains { $0["name"]?.string == arguments[0] }
+                if !exists || !fields.isEmpty { try await client.put(["vhosts", arguments[0]], .object(fields)) }
             }
         case ("delete_vhost", 1): return delete("vhosts", arguments[0])
         case ("set_vhost_limits", 1): return try limits(arguments[0], at: ["vhost-limits", vhost])
@@ -128,6 +134,9 @@ struct SetupCommand {
         let policies = name.contains("operator") ? "operator-policies" : "policies"
         switch (name, arguments.count) {
         case ("set_policy", 3), ("set_operator_policy", 3):
+            if arguments[2].contains("\"ha-mode\"") {
+                throw ValidationError("Remove the ha- settings from this policy. Every durable queue is replicated.")
+            }
             let scope = options["apply-to"] ?? (policies == "policies" ? "all" : "queues")
             return put(
                 [policies, vhost, arguments[0]],

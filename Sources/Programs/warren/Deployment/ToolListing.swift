@@ -2,11 +2,13 @@ import ArgumentParser
 import ManagementClient
 import ManagementFormat
 
-/// Prints a list as RabbitMQ's tools do, with tabs between the columns, because scripts cut and search it.
+/// Prints a list as RabbitMQ's tools do, because scripts cut and search it.
 struct ToolListing {
     var hasTitle = false
     var hasHeader = true
     var isJSON = false
+    /// As `rabbitmqadmin` prints by default.
+    var isFramed = false
 
     func print(_ items: [JSON], named title: some StringProtocol, columns: [String]) throws {
         let rows = items.map { item in columns.map { item[$0] ?? ($0 == "user" ? item["name"] : nil) } }
@@ -17,9 +19,20 @@ struct ToolListing {
             let objects = rows.map { Dictionary(zip(columns, $0.map { $0 ?? .null })) { first, _ in first } }
             return Swift.print(JSON.array(objects.map(JSON.object)))
         }
+        let cells = rows.map { $0.map { Self.text(of: $0 ?? .null).printable } }
+        guard !isFramed else { return Swift.print(rows.isEmpty ? "No items" : Self.framed([columns] + cells)) }
         if hasTitle { Swift.print("Listing \(title) ...") }
         if hasHeader && !rows.isEmpty { Swift.print(columns.joined(separator: "\t")) }
-        for row in rows { Swift.print(row.map { Self.text(of: $0 ?? .null).printable }.joined(separator: "\t")) }
+        for row in cells { Swift.print(row.joined(separator: "\t")) }
+    }
+
+    private static func framed(_ rows: [[String]]) -> String {
+        let widths = rows[0].indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
+        let rule = "+" + widths.map { String(repeating: "-", count: $0 + 2) + "+" }.joined()
+        let lines = rows.map { row in
+            "|" + zip(row, widths).map { " \($0)\(String(repeating: " ", count: $1 - $0.count)) |" }.joined()
+        }
+        return ([rule, lines[0], rule] + lines.dropFirst() + [rule]).joined(separator: "\n")
     }
 
     private static func text(of value: JSON) -> String {
