@@ -2,6 +2,7 @@
 import base64
 import http.client
 import json
+import select
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -41,9 +42,10 @@ def node(tmp_path):
 
 @pytest.mark.parametrize("path, parts, status, text", [
     (MOVE, (b'{"ids":[', b'{"a":0},', b"0]}"), 400, "more than 100000 values"),
+    ("queues/%2F/q/messages/import", (b'{"messages":[', b'{"a":0},', b"0]}"), 400, "values"),
     (MOVE, (b'{"ids":"', b"x", b'"}'), 400, "destination"),
     ("exchanges/%2F/amq.direct/publish", (b'{"routing_key":"","payload":"', b"x", b'"}'), 400, "larger"),
-], ids=["small values", "one text", "publish"])
+], ids=["small values", "import", "one text", "publish"])
 def test_ten_of_the_largest_requests_raise_no_alarm(node, path, parts, status, text):
     body = filled(*parts)
     with ThreadPoolExecutor(10) as pool:
@@ -63,12 +65,20 @@ def test_a_user_without_permission_is_refused_before_the_body_has_arrived(node, 
     assert connection.getresponse().status in (401, 403)
 
 
+def test_uploads_that_stall_early_hold_up_nobody(node):
+    stalled = [begin(node, MOVE, LARGEST) for _ in range(20)]
+    for connection in stalled:
+        connection.send(b" " * 100_000)
+    assert post(node, MOVE, filled(b'{"ids":"', b"x", b'"}'))[0] == 400
+    assert select.select([connection.sock for connection in stalled], [], [], 0)[0] == []
+
+
 def test_a_small_request_passes_an_unfinished_upload_and_a_large_one_ends_it(node):
     stalled = begin(node, MOVE, LARGEST)
-    stalled.send(b" " * 10_000_000)
+    stalled.send(b" " * 19_000_000)
     message = {"routing_key": "q", "payload": "x", "payload_encoding": "string", "properties": {}}
     path = "exchanges/%2F/amq.default/publish"
     with ThreadPoolExecutor() as pool:
-        large = pool.submit(post, node, path, json.dumps(message | {"payload": "x" * 5_000_000}).encode())
+        large = pool.submit(post, node, path, json.dumps(message | {"payload": "x" * 8_000_000}).encode())
         assert post(node, path, json.dumps(message).encode())[0] == 200 and not large.done()
-        assert large.result()[0] == 200 and stalled.getresponse().status == 408
+        assert large.result()[0] == 200 and stalled.getresponse().status == 503

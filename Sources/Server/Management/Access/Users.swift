@@ -27,7 +27,8 @@ struct Users {
         }
         group.post("users/bulk-delete") { request, context in
             try context.principal.checkAdministrator()
-            guard let names = try await request.json(context, valueLimit: .max)["users"]?.array?.compactMap(\.string)
+            let body = try await request.json(context, valueLimit: view.importValueLimit())
+            guard let names = body["users"]?.array?.compactMap(\.string)
             else {
                 throw HTTPError(.badRequest, message: "'users' is missing")
             }

@@ -61,17 +61,17 @@ struct Definitions {
         _ request: Request, _ context: ManagementContext, into vhost: String?
     ) async throws -> ImportedDefinitions {
         let refusal = "definitions must not be larger than"
+        let values = try await view.importValueLimit()
         var content = Data(
-            try await request.bytes(context, upTo: ImportedDefinitions.sizeLimit, valueLimit: .max, refusal: refusal))
+            try await request.bytes(context, upTo: ImportedDefinitions.sizeLimit, valueLimit: values, refusal: refusal))
         if let type = request.headers[.contentType], let form = MultipartForm(contentType: type) {
             guard let file = form.field("file", in: content) else {
                 throw HTTPError(.badRequest, message: "the form has no field 'file'")
             }
             content = file
         }
-        let read = try ImportedDefinitions(content, into: vhost, by: context.principal.name, passwordRule: passwordRule)
-        await context.bodyShare?.reduce(toBytes: content.count, values: 0)
-        return read
+        return try ImportedDefinitions(
+            content, into: vhost, by: context.principal.name, passwordRule: passwordRule, valueLimit: values)
     }
 
     private func importDefinitions(_ request: Request, _ context: ManagementContext, into vhost: String?) async throws

@@ -25,11 +25,12 @@ package struct ImportedDefinitions: Hashable, Sendable {
     ///   - user: the user who requests the import.
     /// - Throws: an `HTTPError` if the document is not a valid JSON object.
     package init(
-        _ content: Data, into vhost: String? = nil, by user: String = "", passwordRule: PasswordRule = .any
+        _ content: Data, into vhost: String? = nil, by user: String = "", passwordRule: PasswordRule = .any,
+        valueLimit: Int = .max
     ) throws {
         let document: JSON
         do {
-            document = try JSONText.value(in: content)
+            document = try JSONText.value(inBytes: Array(content), valueLimit: valueLimit)
         } catch {
             throw HTTPError(.badRequest, message: "the definitions are not valid JSON: \(error)")
         }

@@ -1,5 +1,7 @@
 import Gateway
+import GatewayHost
 import Hummingbird
+import NodeRuntime
 import Topology
 
 /// Gives each request a `BodyShare`, and ends it with the response, because the parsed body lives that long.
@@ -12,15 +14,17 @@ struct BodyAdmission: RouterMiddleware {
         next: (Request, ManagementContext) async throws -> Response
     ) async throws -> Response {
         guard request.method != .get, request.method != .head else { return try await next(request, context) }
-        let share = BodyShare(of: budget) { [context] in try await checkPermission(for: request, context) }
+        let share = BodyShare(of: budget, user: context.principal.name) { [context] in
+            try await checkPermission(for: request, context)
+        }
         var context = context
         context.bodyShare = share
         do {
             let response = try await next(request, context)
-            await share.reduce(toBytes: 0, values: 0)
+            await share.end()
             return response
         } catch {
-            await share.reduce(toBytes: 0, values: 0)
+            await share.end()
             throw error
         }
     }
@@ -30,16 +34,24 @@ struct BodyAdmission: RouterMiddleware {
         guard !context.principal.isAdministrator else { return }
         guard let vhost = try? context.part("vhost") else { return try context.principal.checkPolicymaker() }
         let kind = request.uri.path.split(separator: "/").dropFirst().first
-        let name = try? context.part("name")
+        let name = try? context.part(kind == "bindings" ? "source" : "name")
         return try await view.operate(in: vhost, for: context.principal) { operations, _, answer in
             let access = operations.access
             switch (kind, name) {
             case ("queues", let name?): try access.checkAny(access.plain(queue: name), .queue(name, vhost: vhost))
-            case ("exchanges", let name?):
+            case ("exchanges", let name?), ("bindings", let name?):
                 try access.checkAny(Exchanges.name(name), .exchange(name, vhost: vhost))
             default: break
             }
             answer(.success(()))
         }
+    }
+}
+
+extension NodeView {
+    /// How many JSON values an import or a restore may have: as many as fit into a third of the memory limit.
+    func importValueLimit() async throws -> Int {
+        let memory = try await read { broker in broker.loop?.alarms.resources(of: broker.nodeID)?.limits.memory }
+        return max(Request.usualValueLimit, Int(clamping: (memory ?? .max) / 3) / BodyShare.bytesPerValue)
     }
 }

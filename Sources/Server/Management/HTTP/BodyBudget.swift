@@ -1,29 +1,33 @@
-/// Bounds the memory that large request bodies take together. They wait for it in the order of their arrival.
+/// Bounds the memory of large request bodies. They share a small budget, and one at a time may exceed it.
+///
+/// A request is charged for what it has sent, so one that announces much and then stalls holds up nobody.
 actor BodyBudget {
-    private static let total = 64 << 20
+    static let total = 12 << 20
 
     private var used = 0
-    private var waiting: [(bytes: Int, turn: CheckedContinuation<Void, Never>)] = []
+    /// The user whose request may exceed the budget now.
+    private var turn: String?
+    private var waiting: [(user: String, start: CheckedContinuation<Void, Never>)] = []
 
     var isContended: Bool { !waiting.isEmpty }
 
-    /// A request that needs more than the whole budget runs alone.
-    func take(_ bytes: Int) async {
-        await withCheckedContinuation {
-            waiting.append((bytes, $0))
-            admit()
-        }
+    /// - Returns: false if the request has to wait for its turn instead.
+    func take(_ bytes: Int) -> Bool {
+        guard used + bytes <= Self.total else { return false }
+        used += bytes
+        return true
     }
 
-    func giveBack(_ bytes: Int) {
-        used -= bytes
-        admit()
+    func giveBack(_ bytes: Int) { used -= bytes }
+
+    func awaitTurn(of user: String) async {
+        if turn != nil { await withCheckedContinuation { waiting.append((user, $0)) } } else { turn = user }
     }
 
-    private func admit() {
-        while let first = waiting.first, used == 0 || used + first.bytes <= Self.total {
-            used += first.bytes
-            waiting.removeFirst().turn.resume()
-        }
+    /// The user's other requests go to the back, so that one user's many connections cannot starve the others.
+    func endTurn() {
+        waiting = waiting.filter { $0.user != turn } + waiting.filter { $0.user == turn }
+        turn = waiting.first?.user
+        if turn != nil { waiting.removeFirst().start.resume() }
     }
 }

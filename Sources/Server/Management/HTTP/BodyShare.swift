@@ -1,50 +1,56 @@
+import Glibc
 import Hummingbird
 
-/// One request's share of the `BodyBudget`.
+/// One request's use of the `BodyBudget`.
 actor BodyShare {
     /// A smaller body needs no share.
     static let freeBytes = 64 << 10
+    /// The memory of a parsed JSON value.
+    static let bytesPerValue = 140
     /// How long an upload that keeps others waiting may take, and how long it may be silent.
     private static let uploadLimit = Duration.seconds(60)
     private static let silenceLimit = Duration.seconds(10)
 
     private let budget: BodyBudget
-    private let checkPermission: @Sendable () async throws -> Void
+    private let user: String
+    private var checkPermission: (@Sendable () async throws -> Void)?
     private var taken = 0
-    private var upload: (began: ContinuousClock.Instant, lastInput: ContinuousClock.Instant)?
+    private var turn: (began: ContinuousClock.Instant, lastInput: ContinuousClock.Instant)?
 
-    init(of budget: BodyBudget, checkPermission: @escaping @Sendable () async throws -> Void) {
+    init(of budget: BodyBudget, user: String, checkPermission: @escaping @Sendable () async throws -> Void) {
         self.budget = budget
+        self.user = user
         self.checkPermission = checkPermission
     }
 
-    /// The bytes, one copy of them, and the parsed values.
-    private static func memory(bytes: Int, values: Int) -> Int { 2 * bytes + 140 * values }
-
-    /// The first call waits for the memory that the whole body may need.
-    func noteInput(ofBytes bytes: Int, values: Int) async throws {
-        if upload == nil {
-            try await checkPermission()
-            taken = Self.memory(bytes: bytes, values: values)
-            await budget.take(taken)
+    /// Waits until the request may hold this many bytes with one copy of them, and this many values.
+    func grow(toBytes bytes: Int, values: Int = 0) async throws {
+        try await checkPermission.take()?()
+        let more = max(0, 2 * bytes + Self.bytesPerValue * values - taken)
+        if turn == nil {
+            if await budget.take(more) {
+                taken += more
+                return
+            }
+            await budget.awaitTurn(of: user)
+            await budget.giveBack(taken)
+            taken = 0
         }
-        upload = (upload?.began ?? .now, .now)
+        turn = (turn?.began ?? .now, .now)
     }
 
-    func reduce(toBytes bytes: Int, values: Int) async {
-        let surplus = taken - Self.memory(bytes: bytes, values: values)
-        guard surplus > 0 else { return }
-        taken -= surplus
-        await budget.giveBack(surplus)
+    func end() async {
+        if taken > 0 { await budget.giveBack(taken) }
+        if turn != nil { await budget.endTurn() }
     }
 
-    /// Runs an upload, and ends it with 408 if it keeps others waiting for too long.
+    /// Runs an upload, and ends it with 503 if it keeps others waiting for too long. Warren's commands then try again.
     nonisolated func supervise(_ read: @escaping @Sendable () async throws -> [UInt8]) async throws -> [UInt8] {
         try await withThrowingTaskGroup(of: [UInt8].self) { tasks in
             tasks.addTask(operation: read)
             tasks.addTask {
                 repeat { try await Task.sleep(for: .seconds(1)) } while await !self.holdsUpOthers()
-                throw HTTPError(.requestTimeout, message: "the request body is too slow, and others wait for it")
+                throw HTTPError(.serviceUnavailable, message: "the request body is too slow, and others wait for it")
             }
             defer { tasks.cancelAll() }
             return try await tasks.next() ?? []
@@ -52,9 +58,24 @@ actor BodyShare {
     }
 
     private func holdsUpOthers() async -> Bool {
-        guard let upload, .now > min(upload.began + Self.uploadLimit, upload.lastInput + Self.silenceLimit) else {
+        guard let turn, .now > min(turn.began + Self.uploadLimit, turn.lastInput + Self.silenceLimit) else {
             return false
         }
         return await budget.isContended
+    }
+
+    /// At least as many as a JSON text has values, but at most `limit`.
+    static func mostValues(in text: [UInt8], limit: Int) -> Int {
+        text.withUnsafeBytes { text in
+            guard let start = text.baseAddress else { return 0 }
+            var count = 1
+            for sign in ",[{".utf8 {
+                var next = start
+                while count < limit, let found = memchr(next, Int32(sign), start + text.count - next) {
+                    (next, count) = (UnsafeRawPointer(found) + 1, count + 1)
+                }
+            }
+            return count
+        }
     }
 }

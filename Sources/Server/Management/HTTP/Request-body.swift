@@ -9,18 +9,15 @@ extension Request {
     /// Ten times the longest list of message IDs.
     static let usualValueLimit = 100_000
 
-    /// Nil if the body is chunked.
-    var announcedSize: Int? { headers[.contentLength].flatMap { Int($0) } }
-
     /// Reads the whole body. The user is checked again, because the body may arrive long after the headers.
     ///
     /// - Parameter valueLimit: how many JSON values may be parsed from it.
-    /// - Throws: 413 if the body is too large, 408 if it holds up others, 401 if the user has been changed or deleted.
+    /// - Throws: 413 if the body is too large, 503 if it holds up others, 401 if the user has been changed or deleted.
     func bytes(
         _ context: ManagementContext, upTo limit: Int, valueLimit: Int = 0,
         refusal: String = "the request body is larger than"
     ) async throws -> [UInt8] {
-        let size = announcedSize ?? limit
+        let size = headers[.contentLength].flatMap { Int($0) } ?? limit
         let share = size > BodyShare.freeBytes ? context.bodyShare : nil
         @Sendable func read() async throws -> [UInt8] {
             var bytes: [UInt8] = []
@@ -30,8 +27,7 @@ extension Request {
                     throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
                 }
                 if let share, total > BodyShare.freeBytes {
-                    // A value has at least two bytes of text.
-                    try await share.noteInput(ofBytes: size, values: min(valueLimit, size / 2))
+                    try await share.grow(toBytes: total)
                     bytes.reserveCapacity(size)
                 }
                 part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
@@ -39,6 +35,9 @@ extension Request {
             return bytes
         }
         let bytes = if let share { try await share.supervise(read) } else { try await read() }
+        if let share, bytes.count > BodyShare.freeBytes {
+            try await share.grow(toBytes: bytes.count, values: BodyShare.mostValues(in: bytes, limit: valueLimit))
+        }
         try await context.confirmPrincipal()
         return bytes
     }
@@ -63,9 +62,6 @@ extension Request {
         } catch {
             throw HTTPError(.badRequest, message: "\(problem): \(error)")
         }
-        if bytes.count > BodyShare.freeBytes {
-            await context.bodyShare?.reduce(toBytes: bytes.count, values: value.valueCount)
-        }
         if value == [] { return [:] }
         guard case .object = value else { throw HTTPError(.badRequest, message: problem) }
         return value
@@ -73,14 +69,6 @@ extension Request {
 }
 
 extension JSON {
-    fileprivate var valueCount: Int {
-        switch self {
-        case .array(let elements): elements.reduce(1) { $0 + $1.valueCount }
-        case .object(let members): members.values.reduce(1) { $0 + $1.valueCount }
-        default: 1
-        }
-    }
-
     /// Returns a required string field. Throws 400 if it is missing or has another type.
     func text(of key: String) throws -> String {
         guard let text = self[key]?.string else { throw HTTPError(.badRequest, message: "'\(key)' must be a string") }

@@ -30,8 +30,7 @@ struct MessageImports {
             _ = try await publish([], to: target.queue)
             // JSON takes up to six bytes for a byte of text, and `stored` repeats the body.
             let limit = max(context.maxUploadSize, 8 * min(target.sizeLimit, MessageImports.bodyLimit / 8))
-            // A header takes more than eight bytes, so only a body that holds no messages exceeds this.
-            let values = max(100 * MessageImports.messageLimit, (request.announcedSize ?? limit) / 8)
+            let values = try await view.importValueLimit()
             let body = try await request.exactJSON(context, upTo: limit, valueLimit: values)
             return try await view.lanes.imports.run { try await run(body, of: request, for: target, context) }
         }
