@@ -4,7 +4,9 @@ extension JSONText {
     /// - Parameter depth: the objects and lists that it is in.
     mutating func readValue(depth: Int) throws(JSONProblem) -> JSON {
         valueCount += 1
-        guard valueCount <= valueLimit else { throw problem("the document has more than \(valueLimit) values") }
+        guard valueCount <= valueLimit else {
+            throw problem("the document has more than \(valueLimit) values; send it in parts")
+        }
         switch next {
         case UInt8(ascii: "{"): return try readObject(depth: depth + 1)
         case UInt8(ascii: "["): return try readArray(depth: depth + 1)

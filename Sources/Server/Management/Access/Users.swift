@@ -27,7 +27,7 @@ struct Users {
         }
         group.post("users/bulk-delete") { request, context in
             try context.principal.checkAdministrator()
-            let body = try await request.json(context, valueLimit: view.importValueLimit())
+            let body = try await request.json(context, valueLimit: view.valueLimit())
             guard let names = body["users"]?.array?.compactMap(\.string)
             else {
                 throw HTTPError(.badRequest, message: "'users' is missing")

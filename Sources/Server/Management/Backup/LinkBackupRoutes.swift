@@ -20,7 +20,7 @@ struct LinkBackupRoutes {
         }
         group.post("warren/link-states") { request, context in
             try context.principal.checkAdministrator()
-            return try await restore(try await request.json(context, valueLimit: view.importValueLimit()))
+            return try await restore(try await request.json(context, valueLimit: view.valueLimit()))
         }
     }
 

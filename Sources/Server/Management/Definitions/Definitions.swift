@@ -61,7 +61,7 @@ struct Definitions {
         _ request: Request, _ context: ManagementContext, into vhost: String?
     ) async throws -> ImportedDefinitions {
         let refusal = "definitions must not be larger than"
-        let values = try await view.importValueLimit()
+        let values = try await view.valueLimit()
         var content = Data(
             try await request.bytes(context, upTo: ImportedDefinitions.sizeLimit, valueLimit: values, refusal: refusal))
         if let type = request.headers[.contentType], let form = MultipartForm(contentType: type) {

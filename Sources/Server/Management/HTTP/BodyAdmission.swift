@@ -49,9 +49,9 @@ struct BodyAdmission: RouterMiddleware {
 }
 
 extension NodeView {
-    /// How many JSON values an import or a restore may have: as many as fit into a third of the memory limit.
-    func importValueLimit() async throws -> Int {
+    /// As many JSON values as fit into the memory limit, or into a part of it.
+    func valueLimit(dividingMemoryBy parts: UInt64 = 1) async throws -> Int {
         let memory = try await read { broker in broker.loop?.alarms.resources(of: broker.nodeID)?.limits.memory }
-        return max(Request.usualValueLimit, Int(clamping: (memory ?? .max) / 3) / BodyShare.bytesPerValue)
+        return max(Request.usualValueLimit, Int(clamping: (memory ?? .max) / parts) / BodyShare.bytesPerValue)
     }
 }

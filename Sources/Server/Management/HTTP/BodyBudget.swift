@@ -2,7 +2,9 @@
 ///
 /// A request is charged for what it has sent, so one that announces much and then stalls holds up nobody.
 actor BodyBudget {
-    static let total = 12 << 20
+    private static let total = 12 << 20
+    /// Larger requests leave a third of the budget to those that need at most this much.
+    static let modestNeed = 1 << 20
 
     private var used = 0
     /// The user whose request may exceed the budget now.
@@ -12,8 +14,8 @@ actor BodyBudget {
     var isContended: Bool { !waiting.isEmpty }
 
     /// - Returns: false if the request has to wait for its turn instead.
-    func take(_ bytes: Int) -> Bool {
-        guard used + bytes <= Self.total else { return false }
+    func take(_ bytes: Int, ofNeed need: Int) -> Bool {
+        guard used + bytes <= (need <= Self.modestNeed ? Self.total : Self.total / 3 * 2) else { return false }
         used += bytes
         return true
     }

@@ -3,8 +3,9 @@ import Hummingbird
 
 /// One request's use of the `BodyBudget`.
 actor BodyShare {
-    /// A smaller body needs no share.
+    /// A body needs no share below both of these.
     static let freeBytes = 64 << 10
+    static let freeValues = 1_000
     /// The memory of a parsed JSON value.
     static let bytesPerValue = 140
     /// How long an upload that keeps others waiting may take, and how long it may be silent.
@@ -15,7 +16,9 @@ actor BodyShare {
     private let user: String
     private var checkPermission: (@Sendable () async throws -> Void)?
     private var taken = 0
-    private var turn: (began: ContinuousClock.Instant, lastInput: ContinuousClock.Instant)?
+    private var hasTurn = false
+    /// Nil while the request waits for its turn.
+    private var upload: (began: ContinuousClock.Instant, lastInput: ContinuousClock.Instant)?
 
     init(of budget: BodyBudget, user: String, checkPermission: @escaping @Sendable () async throws -> Void) {
         self.budget = budget
@@ -27,21 +30,21 @@ actor BodyShare {
     func grow(toBytes bytes: Int, values: Int = 0) async throws {
         try await checkPermission.take()?()
         let more = max(0, 2 * bytes + Self.bytesPerValue * values - taken)
-        if turn == nil {
-            if await budget.take(more) {
-                taken += more
-                return
-            }
+        defer { upload = (upload?.began ?? .now, .now) }
+        guard !hasTurn else { return }
+        if await budget.take(more, ofNeed: taken + more) {
+            taken += more
+        } else {
+            upload = nil
             await budget.awaitTurn(of: user)
             await budget.giveBack(taken)
-            taken = 0
+            (taken, hasTurn) = (0, true)
         }
-        turn = (turn?.began ?? .now, .now)
     }
 
     func end() async {
         if taken > 0 { await budget.giveBack(taken) }
-        if turn != nil { await budget.endTurn() }
+        if hasTurn { await budget.endTurn() }
     }
 
     /// Runs an upload, and ends it with 503 if it keeps others waiting for too long. Warren's commands then try again.
@@ -58,10 +61,11 @@ actor BodyShare {
     }
 
     private func holdsUpOthers() async -> Bool {
-        guard let turn, .now > min(turn.began + Self.uploadLimit, turn.lastInput + Self.silenceLimit) else {
+        guard let upload, .now > min(upload.began + Self.uploadLimit, upload.lastInput + Self.silenceLimit) else {
             return false
         }
-        return await budget.isContended
+        // The end of an upload that has only a little would help nobody.
+        return hasTurn || taken > BodyBudget.modestNeed ? await budget.isContended : false
     }
 
     /// At least as many as a JSON text has values, but at most `limit`.

@@ -35,8 +35,9 @@ extension Request {
             return bytes
         }
         let bytes = if let share { try await share.supervise(read) } else { try await read() }
-        if let share, bytes.count > BodyShare.freeBytes {
-            try await share.grow(toBytes: bytes.count, values: BodyShare.mostValues(in: bytes, limit: valueLimit))
+        let values = BodyShare.mostValues(in: bytes, limit: valueLimit)
+        if bytes.count > BodyShare.freeBytes || values > BodyShare.freeValues {
+            try await context.bodyShare?.grow(toBytes: bytes.count, values: values)
         }
         try await context.confirmPrincipal()
         return bytes
