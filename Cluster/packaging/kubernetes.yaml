@@ -103,6 +103,8 @@ kind: StatefulSet
 metadata:
   name: "warren"
   labels: {app: "warren"}
+  annotations:
+    warren/storage-size: "10Gi"
 spec:
   serviceName: warren-nodes
   # From 3 to 31. Without Helm, run `warren cluster forget` before a pod goes (see docs/reference/kubernetes.md).
