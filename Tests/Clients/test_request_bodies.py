@@ -60,9 +60,7 @@ def test_ten_of_the_largest_requests_raise_no_alarm(node, path, parts, status, t
 def test_a_user_without_permission_is_refused_before_the_body_has_arrived(node, path):
     node.put("users/visitor", {"password": "guest", "tags": "management"})
     node.put("permissions/%2F/visitor", {"configure": "", "write": "", "read": ""})
-    connection = begin(node, path, LARGEST, "visitor")
-    connection.send(b" " * 100_000)
-    assert connection.getresponse().status in (401, 403)
+    assert begin(node, path, LARGEST, "visitor").getresponse().status in (401, 403)
 
 
 def test_uploads_that_stall_early_hold_up_nobody(node):

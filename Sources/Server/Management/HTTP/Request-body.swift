@@ -17,15 +17,17 @@ extension Request {
         _ context: ManagementContext, upTo limit: Int, valueLimit: Int = 0,
         refusal: String = "the request body is larger than"
     ) async throws -> [UInt8] {
-        let size = headers[.contentLength].flatMap { Int($0) } ?? limit
+        let announced = headers[.contentLength].flatMap { Int($0) }
+        let size = announced ?? limit
         let share = size > BodyShare.freeBytes ? context.bodyShare : nil
+        if announced != nil { try await share?.grow(toBytes: 0) }
         @Sendable func read() async throws -> [UInt8] {
-            var bytes: [UInt8] = []
+            var (bytes, total) = ([UInt8](), 0)
             for try await part in body {
-                let total = bytes.count + part.readableBytes
-                guard max(size, total) <= limit else {
-                    throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
-                }
+                total += part.readableBytes
+                guard total <= limit else { throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes") }
+                // Many clients read no answer before they have sent all, so a body that is too large is skipped.
+                guard size <= limit else { continue }
                 if let share, total > BodyShare.freeBytes {
                     try await share.grow(toBytes: total)
                     bytes.reserveCapacity(size)
