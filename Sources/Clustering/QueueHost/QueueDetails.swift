@@ -46,11 +46,10 @@ extension QueueService {
     package func details(of group: GroupID, readsHead: Bool = true) -> QueueDetails? {
         guard let queue = queues[group] else { return nil }
         let now = host.now
-        let (contents, version, consumers) = queue.readMachine { ($0.contents, $0.version, $0.consumerCount) }
+        let (contents, behaviour, consumers) = queue.readMachine { ($0.contents, $0.behaviour, $0.consumerCount) }
         if readsHead { updateHead(of: queue, to: contents.head) }
-        // Earlier versions of the machine do not record lengths.
         let bytes =
-            version >= 5
+            behaviour.recordsLengths
             ? contents.readyBytes + contents.unacknowledgedBytes
             : queue.replica.byteCount(in: queue.machine.liveIndices)
         return QueueDetails(

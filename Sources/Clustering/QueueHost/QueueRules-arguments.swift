@@ -37,7 +37,8 @@ extension QueueRules {
         }
         if case .int(let limit)? = arguments["delivery-limit"] {
             deliveryLimit = limit < 0 ? nil : UInt32(clamping: limit)
-            hasChosenDefaultLimit = deliveryLimit == QueueRules.defaultLimit && topology.isEnabled(.letterFloors)
+            hasChosenDefaultLimit =
+                deliveryLimit == QueueRules.defaultLimit && topology.isEnabled(.extendedDeliveryLimit)
             // A queue with unlimited retries redelivers without a delay by default.
             if limit < 0 { delayedRetry = .disabled }
         }
@@ -53,7 +54,7 @@ extension QueueRules {
         }
         delayedRetryMin = number("delayed-retry-min") ?? 0
         delayedRetryMax = number("delayed-retry-max")
-        if delayedRetry != .disabled, delayedRetry != .refused, topology.isEnabled(.numberedDeadLetters) {
+        if delayedRetry != .disabled, delayedRetry != .refused, topology.isEnabled(.exponentialRetries) {
             delayedRetryMultiplier = UInt8(clamping: number("delayed-retry-multiplier") ?? 0)
             delayedRetryJitter = UInt8(min(number("delayed-retry-jitter") ?? 0, 100))
         }

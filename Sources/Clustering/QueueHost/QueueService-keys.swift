@@ -21,7 +21,7 @@ extension QueueService {
         guard host.isMetadataCurrent else { return 0 }
         var forgotten = 0
         for (group, queue) in queues.filter({ $0.value.rememberedKeyCount > 0 }).sorted(by: { $0.key < $1.key }) {
-            guard queue.replica.isServing, queue.machine.version >= 7, let record = queue.record,
+            guard queue.replica.isServing, queue.machine.behaviour.forgetsKeys, let record = queue.record,
                 node == host.node || host.peers(in: group).contains(node)
             else { continue }
             let count = queue.rememberedKeyCount

@@ -40,7 +40,7 @@ extension Subscription {
     private func request(lookahead limit: UInt32) {
         pace.lookahead.limit = limit
         guard state == .active, !options.usesCredit, options.link == 0, let session, !session.handle.isTransient,
-            channel.access.topology.isEnabled(.numberedDeadLetters)
+            channel.access.topology.isEnabled(.lookahead)
         else { return }
         let isAllowed =
             queueRecord.map(channel.access.topology.deliversAhead) == true

@@ -34,7 +34,7 @@ package struct DelayedRoute {
         _ routing: Routing, id: PublishingID?, on broker: GatewayLoop, route: (String, [RouteDecision]) -> Routing?
     ) {
         let topology = broker.node.topology
-        guard topology.isEnabled(.numberedDeadLetters) else { return nil }
+        guard topology.isEnabled(.delayedRoutes) else { return nil }
         exchanges = routing.delayedExchanges
         publishingID = id
         let queues = routing.queues.compactMap { topology.queue(group: $0) }
@@ -43,7 +43,7 @@ package struct DelayedRoute {
             streams = queues.filter { $0.type == .stream && behind.contains($0.group) }.map(\.group)
         }
         // An older node that takes a backup converts only the marks of temporary queues.
-        let marksAll = topology.isEnabled(.letterFloors) && !broker.planted(.marksQueuesByName)
+        let marksAll = topology.isEnabled(.routeMarksByIdentity) && !broker.planted(.marksQueuesByName)
         for queue in queues where !streams.contains(queue.group) {
             let isTemporary =
                 queue.isTransient

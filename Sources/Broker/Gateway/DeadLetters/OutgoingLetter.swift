@@ -37,7 +37,7 @@ struct OutgoingLetter {
         let arguments = broker.effectiveArguments(of: queue)
         guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { throw .noExchange }
         let override = arguments["dead-letter-routing-key"]?.key
-        let isMarked = topology.isEnabled(.returningStores)
+        let isMarked = topology.isEnabled(.deathCounts)
         guard let reason = history.death,
             let letter = try? DeadLetter(
                 envelope, queue: queue.name, reason: reason, history: queue.hasClassicRules ? nil : history,

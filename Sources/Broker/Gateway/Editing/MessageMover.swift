@@ -40,7 +40,7 @@ package struct MessageMover {
         publisher = Bytes("moves from \(source.id) \(source.createdAt.milliseconds)").withUnsafeBytes {
             JobKey(hashing: $0, seed: 0).low
         }
-        asksForNumbers = broker.node.topology.isEnabled(.numberedDeadLetters)
+        asksForNumbers = broker.node.topology.isEnabled(.numberedMoves)
     }
 
     private var destination: QueueRecord? { broker.node.topology.queue(group: GroupID(order.destination)) }

@@ -66,7 +66,7 @@ extension Publisher {
         let shares = held.shares
         func commit(isOne: Bool) {
             if isOne && shares.isEmpty { settle() }
-            if !(isOne && !settlements.isEmpty) && broker.node.topology.isEnabled(.numberedDeadLetters) {
+            if !(isOne && !settlements.isEmpty) && broker.node.topology.isEnabled(.wholeTransactions) {
                 held.announceShares { mayRefuse($0) || broker.node.topology.replacesJobs(in: $0) }
             }
             pace.distribution = Distribution(held, settle: isOne && !shares.isEmpty ? settle : nil)

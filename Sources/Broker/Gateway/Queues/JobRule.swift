@@ -19,7 +19,7 @@ struct JobRule {
         self.source = source
         seed = queue.id
         cancellation =
-            settings.replaces ? .cancel : topology.isEnabled(.numberedDeadLetters) ? .dropWithoutTaking : .drop
+            settings.replaces ? .cancel : topology.isEnabled(.keylessDuplicateChecks) ? .dropWithoutTaking : .drop
     }
 
     /// The header for a client's message; nil if it has no key.

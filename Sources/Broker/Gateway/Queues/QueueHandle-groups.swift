@@ -18,7 +18,7 @@ final class WorkQueueTraits {
         var source: GroupKeySource?
         if case .string(let text)? = arguments[WorkQueueKey.groupBy.rawValue] { source = GroupKeySource(text) }
         keySource = source
-        hasWideGroups = topology.isEnabled(.numberedDeadLetters) && !queue.hasNarrowGroups
+        hasWideGroups = topology.isEnabled(.wideGroups) && !queue.hasNarrowGroups
         mayBlock = source != nil || arguments[WorkQueueKey.maxUnacknowledged.rawValue] != nil
         jobs = JobRule(of: queue, in: topology)
         if !mayBlock, jobs == nil { return nil }

@@ -149,7 +149,7 @@ extension GatewayLoop {
         _ answer: @escaping (RestorationOutcome) -> Void
     ) {
         if let alarm = queueAlarms.reason(for: group) { return answer(.alarm(alarm)) }
-        let knowsDeaths = node.topology.isEnabled(.returningStores)
+        let knowsDeaths = node.topology.isEnabled(.deathCounts)
         let isCurrent = node.topology.isEnabled(.deadLettersBeforeDeletion)
         if !isCurrent, let format = messages.compactMap(\.unknownFormat).first { return answer(.unknownFormat(format)) }
         guard node.topology.isEnabled(.amqp10) || !messages.contains(where: \.isAMQP10) else {

@@ -105,8 +105,8 @@ package final class MetadataQueries {
 
     /// Whether a peer's release supports metadata queries, going by the cluster's feature level or the handshake.
     private func supportsQueries(_ other: NodeID) -> Bool {
-        shard.topology.isEnabled(.returningStores)
-            || shard.peers[other]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
+        shard.topology.isEnabled(.metadataQueries)
+            || shard.peers[other]?.featureLevel ?? .first >= ClusterFeature.metadataQueries.level
     }
 
     /// Asks a node to reply once it has applied the metadata up to `index`. Zero asks the leader for its applied index.

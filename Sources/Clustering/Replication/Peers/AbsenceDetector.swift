@@ -147,7 +147,7 @@ package final class AbsenceDetector {
     private func startProbe(about peer: NodeID) {
         // Older releases cannot be asked whether they receive a node's heartbeats.
         let others =
-            shard.topology.isEnabled(.returningStores) ? shard.peerNodes.filter { $0 != peer && shard.isUp($0) } : []
+            shard.topology.isEnabled(.absenceWitnesses) ? shard.peerNodes.filter { $0 != peer && shard.isUp($0) } : []
         probes[peer] = Probe(askedAt: shard.now, open: Set(others), hasWitnesses: !others.isEmpty)
         for other in others {
             shard.peers.outboxes[other]?.outbox.append(.absenceRequest, group: .topology) {

@@ -154,7 +154,9 @@ package struct Backlog: Sendable {
     private mutating func revived(_ letters: MessageRun, version: UInt32) -> MessageRun {
         var run = letters
         // A consumer received and rejected this message, so its next delivery is a redelivery.
-        if version >= 4, run.state.death == .rejected { run.state.redelivered = true }
+        if QueueBehaviour(version).marksRevivedAsRedelivered, run.state.death == .rejected {
+            run.state.redelivered = true
+        }
         ready.unpark(&run)
         run.state.letterOffset = 0
         run.state.death = nil
@@ -181,7 +183,7 @@ extension Backlog {
         writer.writeVarint(UInt64(delayed.runs.runCount))
         delayed.runs.forEachItem { waiting in
             writer.writeVarint(waiting.rank)
-            if version >= 6 { writer.write((waiting.isBackOff ? 1 : 0) as UInt8) }
+            if QueueBehaviour(version).backsOffInOrder { writer.write((waiting.isBackOff ? 1 : 0) as UInt8) }
             waiting.run.encode(behind: &index, into: &writer)
         }
         writer.writeVarint(UInt64(deadLetters.runs.countJoinedRuns()))
@@ -193,7 +195,7 @@ extension Backlog {
         var index: UInt64 = 0
         for _ in 0..<(try reader.readCount(ofSize: 1 + RunDecoder.runSize)) {
             let due = try reader.readVarint()
-            let isBackOff = version >= 6 ? try reader.readFlags(below: 2) != 0 : false
+            let isBackOff = QueueBehaviour(version).backsOffInOrder ? try reader.readFlags(below: 2) != 0 : false
             let run = try decoder.run(behind: &index, &reader)
             guard run.state.death == nil else { throw .invalid("delayed message") }
             delayed.insert(run, due: due, isBackOff: isBackOff)

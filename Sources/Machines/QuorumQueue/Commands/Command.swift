@@ -243,7 +243,8 @@ public struct EnqueueRun: Hashable, Sendable {
 
     /// Machines before version 8 have no place for a floor in their snapshots.
     func floor(in entry: Entry, version: UInt32) -> LetterFloor? {
-        floorOffset == 0 || version < 8 ? nil : entry.headers.withUnsafeBytes { floor(in: $0) }
+        floorOffset == 0 || !QueueBehaviour(version).usesDeadLetterFloors
+            ? nil : entry.headers.withUnsafeBytes { floor(in: $0) }
     }
 
     /// Length of all bodies in bytes; cannot overflow, as `count` and `length` are bounded.

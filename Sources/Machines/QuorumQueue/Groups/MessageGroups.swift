@@ -105,7 +105,7 @@ struct MessageGroups: Sendable {
         pace = limits.groupPace
         // Retries without a delay could take every turn.
         let isDelayed = rules.delayedRetry == .all && rules.delayedRetryMin > 0
-        promptReturns = version < 7 || !isGrouping ? 0 : isDelayed ? .max : 1
+        promptReturns = !QueueBehaviour(version).retriesGroupsInTurn || !isGrouping ? 0 : isDelayed ? .max : 1
     }
 
     mutating func advance(to time: UInt64) {

@@ -70,7 +70,8 @@ struct JobPublish {
         let isFree = job.key != .absent && !isDuplicate(in: &machine)
         guard store(in: &machine, into: &effects) else {
             machine.publishers.recordAccepted(
-                refusal, at: machine.appliedIndex, version: machine.version, isDeadLetter: machine.version < 8)
+                refusal, at: machine.appliedIndex, version: machine.version,
+                isDeadLetter: !machine.behaviour.usesDeadLetterFloors)
             return false
         }
         if isFree && machine.backlog.jobs.count < job.cacheSize { takeKey(in: &machine, limit: job.cacheSize) }

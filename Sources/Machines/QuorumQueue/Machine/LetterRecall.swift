@@ -4,7 +4,7 @@ import Primitives
 package enum LetterRecall {
     /// The forwarder keeps the other letters, because only it knows which targets have them already.
     static func recall(_ position: Position, in queue: inout QueueMachine, into effects: inout [QueueEffect]) {
-        guard queue.version >= 8, !queue.planted(.recallsAllLetters) else {
+        guard queue.behaviour.recallsSingleDeadLetters, !queue.planted(.recallsAllLetters) else {
             return recallAll(in: &queue, into: &effects)
         }
         guard let slot = queue.deadLetterSlot, queue.backlog.deadLetters.blocked.count > 0,
@@ -28,7 +28,8 @@ package enum LetterRecall {
     package static func recalled(
         from consumer: ConsumerID, through last: UInt64, in queue: borrowing QueueMachine
     ) -> [ClosedRange<UInt64>] {
-        guard queue.version >= 8, let slot = queue.deadLetterSlot, queue.consumers[slot].id == consumer, last > 0
+        guard queue.behaviour.recallsSingleDeadLetters, let slot = queue.deadLetterSlot,
+            queue.consumers[slot].id == consumer, last > 0
         else { return [] }
         let last = min(last, CommandLimits.number)
         var (gaps, next): ([ClosedRange<UInt64>], UInt64) = ([], 1)

@@ -256,9 +256,8 @@ extension QueueMachine {
         var runs: [MessageRun] = []
         swap(&runs, &scratch.returning)
         var taken = 0
-        // From state machine version 4, retries of forwarding a dead letter do not count as deliveries.
-        let countsLetters = version < 4
-        let recordsLoss = isLost && version >= 6
+        let countsLetters = !behaviour.ignoresForwardingAttempts
+        let recordsLoss = isLost && behaviour.isolatesPoisonMessages
         let threshold = isLost ? rules.suspectThreshold : nil
         consumers[slot].unsettled.remove(numbers) { run in
             var messages = run.messages
@@ -312,7 +311,7 @@ extension QueueMachine {
             give(run, to: slot, into: &effects)
         }
         // The next messages may have expired behind this one.
-        if version >= 8 { expire() }
+        if behaviour.expiresBeforeCounting { expire() }
         let outcome = Outcome.got(number: number, remaining: UInt64(backlog.ready.count))
         record(outcome, at: index, sequence: sequence, into: &effects)
         // The result precedes the delivery.

@@ -54,7 +54,7 @@ extension QueueMachine {
             guard credit > 0, var run = backlog.deadLetters.popFirst(limit: credit) else { break }
             if run.state.holdsGroup { hasFreedGroup = true }
             backlog.ready.unpark(&run)
-            if version >= 7 && run.state.letterOffset == 0 {
+            if behaviour.numbersDeadLetters && run.state.letterOffset == 0 {
                 letterNumbers.assign(to: &run)
                 letterNumbers.countIfRecovered(run, in: &traffic)
             }

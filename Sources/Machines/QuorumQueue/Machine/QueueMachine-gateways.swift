@@ -12,7 +12,7 @@ extension QueueMachine {
         case .configure(let rules, let index): configure(rules, asOf: index)
         case .upgrade(let version):
             if QueueMachine.versions.contains(version) { self.version = max(self.version, version) }
-            if self.version >= 7 { configure(rules, asOf: rulesIndex) }
+            if behaviour.reappliesRulesAtUpgrade { configure(rules, asOf: rulesIndex) }
         case .sealUnused: if attachedConsumers == 0 { isSealed = true } else { effects.append(.stays) }
         case .forgetKeys(let count): backlog.jobs.forgetRemembered(keeping: Int(count))
         case .leaderStream(let embedded): _ = apply(embedded, from: nil, of: entry)

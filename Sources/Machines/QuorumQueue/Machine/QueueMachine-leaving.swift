@@ -6,7 +6,7 @@ extension QueueMachine {
     /// All messages fetched with `basic.get` count, because the client asked for each one in order to work on it.
     mutating func takeLost(_ numbers: ClosedRange<UInt64> = 1...CommandLimits.number, from slot: Int) {
         Lookahead.consumerLost(slot, in: &self)
-        guard version >= 2 else { return take(numbers, from: slot, .failed) }
+        guard behaviour.replacesLostConsumers else { return take(numbers, from: slot, .failed) }
         guard !consumers[slot].options.takesDeadLetters else { return take(numbers, from: slot, .unused) }
         let held = consumers[slot].unsettled.parts(in: numbers)
         guard let oldest = held.first?.number else { return }
@@ -21,7 +21,7 @@ extension QueueMachine {
 
     /// Requeues the messages that `takeLost` has collected from consumers that have gone.
     mutating func requeueLost() {
-        guard version >= 2 else { return requeueReturning(.failed) }
+        guard behaviour.replacesLostConsumers else { return requeueReturning(.failed) }
         swap(&scratch.failing, &scratch.returning)
         requeueReturning(.failed)
         swap(&scratch.failing, &scratch.returning)
@@ -33,7 +33,7 @@ extension QueueMachine {
     /// - Returns: whether the new consumer may attach.
     mutating func resolveExclusivity(for options: ConsumerOptions, into effects: inout [QueueEffect]) -> Bool {
         guard exclusiveSlot != nil || options.exclusive && attachedConsumers > 0 else { return true }
-        guard version >= 2 else { return false }
+        guard behaviour.replacesLostConsumers else { return false }
         // Iterate by session to stay deterministic: the order of the `consumers` array differs between replicas.
         let slots = sessions.flatMap { $0.consumers.map { Int($0.slot) } }.filter {
             consumers[$0].isAttached && !consumers[$0].options.takesDeadLetters

@@ -6,10 +6,9 @@ extension QueueMachine {
     /// How many more messages consumers may get while nacked messages wait for their retry; it may be negative.
     ///
     /// Each waiting message uses up one unit of prefetch, as if it had been redelivered at once. The retry delay
-    /// therefore lets no additional messages get ahead of it. From version 7 on, only a consumer that depends on the
-    /// order waits.
+    /// therefore lets no additional messages get ahead of it.
     var creditDuringBackOff: Int {
-        guard version < 7 else { return servesOneAtATime ? 0 : Int(Int32.max) }
+        guard !behaviour.backsOffOnlySerialConsumers else { return servesOneAtATime ? 0 : Int(Int32.max) }
         return consumers.reduce(-backlog.delayed.backOffCount) {
             $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0
         }

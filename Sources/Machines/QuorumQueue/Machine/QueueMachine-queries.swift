@@ -71,7 +71,7 @@ extension QueueMachine {
 
     /// Returns the given consumers that the queue has removed or not yet attached. Ignores number 0 (`basic.get`).
     public func replacedConsumers(of session: SessionID, among numbers: [UInt32]) -> [UInt32] {
-        guard version >= 2, let index = known(session) else { return [] }
+        guard behaviour.replacesLostConsumers, let index = known(session) else { return [] }
         return numbers.filter { number in
             guard number != 0 else { return false }
             return sessions[index].slot(of: number).map { !consumers[$0].isAttached } ?? true

@@ -26,8 +26,8 @@ extension QueueMachine {
         try restoreService(&reader)
         try backlog.restore(&reader, decoder, version: version)
         try publishers.restore(&reader, version: version, appliedIndex: appliedIndex)
-        if version >= 2 { isSealed = try reader.readFlags(below: 2) != 0 }
-        if version >= 7 { letterNumbers.next = try reader.readVarint() }
+        if behaviour.storesSeal { isSealed = try reader.readFlags(below: 2) != 0 }
+        if behaviour.numbersDeadLetters { letterNumbers.next = try reader.readVarint() }
         try letterNumbers.restoreSection(&reader)
         try publishers.links.restore(&reader)
         try backlog.annotations.restore(&reader)
@@ -137,7 +137,7 @@ extension QueueMachine {
             if flags & 128 != 0 { consumer.lookahead = try Lookahead(decoding: &reader) }
         }
         consumer.isSuspended = session.isSuspended
-        if version >= 6 {
+        if behaviour.isolatesPoisonMessages {
             consumer.suspect = try reader.readVarint()
             consumer.pausedUntil = try reader.readVarint()
             guard consumer.suspect <= CommandLimits.number else { throw .invalid("suspect") }

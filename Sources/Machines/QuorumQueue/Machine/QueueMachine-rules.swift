@@ -30,7 +30,7 @@ extension QueueMachine {
         let options = run.options
         var state = initialState(of: run, in: context)
         defer {
-            if version >= 5 && rules.maxLengthBytes == nil {
+            if behaviour.recordsLengths && rules.maxLengthBytes == nil {
                 backlog.ready.averageLengths(of: rules.rank(of: options.priority))
             }
         }
@@ -47,7 +47,7 @@ extension QueueMachine {
             state.priority = priority
             let delayed = MessageRun(first: first, count: UInt16(count), state: state)
             // Delayed messages take no room, but a full queue refuses those of a publisher that waits for the answer.
-            let isChecked = version >= 7 && !options.isKept && !options.isAdmitted
+            let isChecked = behaviour.limitsDelayedMessages && !options.isKept && !options.isAdmitted
             if isChecked && freeCapacity(for: state, isDeadLetter: options.isDeadLetter) == 0 {
                 makeRoom(into: &effects)
                 guard freeCapacity(for: state, isDeadLetter: options.isDeadLetter) > 0 else {
@@ -65,7 +65,9 @@ extension QueueMachine {
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
         // Keep incoming dead letters in order: after rejecting one, reject the rest until the sender has seen that.
-        if version >= 6, options.isDeadLetter, sessions[index].outcomes.last?.outcome == .rejected(.full) {
+        if behaviour.keepsDeadLettersInOrder, options.isDeadLetter,
+            sessions[index].outcomes.last?.outcome == .rejected(.full)
+        {
             traffic.refused += UInt64(count)
             for sequence in context.sequence - UInt64(count)..<context.sequence {
                 record(.rejected(.full), at: index, sequence: sequence, into: &effects)
@@ -93,7 +95,7 @@ extension QueueMachine {
     /// Runs before a refusal. Messages that consumers can take now, or that have expired, do not count against a limit.
     mutating func makeRoom(into effects: inout [QueueEffect]) {
         serve(into: &effects)
-        if version >= 8 { expire() }
+        if behaviour.expiresBeforeCounting { expire() }
     }
 
     /// The attributes of newly published messages, except their priority.
@@ -111,7 +113,7 @@ extension QueueMachine {
         }
         if rules.maxLengthBytes != nil {
             state.length = UInt32(clamping: run.countedLength)
-        } else if version >= 5 {
+        } else if behaviour.recordsLengths {
             // A byte limit may be set later, so record a size. Messages that share a mean size take less memory.
             state.length = context.meanLength ?? UInt32(clamping: run.countedLength)
         }
@@ -135,7 +137,9 @@ extension QueueMachine {
             state.group != 0 && backlog.ready.hasGroups && !isDeadLetter && old?.group != state.group
             ? backlog.ready.groups.capacity(of: state.group) : .max
         guard rules.overflow != .dropHead else { return capacity }
-        let areLeaving = (rules.hasDeadLetterExchange || version < 3) && !(isDeadLetter && version >= 5)
+        let areLeaving =
+            (rules.hasDeadLetterExchange || !behaviour.ignoresParkedForLimit)
+            && !(isDeadLetter && behaviour.admitsDeadLettersPastOwn)
         let blocked = backlog.deadLetters.blocked.excess(over: deadLetterSlot.map { Int(consumers[$0].prefetch) } ?? 0)
         let letters = areLeaving ? backlog.deadLetters.count + blocked.count : 0
         let letterBytes = areLeaving ? backlog.deadLetters.bytes + blocked.bytes : 0
@@ -155,7 +159,9 @@ extension QueueMachine {
     ) {
         traffic.refused += UInt64(run.count)
         let isDeadLettered = rules.overflow == .rejectPublishDeadLetter && !options.isKept
-        let reason: RejectReason = isDeadLettered && rules.hasDeadLetterExchange && version >= 4 ? .deadLettered : .full
+        let reason: RejectReason =
+            isDeadLettered && rules.hasDeadLetterExchange && behaviour.reportsDeadLetteredRefusals
+            ? .deadLettered : .full
         for sequence in last - UInt64(run.count) + 1...last {
             record(.rejected(reason), at: index, sequence: sequence, into: &effects)
         }
@@ -231,12 +237,15 @@ extension QueueMachine {
         var dead: [MessageRun] = []
         // The consumer that has refused a message gets no other until its retry, which then comes soon.
         let waitsForRetry =
-            version >= 7 && !kept.isEmpty && (getter == nil ? servesOneAtATime : attachedConsumers == 0)
+            behaviour.backsOffOnlySerialConsumers && !kept.isEmpty
+            && (getter == nil ? servesOneAtATime : attachedConsumers == 0)
         kept.removeAll { run in
             if run.state.death != nil {
                 dead.append(run)
             } else if let limit = rules.deliveryLimit, run.state.deliveryCount > limit {
-                guard version >= 8, rules.allowsExtraFailure(run.state, reason, hasShortRetries: waitsForRetry) else {
+                guard behaviour.extendsDefaultDeliveryLimit,
+                    rules.allowsExtraFailure(run.state, reason, hasShortRetries: waitsForRetry)
+                else {
                     deadLetter(run, .deliveryLimit)
                     return true
                 }
@@ -246,8 +255,9 @@ extension QueueMachine {
                 backlog.delayed.insert(run, due: after(delay))
             } else if asked != 0, var delay = asked ?? rules.retryDelay(after: run.state.deliveryCount, reason) {
                 // A group keeps its own order, so its back-off need not hold up the queue.
-                var isBackOff = version >= 6 && due == nil && rules.delayedRetry == .refused && run.state.group == 0
-                if isBackOff && version >= 7 && !rules.singleActiveConsumer {
+                var isBackOff =
+                    behaviour.backsOffInOrder && due == nil && rules.delayedRetry == .refused && run.state.group == 0
+                if isBackOff && behaviour.backsOffOnlySerialConsumers && !rules.singleActiveConsumer {
                     isBackOff = waitsForRetry
                     if isBackOff { delay = min(delay, DelayedRetryRule.longestHold) }
                 }

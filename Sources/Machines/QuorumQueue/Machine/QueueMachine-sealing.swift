@@ -25,11 +25,11 @@ extension QueueMachine {
     /// The number of delayed and dead-lettered messages, which are neither ready nor held by a client.
     private var unheldCount: Int { backlog.unreadyCount + deadLettersInFlight }
 
-    /// The number of delayed, dead-lettered and unsettled messages. From version 4 it includes those in flight to
+    /// The number of delayed, dead-lettered and unsettled messages. It includes those in flight to
     /// auto-ack consumers, because deleting the queue would lose them.
     private var otherCount: Int {
         consumers.reduce(backlog.unreadyCount - messagesReservedAhead) {
-            $1.options.autoAck && version < 4 ? $0 : $0 + $1.unsettled.count
+            $1.options.autoAck && !behaviour.countsAutoAckInFlight ? $0 : $0 + $1.unsettled.count
         }
     }
 }

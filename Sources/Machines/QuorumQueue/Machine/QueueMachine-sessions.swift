@@ -59,7 +59,7 @@ extension QueueMachine.CommandContext {
             let isLetter = run.options.isDeadLetter
             // The source does not repeat a letter that this queue has dead-lettered in turn, except after a failover.
             if machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects)
-                || isLetter && machine.version >= 7
+                || isLetter && machine.behaviour.numbersDeadLetters
                     && machine.sessions[sessionIndex].outcomes.last?.outcome == .rejected(.deadLettered)
             {
                 if isLetter && machine.publishers.mayHaveForgotten(id) { machine.traffic.recordUnchecked(1) }

@@ -40,8 +40,8 @@ extension QueueMachine {
         encodeService(into: &writer)
         backlog.encode(version: version, into: &writer)
         publishers.encode(version: version, into: &writer)
-        if version >= 2 { writer.write((isSealed ? 1 : 0) as UInt8) }
-        if version >= 7 { writer.writeVarint(letterNumbers.next) }
+        if behaviour.storesSeal { writer.write((isSealed ? 1 : 0) as UInt8) }
+        if behaviour.numbersDeadLetters { writer.writeVarint(letterNumbers.next) }
         letterNumbers.encodeSection(into: &writer)
         publishers.links.encode(into: &writer)
         backlog.annotations.encode(into: &writer)
@@ -86,7 +86,7 @@ extension QueueMachine {
             if options.usesCredit { writer.writeVarint(consumer.creditLimit) }
             if looksAhead { consumer.lookahead.encode(into: &writer) }
         }
-        if version >= 6 {
+        if behaviour.isolatesPoisonMessages {
             writer.writeVarint(consumer.suspect)
             writer.writeVarint(consumer.pausedUntil)
         }

@@ -12,7 +12,8 @@ package import StreamLog
 public struct QueueMachine: Sendable {
     let settings: QueueSettings
     /// The version of the state machine's behaviour, which the leader raises once all nodes support a newer one.
-    public internal(set) var version: UInt32 { didSet { backlog.ready.delayedWait = version >= 3 } }
+    public internal(set) var version: UInt32 { didSet { backlog.ready.delayedWait = behaviour.ordersDueMessagesByAge } }
+    package var behaviour: QueueBehaviour { QueueBehaviour(version) }
     public internal(set) var appliedIndex = LogIndex.zero
     /// The highest timestamp of any applied entry. It never decreases.
     public internal(set) var time = WallTime.zero
@@ -99,7 +100,7 @@ public struct QueueMachine: Sendable {
     public init(settings: QueueSettings = QueueSettings()) {
         self.settings = settings
         self.version = settings.version
-        backlog.ready.delayedWait = version >= 3
+        backlog.ready.delayedWait = behaviour.ordersDueMessagesByAge
     }
 
     /// Applies a committed entry and appends the effects for the leader to perform. Entries must arrive in log order.
@@ -116,7 +117,7 @@ public struct QueueMachine: Sendable {
         time = max(time, min(entry.header.timestamp, QueueMachine.latestTime))
         stream?.begin(time: time, term: entry.term, version: version)
         guard entry.header.kind == .commands else {
-            if version >= 7 { letterNumbers.skip(at: entry, time: time) }
+            if behaviour.numbersDeadLetters { letterNumbers.skip(at: entry, time: time) }
             if entry.header.kind == .noop { Lookahead.reserve(in: &self) }
             return
         }
@@ -126,7 +127,7 @@ public struct QueueMachine: Sendable {
         for touch in scratch.touched { effects.append(.applied(touch.session, through: touch.through)) }
         scratch.touched.removeAll(keepingCapacity: scratch.touched.capacity <= 64)
         processArrivals(into: &effects)
-        if letterNumbers.next == 0 && version >= 7 { letterNumbers.skip(at: entry, time: time) }
+        if letterNumbers.next == 0 && behaviour.numbersDeadLetters { letterNumbers.skip(at: entry, time: time) }
         while serveDeadLetters(into: &effects) { processArrivals(into: &effects) }
         if isLimited || backlog.ready.hasGroups { scheduleWake() } else { service.throttle.wakeAt = MessageState.never }
         reportActivity(formerly: formerlyActive, into: &effects)
@@ -143,7 +144,7 @@ public struct QueueMachine: Sendable {
 
     /// Delivers messages and enforces TTLs and limits early, before a command such as `get` that must see the result.
     mutating func prepare(for command: Command, into effects: inout [QueueEffect]) {
-        guard version >= 2 else { return }
+        guard behaviour.servesBeforeQueries else { return }
         switch command {
         case .get, .take, .peek, .purge, .seal, .serve: processArrivals(into: &effects)
         default: break

@@ -108,10 +108,11 @@ struct Publishers: Sendable {
         /// Stops tracking the publisher's lowest sequence numbers while there are too many gaps among them. In state
         /// machine version 1, the limit counts missing numbers instead of gaps.
         mutating func forgetLowest(version: UInt32) {
-            let areRanges = version >= 2
+            let areRanges = QueueBehaviour(version).storesGapsAsRanges
             func excess() -> Bool {
                 let count = areRanges ? missing.count : missing.reduce(0) { $0 + $1.count }
-                return count > (version >= 3 ? Publishers.missingLimit : Publishers.refusedLimit)
+                return count
+                    > (QueueBehaviour(version).tracksSkippedNumbers ? Publishers.missingLimit : Publishers.refusedLimit)
             }
             while let lowest = missing.first, excess() {
                 first = (areRanges ? lowest.upperBound : lowest.lowerBound) + 1
@@ -180,7 +181,8 @@ struct Publishers: Sendable {
         let (position, gaps) = track(message, at: index, version: version, floor: floor)
         records[position].removeMissing(message.number)
         records[position].last = max(records[position].last, message.number)
-        if isDeadLetter, version >= 7, records[position].floor == nil, records[position].missing.count / 64 > gaps / 64
+        if isDeadLetter, QueueBehaviour(version).numbersDeadLetters, records[position].floor == nil,
+            records[position].missing.count / 64 > gaps / 64
         {
             records[position].forgetDistant()
         }
@@ -205,8 +207,10 @@ struct Publishers: Sendable {
         let position = findOrInsert(for: message)
         let gaps = records[position].missing.count
         if let floor { records[position].follow(floor) }
-        if version >= 3 { records[position].skip(to: message.number) }
-        if version >= 4 && floor == nil { records[position].lowerFirst(to: message.number) }
+        if QueueBehaviour(version).tracksSkippedNumbers { records[position].skip(to: message.number) }
+        if QueueBehaviour(version).acceptsLowerNumbers && floor == nil {
+            records[position].lowerFirst(to: message.number)
+        }
         records[position].used = index
         return (position, gaps)
     }
@@ -252,9 +256,9 @@ extension Publishers {
             writer.writeVarint(record.first)
             writer.writeVarint(record.last - record.first)
             writer.writeVarint(record.used.rawValue)
-            if version >= 8 { writer.write((record.floor == nil ? 0 : 1) as UInt8) }
+            if QueueBehaviour(version).usesDeadLetterFloors { writer.write((record.floor == nil ? 0 : 1) as UInt8) }
             record.floor?.encode(into: &writer)
-            guard version >= 2 else {
+            guard QueueBehaviour(version).storesGapsAsRanges else {
                 writer.writeVarint(record.missing.reduce(0) { $0 + UInt64($1.count) })
                 for range in record.missing { for number in range { writer.writeVarint(number) } }
                 continue
@@ -283,12 +287,14 @@ extension Publishers {
                 throw .invalid("order of publishers")
             }
             guard record.used <= appliedIndex else { throw .invalid("publisher's last use") }
-            if version >= 8, try reader.readFlags(below: 2) != 0 { record.floor = try LetterFloor(decoding: &reader) }
-            let refused = try reader.readCount(ofSize: version >= 2 ? 2 : 1)
+            if QueueBehaviour(version).usesDeadLetterFloors, try reader.readFlags(below: 2) != 0 {
+                record.floor = try LetterFloor(decoding: &reader)
+            }
+            let refused = try reader.readCount(ofSize: QueueBehaviour(version).storesGapsAsRanges ? 2 : 1)
             guard refused <= Publishers.missingLimit || record.floor != nil else { throw .invalid("refused messages") }
             for _ in 0..<refused {
                 let lowest = try reader.readVarint()
-                let more = version >= 2 ? try reader.readVarint() : 0
+                let more = QueueBehaviour(version).storesGapsAsRanges ? try reader.readVarint() : 0
                 guard (first...last).contains(lowest), more <= last - lowest, !record.isMissing(lowest),
                     record.missing.last.map({ $0.upperBound < lowest }) ?? true
                 else { throw .invalid("refused message") }

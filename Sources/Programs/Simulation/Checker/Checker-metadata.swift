@@ -41,7 +41,7 @@ extension Checker {
     /// Checks that an auto-delete or expiring queue was sealed against new consumers before its deletion.
     private func checkEnd(of queue: QueueRecord) {
         simulation.coverage.add(.endedLease)
-        guard let model = models[queue.group], model.version >= 3, !model.isSealed else { return }
+        guard let model = models[queue.group], model.behaviour.sealsBeforeAutoDeletion, !model.isSealed else { return }
         fail("queues in use stay", "\(queue.name), \(queue.group), is deleted and may have consumers")
     }
 

@@ -17,7 +17,7 @@ extension QueueModel {
     func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
 
     mutating func noteLoss(of position: UInt64) {
-        guard version >= 6, var message = live[position] else { return }
+        guard behaviour.isolatesPoisonMessages, var message = live[position] else { return }
         if let limit = rules.deliveryLimit {
             if isSuspect(message) { message.failures = max(message.failures, limit / 2) }
             message.lossesUnderLimit += 1
@@ -46,7 +46,7 @@ extension QueueModel {
         if isPaused(consumer) { return "one suspect at a time" }
         guard retries.backOffEnd > time else { return nil }
         let waiting = live.values.count { $0.isBackedOff && $0.due > time && $0.reservation == nil }
-        guard version < 7 else {
+        guard !behaviour.backsOffOnlySerialConsumers else {
             return waiting > 0 && (rules.singleActiveConsumer || servesOneAtATime) ? "ordered retries" : nil
         }
         let served = consumers.filter { id, other in
@@ -79,7 +79,7 @@ extension QueueModel {
         _ options: PublishOptions, _ session: SessionID, _ sequence: UInt64, isRefused: Bool
     ) -> Bool {
         guard options.isDeadLetter, rules.overflow == .rejectPublish else { return false }
-        let isBehindRefusal = version >= 6 && retries.refusedLetters[session] != nil
+        let isBehindRefusal = behaviour.keepsDeadLettersInOrder && retries.refusedLetters[session] != nil
         if isRefused {
             retries.refusedLetters[session] = sequence
         } else if isBehindRefusal {

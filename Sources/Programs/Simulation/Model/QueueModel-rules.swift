@@ -17,7 +17,7 @@ extension QueueModel {
         let wasFetched = if case .held(let consumer, _) = message.location { consumer.number == 0 } else { false }
         message.location = .waiting
         message.isReturned = true
-        if reason.isFailure, version < 4 || message.death == nil { message.failures += 1 }
+        if reason.isFailure, !behaviour.ignoresForwardingAttempts || message.death == nil { message.failures += 1 }
         if message.death == nil {
             if hasSecondRound(message, reason, wasFetched: wasFetched) {
                 message.due =
@@ -29,8 +29,9 @@ extension QueueModel {
             } else {
                 message.due =
                     due.map { max(time, $0.milliseconds) } ?? time + retryDelay(after: message.failures, reason)
-                message.isBackedOff = version >= 6 && due == nil && rules.delayedRetry == .refused && message.group == 0
-                if message.isBackedOff && version >= 7 && !rules.singleActiveConsumer {
+                message.isBackedOff =
+                    behaviour.backsOffInOrder && due == nil && rules.delayedRetry == .refused && message.group == 0
+                if message.isBackedOff && behaviour.backsOffOnlySerialConsumers && !rules.singleActiveConsumer {
                     message.isBackedOff = wasFetched ? attachedConsumers.isEmpty : servesOneAtATime
                     if message.isBackedOff { message.due = min(message.due, time + DelayedRetryRule.longestHold) }
                 }
@@ -42,7 +43,8 @@ extension QueueModel {
 
     /// Whether the message has ten more attempts, because its retries were short and nobody has chosen the limit.
     private func hasSecondRound(_ message: Message, _ reason: ReturnReason, wasFetched: Bool) -> Bool {
-        guard version >= 8, rules.deliveryLimit == 20, !rules.hasChosenDefaultLimit, rules.delayedRetry == .refused,
+        guard behaviour.extendsDefaultDeliveryLimit, rules.deliveryLimit == 20, !rules.hasChosenDefaultLimit,
+            rules.delayedRetry == .refused,
             !rules.singleActiveConsumer, message.group == 0, (21...30).contains(message.failures)
         else { return false }
         guard message.failures == 21, reason.isFailure else { return true }
@@ -73,7 +75,7 @@ extension QueueModel {
             guard case .waiting = message.location, message.death == nil, !message.isSpent else { continue }
             // Messages that had expired or exceeded the length limit are dead letters already.
             if message.expiry <= time, wait(of: position) != nil { continue }
-            if version >= 2, isDeadLetter(position) { continue }
+            if behaviour.servesBeforeQueries, isDeadLetter(position) { continue }
             end(position, as: .purged)
         }
     }
@@ -191,7 +193,7 @@ extension QueueModel {
 
     /// From version 5 on, a queue's own dead letters are no reason to refuse an incoming one.
     mutating func checkRefusal(ofLetter stamp: MessageStamp) {
-        guard version >= 5, rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
+        guard behaviour.recordsLengths, rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
         let alive = live.values.count { $0.death == nil }
         if alive < limit {
             fail(

@@ -212,11 +212,13 @@ extension QueueModel {
     /// Requeues a lost consumer's messages. A failure counts for the suspected poison messages, or else for the oldest
     /// one. Every message from `basic.get` counts as failed.
     private mutating func requeueRemaining(_ numbers: ClosedRange<UInt64> = 1...UInt64.max, by consumer: ConsumerID) {
-        if version >= 2, consumers[consumer]?.takesDeadLetters ?? false { return requeueAll(of: consumer, .unused) }
+        if behaviour.replacesLostConsumers, consumers[consumer]?.takesDeadLetters ?? false {
+            return requeueAll(of: consumer, .unused)
+        }
         if work.lookahead.reserved?.consumer == consumer { releaseReserved(isLost: true) }
         let held = take(numbers, from: consumer)
         let suspects = Set(held.filter { live[$0].map(isSuspect) ?? false })
-        let hasTriedAll = version < 2 || consumer.number == 0
+        let hasTriedAll = !behaviour.replacesLostConsumers || consumer.number == 0
         for position in held {
             if !hasTriedAll { noteLoss(of: position) }
             let hasFailed = hasTriedAll || (suspects.isEmpty ? position == held.first : suspects.contains(position))

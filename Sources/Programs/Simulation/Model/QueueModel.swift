@@ -112,7 +112,12 @@ struct QueueModel {
     private var numbered = NumberedMessages()
 
     /// The version of the state machine's behaviour.
-    var version: UInt32 = 1 { didSet { if version >= 3, oldValue < 3 { numbered.beginGaps() } } }
+    var version: UInt32 = 1 {
+        didSet {
+            if behaviour.tracksSkippedNumbers, !QueueBehaviour(oldValue).tracksSkippedNumbers { numbered.beginGaps() }
+        }
+    }
+    var behaviour: QueueBehaviour { QueueBehaviour(version) }
     var rules = QueueRules()
     var rulesIndex = LogIndex.zero
     /// Whether clients have asked for priorities, expirations, delays or deduplication.
@@ -222,12 +227,12 @@ struct QueueModel {
                     }
                     ordinal += run.count
                     // Before version 7, a delayed message was accepted without a look at the length limit.
-                    if run.options.delay ?? 0 == 0 || version >= 7 { deliverEarly(&reported) }
+                    if run.options.delay ?? 0 == 0 || behaviour.limitsDelayedMessages { deliverEarly(&reported) }
                 default:
                     let isNew = accept(command, &turn, &reported.closed) > 0
                     if isNew, let session = turn.session { reviewReserved(before: command, of: session) }
                     // The messages before an ordered command are delivered before it runs.
-                    if version >= 2, command.isOrdered {
+                    if behaviour.servesBeforeQueries, command.isOrdered {
                         deliverEarly(&reported)
                         isStepwise = true
                     }
@@ -433,7 +438,7 @@ struct QueueModel {
             guard case .held(let consumer, let number) = message.location else { return true }
             if work.lookahead.countsAsReady(number, of: consumer) { return true }
             if sealConditions?.contains(.ignoringHeld) == true { return message.death != nil }
-            return version >= 4 || !(consumers[consumer]?.isAutoAck ?? false)
+            return behaviour.countsAutoAckInFlight || !(consumers[consumer]?.isAutoAck ?? false)
         }
     }
 

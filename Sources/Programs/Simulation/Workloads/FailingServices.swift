@@ -56,7 +56,7 @@ enum FailingServices {
     /// Describes a dead letter that waits although its own target is not full.
     static func delayedLetter(_ simulation: Simulation) -> String? {
         guard let queue = simulation.checker.topology.queue(delay, vhost: "/"),
-            let model = simulation.checker.models[queue.group], model.version >= 6
+            let model = simulation.checker.models[queue.group], model.behaviour.backsOffInOrder
         else { return nil }
         let waiting = model.live.values.filter { $0.stamp.number == burst && $0.death != nil }.map(\.stamp.message)
         if waiting.isEmpty {

@@ -45,7 +45,7 @@ extension MessageSelection {
     /// Takes replacements at their inherited places, unless that would select other messages.
     mutating func preferPlaces(_ view: NodeView) async throws {
         guard after.rawValue == 0, ids == nil else { return }
-        isByPlace = try await view.read { $0.topology.isEnabled(.numberedDeadLetters) }
+        isByPlace = try await view.read { $0.topology.isEnabled(.browsingInDeliveryOrder) }
     }
 
     /// The `after` of the request that follows a page.

@@ -1,0 +1,16 @@
+/// One published flag can switch on several things. A gate uses the name of the thing that it gates.
+extension ClusterFeature {
+    package static var browsingInDeliveryOrder: ClusterFeature { .numberedDeadLetters }
+    package static var keylessDuplicateChecks: ClusterFeature { .numberedDeadLetters }
+    package static var wideGroups: ClusterFeature { .numberedDeadLetters }
+    package static var delayedRoutes: ClusterFeature { .numberedDeadLetters }
+    package static var numberedMoves: ClusterFeature { .numberedDeadLetters }
+    package static var lookahead: ClusterFeature { .numberedDeadLetters }
+    package static var wholeTransactions: ClusterFeature { .numberedDeadLetters }
+    package static var exponentialRetries: ClusterFeature { .numberedDeadLetters }
+    package static var routeMarksByIdentity: ClusterFeature { .letterFloors }
+    package static var extendedDeliveryLimit: ClusterFeature { .letterFloors }
+    package static var deathCounts: ClusterFeature { .returningStores }
+    package static var metadataQueries: ClusterFeature { .returningStores }
+    package static var absenceWitnesses: ClusterFeature { .returningStores }
+}
