@@ -135,7 +135,7 @@ struct Attachment: Sendable {
             }
             for consumer in session.consumers {
                 let name = ConsumerID(session: id, number: consumer.number)
-                for numbers in LetterRecall.recalled(from: name, through: consumer.received, in: machine) {
+                for numbers in machine.recalledDeadLetters(from: name, through: consumer.received) {
                     events.append(.recalled(session: session.number, numbers))
                 }
                 deliveries += machine.deliveries(to: name, after: consumer.received)

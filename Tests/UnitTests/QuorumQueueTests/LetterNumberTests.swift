@@ -143,6 +143,6 @@ import Testing
         #expect(try queue.edit(.delete, .parked, "b") == 1)
         #expect(queue.list(.parked) == ["a", "c"] && queue.deliveries.isEmpty)
         let forwarder = ConsumerID(session: session(1), number: 2)
-        #expect(LetterRecall.recalled(from: forwarder, through: 3, in: queue.machine) == [2...2])
+        #expect(queue.machine.recalledDeadLetters(from: forwarder, through: 3) == [2...2])
     }
 }

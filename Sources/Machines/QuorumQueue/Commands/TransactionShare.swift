@@ -15,11 +15,11 @@ public struct TransactionShare: Hashable, Sendable {
     /// The result if the messages fit; otherwise it is `rejected`.
     static let admitted = Outcome.edited(mask: 1)
 
-    private let part: Part
-    private let laterMessages: UInt32
-    private let laterBytes: UInt32
+    fileprivate let part: Part
+    fileprivate let laterMessages: UInt32
+    fileprivate let laterBytes: UInt32
     /// The offset of the next command within the command headers.
-    private var next = 0
+    fileprivate var next = 0
 
     /// - Parameter laterMessages: for the first part, the messages of later parts that are sure to need room in the
     ///   queue: those without a delay, an ID or a key. `laterBytes` is the size of their bodies.
@@ -42,30 +42,6 @@ public struct TransactionShare: Hashable, Sendable {
         laterBytes = try reader.readVarint32("bytes")
         next = reader.offset
     }
-
-    @inline(never)
-    func judge(from session: Int, in machine: inout QueueMachine, _ entry: Entry, into effects: inout [QueueEffect])
-        -> Outcome
-    {
-        guard part == .first || part == .next && !machine.sessions[session].hasRefusedShare else {
-            return .rejected(.full)
-        }
-        if demand(in: &machine, entry).fits(in: machine, delivering: 0) { return TransactionShare.admitted }
-        machine.makeRoom(into: &effects)
-        let fits = demand(in: &machine, entry).fits(in: machine, delivering: machine.spareCredit)
-        return fits ? TransactionShare.admitted : .rejected(.full)
-    }
-
-    private func demand(in machine: inout QueueMachine, _ entry: Entry) -> ShareDemand {
-        var demand = ShareDemand(count: Int(laterMessages), bytes: Int(laterBytes), countsPlain: part == .first)
-        entry.headers.withUnsafeBytes { headers in
-            var reader = CommandReader(headers, from: next)
-            while case .enqueue(let run)? = try? reader.next(), run.options.isInShare {
-                demand.add(run, headers, &machine)
-            }
-        }
-        return demand
-    }
 }
 
 extension Session {
@@ -80,8 +56,33 @@ extension Session {
 }
 
 extension QueueMachine {
+    @inline(never)
+    mutating func judge(
+        _ share: TransactionShare, from session: Int, _ entry: Entry, into effects: inout [QueueEffect]
+    ) -> Outcome {
+        guard share.part == .first || share.part == .next && !sessions[session].hasRefusedShare else {
+            return .rejected(.full)
+        }
+        if demand(of: share, in: entry).fits(in: self, delivering: 0) { return TransactionShare.admitted }
+        makeRoom(into: &effects)
+        let fits = demand(of: share, in: entry).fits(in: self, delivering: spareCredit)
+        return fits ? TransactionShare.admitted : .rejected(.full)
+    }
+
+    private mutating func demand(of share: TransactionShare, in entry: Entry) -> ShareDemand {
+        var demand = ShareDemand(
+            count: Int(share.laterMessages), bytes: Int(share.laterBytes), countsPlain: share.part == .first)
+        entry.headers.withUnsafeBytes { headers in
+            var reader = CommandReader(headers, from: share.next)
+            while case .enqueue(let run)? = try? reader.next(), run.options.isInShare {
+                demand.add(run, headers, &self)
+            }
+        }
+        return demand
+    }
+
     /// How many more messages the consumers could take now.
-    fileprivate var spareCredit: Int {
+    private var spareCredit: Int {
         guard !backlog.ready.hasDeliverable else { return 0 }
         if rules.singleActiveConsumer { return min(allowance, nextActiveSlot.map { consumers[$0].credit } ?? 0) }
         return min(

@@ -22,7 +22,7 @@ package struct DeliveryForecast {
 
     /// Nil if no consumer may be sent ahead. The parameter is `inout` only to avoid a copy.
     package init?(_ queue: inout QueueMachine) {
-        guard let slot = Lookahead.slot(in: &queue), let applied = queue.lastApplied(queue.consumers[slot].id.session)
+        guard let slot = queue.lookaheadSlot(), let applied = queue.lastApplied(queue.consumers[slot].id.session)
         else { return nil }
         consumer = queue.consumers[slot].id
         rules = queue.rules

@@ -6,7 +6,6 @@ import Primitives
 /// cannot know how far its predecessor got. Its first entry therefore *reserves* all that may have been sent.
 /// Like those of a move, reserved messages are listed as ready, and no command can change or remove them.
 package struct Lookahead: Sendable, Equatable {
-
     package static let largestLimit: UInt32 = 256
     /// A consumer with a higher prefetch count has enough to do during a commit.
     package static let largestPrefetch: UInt32 = 32
@@ -17,105 +16,6 @@ package struct Lookahead: Sendable, Equatable {
     var reserved: UInt16 = 0
     /// Whether somebody else has got later messages, so that the reserved ones can no longer be first deliveries.
     var isOvertaken = false
-
-    /// The consumer to which a leader may send ahead: one that is sure to get the oldest messages of the highest
-    /// priority, however much time passes. The commands that a forecast passes over leave this result unchanged.
-    static func slot(in queue: inout QueueMachine) -> Int? {
-        guard !queue.backlog.ready.isEmpty,
-            let slot = queue.rules.singleActiveConsumer ? queue.activeSlot : soleConsumer(of: &queue),
-            queue.consumers[slot].mayLookAhead, queue.service.reservingSlot == nil, !queue.isSealed, !queue.isLimited,
-            queue.backlog.ready.isPredictable, queue.backlog.delayed.count == 0, queue.backlog.reserved.count == 0,
-            queue.backlog.jobs.count == 0, queue.rules.messageTTL == nil, queue.rules.maxLength == nil,
-            queue.rules.maxLengthBytes == nil
-        else { return nil }
-        let priority = queue.consumers[slot].options.priority
-        let hasRival =
-            queue.attachedConsumers > 1 && queue.consumers.contains { $0.isAttached && $0.options.priority > priority }
-        return hasRival ? nil : slot
-    }
-
-    private static func soleConsumer(of queue: inout QueueMachine) -> Int? {
-        guard queue.attachedConsumers == 1 else { return nil }
-        return queue.consumers.firstIndex { $0.isAttached && !$0.options.takesDeadLetters }
-    }
-
-    /// Settles, and delivers at once what that makes room for, because the session's next command may refer to it.
-    @inline(never)
-    static func settle(
-        _ numbers: ClosedRange<UInt64>, of slot: Int, in queue: inout QueueMachine, into effects: inout [QueueEffect]
-    ) {
-        let last = min(numbers.upperBound, queue.consumers[slot].firstReserved - 1)
-        guard numbers.lowerBound <= last else { return }
-        queue.settle(slot, numbers.lowerBound...last)
-        let reserved = Int(queue.consumers[slot].lookahead.reserved)
-        guard reserved > 0 else { return self.slot(in: &queue) == slot ? queue.serve(into: &effects) : () }
-        let count = min(reserved, queue.consumers[slot].credit(exempting: reserved))
-        guard count > 0 else { return }
-        let first = queue.consumers[slot].firstReserved
-        for run in queue.consumers[slot].unsettled.parts(in: first...first + UInt64(count - 1)) {
-            effects.append(.deliver(queue.consumers[slot].delivery(of: run)))
-        }
-        queue.traffic.delivered += UInt64(count)
-        queue.consumers[slot].lookahead.reserved -= UInt16(count)
-        if count == reserved { forgetReservation(of: slot, in: &queue) }
-    }
-
-    // MARK: A change of leader
-
-    /// Gives the consumer every message that the former leader may have sent it, under the same delivery numbers.
-    static func reserve(in queue: inout QueueMachine) {
-        guard let slot = slot(in: &queue), !queue.planted(.forgetsLookahead) else { return }
-        var count = min(Int(queue.consumers[slot].lookahead.limit), queue.backlog.ready.firstLevel.fresh.count)
-        queue.consumers[slot].lookahead = Lookahead(reserved: UInt16(count))
-        queue.service.reservingSlot = slot
-        queue.unsettledCount += count
-        while count > 0, let run = queue.backlog.ready.popFirst(limit: count) {
-            queue.consumers[slot].unsettled.append(
-                UnsettledRun(number: queue.consumers[slot].nextNumber, messages: run))
-            queue.consumers[slot].nextNumber += UInt64(run.count)
-            count -= Int(run.count)
-        }
-    }
-
-    /// Runs before each command while messages are reserved.
-    ///
-    /// A forecast ends at any command but a publish or a settlement. When such a command of the consumer's own session
-    /// arrives, no former leader has sent the rest of the reservation, or ever will.
-    @inline(never)
-    static func prepare(for command: Command, from session: SessionID, in queue: inout QueueMachine) {
-        guard let slot = queue.service.reservingSlot, session == queue.consumers[slot].id.session else { return }
-        switch command {
-        case .enqueue, .settle: break
-        default:
-            release(slot, in: &queue)
-            queue.addToRotation(slot)
-        }
-    }
-
-    /// A consumer that is lost may have seen its reserved messages, but they do not count as attempts.
-    static func consumerLost(_ slot: Int, in queue: inout QueueMachine) {
-        guard queue.service.reservingSlot == slot else { return }
-        queue.consumers[slot].lookahead.isOvertaken = true
-        release(slot, in: &queue)
-    }
-
-    /// The delivery numbers are not used again.
-    private static func release(_ slot: Int, in queue: inout QueueMachine) {
-        let numbers = queue.consumers[slot].firstReserved...queue.consumers[slot].nextNumber
-        var runs: [MessageRun] = []
-        queue.consumers[slot].unsettled.remove(numbers) { runs.append($0.messages) }
-        for var run in runs {
-            queue.unsettledCount -= Int(run.count)
-            run.state.redelivered = queue.consumers[slot].lookahead.isOvertaken
-            queue.backlog.ready.insert(run)
-        }
-        forgetReservation(of: slot, in: &queue)
-    }
-
-    private static func forgetReservation(of slot: Int, in queue: inout QueueMachine) {
-        queue.consumers[slot].lookahead = Lookahead()
-        queue.service.reservingSlot = nil
-    }
 }
 
 extension Lookahead {
@@ -139,6 +39,103 @@ extension QueueMachine {
     /// The messages that a `Lookahead` has reserved count as ready.
     package var messagesReservedAhead: Int { service.reservingSlot.map { Int(consumers[$0].lookahead.reserved) } ?? 0 }
     var runsReservedAhead: [MessageRun] { service.reservingSlot.map { consumers[$0].reservedRuns } ?? [] }
+
+    /// The consumer to which a leader may send ahead: one that is sure to get the oldest messages of the highest
+    /// priority, however much time passes. The commands that a forecast passes over leave this result unchanged.
+    mutating func lookaheadSlot() -> Int? {
+        guard !backlog.ready.isEmpty,
+            let slot = rules.singleActiveConsumer ? activeSlot : soleConsumer,
+            consumers[slot].mayLookAhead, service.reservingSlot == nil, !isSealed, !isLimited,
+            backlog.ready.isPredictable, backlog.delayed.count == 0, backlog.reserved.count == 0,
+            backlog.jobs.count == 0, rules.messageTTL == nil, rules.maxLength == nil,
+            rules.maxLengthBytes == nil
+        else { return nil }
+        let priority = consumers[slot].options.priority
+        let hasRival =
+            attachedConsumers > 1 && consumers.contains { $0.isAttached && $0.options.priority > priority }
+        return hasRival ? nil : slot
+    }
+
+    private var soleConsumer: Int? {
+        guard attachedConsumers == 1 else { return nil }
+        return consumers.firstIndex { $0.isAttached && !$0.options.takesDeadLetters }
+    }
+
+    /// Settles, and delivers at once what that makes room for, because the session's next command may refer to it.
+    @inline(never)
+    mutating func settleAhead(_ numbers: ClosedRange<UInt64>, of slot: Int, into effects: inout [QueueEffect]) {
+        let last = min(numbers.upperBound, consumers[slot].firstReserved - 1)
+        guard numbers.lowerBound <= last else { return }
+        settle(slot, numbers.lowerBound...last)
+        let reserved = Int(consumers[slot].lookahead.reserved)
+        guard reserved > 0 else { return lookaheadSlot() == slot ? serve(into: &effects) : () }
+        let count = min(reserved, consumers[slot].credit(exempting: reserved))
+        guard count > 0 else { return }
+        let first = consumers[slot].firstReserved
+        for run in consumers[slot].unsettled.parts(in: first...first + UInt64(count - 1)) {
+            effects.append(.deliver(consumers[slot].delivery(of: run)))
+        }
+        traffic.delivered += UInt64(count)
+        consumers[slot].lookahead.reserved -= UInt16(count)
+        if count == reserved { forgetReservation(of: slot) }
+    }
+
+    // MARK: A change of leader
+
+    /// Gives the consumer every message that the former leader may have sent it, under the same delivery numbers.
+    mutating func reserveAhead() {
+        guard let slot = lookaheadSlot(), !planted(.forgetsLookahead) else { return }
+        var count = min(Int(consumers[slot].lookahead.limit), backlog.ready.firstLevel.fresh.count)
+        consumers[slot].lookahead = Lookahead(reserved: UInt16(count))
+        service.reservingSlot = slot
+        unsettledCount += count
+        while count > 0, let run = backlog.ready.popFirst(limit: count) {
+            consumers[slot].unsettled.append(
+                UnsettledRun(number: consumers[slot].nextNumber, messages: run))
+            consumers[slot].nextNumber += UInt64(run.count)
+            count -= Int(run.count)
+        }
+    }
+
+    /// Runs before each command while messages are reserved.
+    ///
+    /// A forecast ends at any command but a publish or a settlement. When such a command of the consumer's own session
+    /// arrives, no former leader has sent the rest of the reservation, or ever will.
+    @inline(never)
+    mutating func endReservation(before command: Command, from session: SessionID) {
+        guard let slot = service.reservingSlot, session == consumers[slot].id.session else { return }
+        switch command {
+        case .enqueue, .settle: break
+        default:
+            releaseReservation(of: slot)
+            addToRotation(slot)
+        }
+    }
+
+    /// A consumer that is lost may have seen its reserved messages, but they do not count as attempts.
+    mutating func loseReservation(of slot: Int) {
+        guard service.reservingSlot == slot else { return }
+        consumers[slot].lookahead.isOvertaken = true
+        releaseReservation(of: slot)
+    }
+
+    /// The delivery numbers are not used again.
+    private mutating func releaseReservation(of slot: Int) {
+        let numbers = consumers[slot].firstReserved...consumers[slot].nextNumber
+        var runs: [MessageRun] = []
+        consumers[slot].unsettled.remove(numbers) { runs.append($0.messages) }
+        for var run in runs {
+            unsettledCount -= Int(run.count)
+            run.state.redelivered = consumers[slot].lookahead.isOvertaken
+            backlog.ready.insert(run)
+        }
+        forgetReservation(of: slot)
+    }
+
+    private mutating func forgetReservation(of slot: Int) {
+        consumers[slot].lookahead = Lookahead()
+        service.reservingSlot = nil
+    }
 }
 
 extension Consumer {

@@ -6,22 +6,7 @@ struct Insertion {
     /// Only release 0.4.0 asks this of delayed messages. They share the room with all that are delayed.
     var isDelayed = false
 
-    /// After one refusal, the session's next messages are refused too, which keeps their order.
-    @inline(never)
-    func isAdmitted(from session: Int, by machine: inout QueueMachine, into effects: inout [QueueEffect]) -> Bool {
-        guard machine.rules.overflow == .dropHead else { return true }
-        return machine.sessions[session].outcomes.last?.outcome != .rejected(.full)
-            && fits(in: &machine, into: &effects)
-    }
-
-    func fits(in machine: inout QueueMachine, into effects: inout [QueueEffect]) -> Bool {
-        guard machine.rules.overflow == .dropHead, !fits(machine.backlog, machine.runsReservedAhead, machine.rules)
-        else { return true }
-        machine.makeRoom(into: &effects)
-        return fits(machine.backlog, machine.runsReservedAhead, machine.rules)
-    }
-
-    private func fits(_ backlog: borrowing Backlog, _ reserved: [MessageRun], _ rules: QueueRules) -> Bool {
+    fileprivate func fits(_ backlog: borrowing Backlog, _ reserved: [MessageRun], _ rules: QueueRules) -> Bool {
         var messages = backlog.ready.count + count + (isDelayed ? backlog.delayed.count : 0)
         var bytes = backlog.ready.bytes + count * length + (isDelayed ? backlog.delayed.bytes : 0)
         for run in reserved {
@@ -30,5 +15,21 @@ struct Insertion {
         }
         return messages <= rules.maxLength.map(Int.init(clamping:)) ?? .max
             && bytes <= rules.maxLengthBytes.map(Int.init(clamping:)) ?? .max
+    }
+}
+
+extension QueueMachine {
+    /// After one refusal, the session's next messages are refused too, which keeps their order.
+    @inline(never)
+    mutating func admits(_ insertion: Insertion, from session: Int, into effects: inout [QueueEffect]) -> Bool {
+        guard rules.overflow == .dropHead else { return true }
+        return sessions[session].outcomes.last?.outcome != .rejected(.full) && makeRoom(for: insertion, into: &effects)
+    }
+
+    /// - Returns: whether the messages fit.
+    mutating func makeRoom(for insertion: Insertion, into effects: inout [QueueEffect]) -> Bool {
+        guard rules.overflow == .dropHead, !insertion.fits(backlog, runsReservedAhead, rules) else { return true }
+        makeRoom(into: &effects)
+        return insertion.fits(backlog, runsReservedAhead, rules)
     }
 }

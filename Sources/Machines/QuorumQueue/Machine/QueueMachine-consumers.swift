@@ -22,7 +22,7 @@ extension QueueMachine {
             if consumers[slot].lookahead == Lookahead() {
                 settle(slot, numbers)
             } else {
-                Lookahead.settle(numbers, of: slot, in: &self, into: &effects)
+                settleAhead(numbers, of: slot, into: &effects)
             }
         case .lookAhead(let number, let limit):
             if let slot = sessions[index].slot(of: number) {
@@ -65,20 +65,20 @@ extension QueueMachine {
         case .take: get(autoAck: false, isOperator: true, at: index, sequence: sequence, into: &effects)
         case .pause(let end): service.throttle.pausedUntil = end > time ? end.milliseconds : 0
         case .purge:
-            JobPublish.forgetPurgedReceipts(in: &self, ofDeadLetters: false)
+            forgetPurgedReceipts(ofDeadLetters: false)
             record(recordPurged(backlog.purge()), at: index, sequence: sequence, into: &effects)
         case .purgeDeadLetters:
-            LetterRecall.recallAll(in: &self, into: &effects)
-            JobPublish.forgetPurgedReceipts(in: &self, ofDeadLetters: true)
+            recallAllDeadLetters(into: &effects)
+            forgetPurgedReceipts(ofDeadLetters: true)
             record(recordPurged(backlog.deadLetters.count), at: index, sequence: sequence, into: &effects)
             backlog.purgeDeadLetters()
         case .reviveDeadLetters:
-            LetterRecall.recallAll(in: &self, into: &effects)
+            recallAllDeadLetters(into: &effects)
             record(.purged(UInt64(backlog.deadLetters.count)), at: index, sequence: sequence, into: &effects)
             backlog.reviveDeadLetters(version: version)
         case .edit(let edit):
-            record(edit.apply(to: &self, into: &effects), at: index, sequence: sequence, into: &effects)
-        case .cancelJob(let key): record(key.cancel(in: &self), at: index, sequence: sequence, into: &effects)
+            record(apply(edit, into: &effects), at: index, sequence: sequence, into: &effects)
+        case .cancelJob(let key): record(cancelJob(key), at: index, sequence: sequence, into: &effects)
         case .peek(let skipped, let count):
             let shown = backlog.ready.peek(skipping: Int(skipped), count: Int(count))
             let number = UInt64(shown.reduce(0) { $0 + Int($1.count) })
@@ -249,7 +249,7 @@ extension QueueMachine {
     /// Takes unsettled messages from a consumer and collects them in `scratch.returning` for requeueing. Those of a
     /// shovel or federation link are requeued directly.
     mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason, isLost: Bool = false) {
-        Lookahead.consumerLost(slot, in: &self)
+        loseReservation(of: slot)
         if backlog.ready.hasGroups { backlog.ready.groups.release(numbers, of: consumers[slot].unsettled) }
         guard consumers[slot].options.link == 0 else { return requeue(numbers, fromLink: slot) }
         // Use a local array: exclusive access forbids the closure to use `self` while a consumer is mutated.

@@ -13,8 +13,8 @@ extension QueueMachine {
             return enqueue(shared: run, first, count: count, of: entry, in: context, at: index, into: &effects)
         }
         if run.jobOffset != 0, let job = entry.headers.withUnsafeBytes({ run.job(in: $0) }) {
-            return JobPublish(job: job, run: run, position: first, context: context, sessionIndex: index)
-                .apply(to: &self, into: &effects)
+            let publish = JobPublish(job: job, run: run, position: first, context: context, sessionIndex: index)
+            return apply(publish, into: &effects)
         }
         guard run.isGrouped else { return store(run, first, count: count, in: context, at: index, into: &effects) }
         return entry.headers.withUnsafeBytes { headers in

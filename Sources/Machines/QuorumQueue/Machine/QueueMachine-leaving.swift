@@ -5,7 +5,7 @@ extension QueueMachine {
     /// Not every prefetched message counts as a failed delivery: only suspected poison messages do, or else the oldest.
     /// All messages fetched with `basic.get` count, because the client asked for each one in order to work on it.
     mutating func takeLost(_ numbers: ClosedRange<UInt64> = 1...CommandLimits.number, from slot: Int) {
-        Lookahead.consumerLost(slot, in: &self)
+        loseReservation(of: slot)
         guard behaviour.replacesLostConsumers else { return take(numbers, from: slot, .failed) }
         guard !consumers[slot].options.takesDeadLetters else { return take(numbers, from: slot, .unused) }
         let held = consumers[slot].unsettled.parts(in: numbers)

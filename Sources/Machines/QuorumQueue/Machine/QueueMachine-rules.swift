@@ -36,8 +36,8 @@ extension QueueMachine {
         }
         let priority = rules.rank(of: options.priority)
         if options.mustFit,
-            !Insertion(count: count, length: Int(state.length), isDelayed: options.delay ?? 0 > 0).isAdmitted(
-                from: index, by: &self, into: &effects)
+            case let insertion = Insertion(count: count, length: Int(state.length), isDelayed: options.delay ?? 0 > 0),
+            !admits(insertion, from: index, into: &effects)
         {
             let refused = MessageRun(first: first, count: UInt16(count), state: state)
             refuse(refused, options, at: index, through: context.sequence - 1, into: &effects)

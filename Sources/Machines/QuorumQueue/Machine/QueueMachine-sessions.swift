@@ -28,7 +28,7 @@ extension QueueMachine.CommandContext {
         }
         let accepted = admit(command.count, at: sessionIndex, of: &machine, into: &effects)
         if accepted == 0 { return }
-        if machine.service.reservingSlot != nil { Lookahead.prepare(for: command, from: id, in: &machine) }
+        if machine.service.reservingSlot != nil { machine.endReservation(before: command, from: id) }
         machine.prepare(for: command, into: &effects)
         switch command {
         case .enqueue(var run) where run.options.isLinked:
@@ -69,7 +69,7 @@ extension QueueMachine.CommandContext {
                 machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version, floor: floor)
             }
         case .share(let share):
-            let outcome = share.judge(from: sessionIndex, in: &machine, entry, into: &effects)
+            let outcome = machine.judge(share, from: sessionIndex, entry, into: &effects)
             machine.record(outcome, at: sessionIndex, sequence: sequence - 1, into: &effects)
         case .close:
             machine.close(at: sessionIndex)

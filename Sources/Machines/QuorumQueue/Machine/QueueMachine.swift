@@ -118,7 +118,7 @@ public struct QueueMachine: Sendable {
         stream?.begin(time: time, term: entry.term, version: version)
         guard entry.header.kind == .commands else {
             if behaviour.numbersDeadLetters { letterNumbers.skip(at: entry, time: time) }
-            if entry.header.kind == .noop { Lookahead.reserve(in: &self) }
+            if entry.header.kind == .noop { reserveAhead() }
             return
         }
         let formerlyActive = activeCreditConsumer

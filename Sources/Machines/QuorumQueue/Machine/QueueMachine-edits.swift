@@ -1,0 +1,83 @@
+import Primitives
+
+extension QueueMachine {
+    @inline(never)
+    mutating func apply(_ edit: MessageEdit, into effects: inout [QueueEffect]) -> Outcome {
+        var mask: UInt64 = 0
+        for (bit, id) in edit.ids.enumerated() {
+            let position = Position(id)
+            if edit.status == .parked, backlog.reserved[position] == nil,
+                backlog.deadLetters.runs.message(at: position) == nil
+            {
+                recallDeadLetter(at: position, into: &effects)
+            }
+            if edit.mustFit, let message = backlog.find(position), message.status == edit.status,
+                !makeRoom(for: Insertion(count: 1, length: Int(message.run.state.length)), into: &effects)
+            {
+                break
+            }
+            if change(position, by: edit) { mask |= 1 << bit }
+        }
+        guard case .beginMove = edit.action else { return .edited(mask: mask) }
+        guard let reservation = backlog.reserved[Position(edit.ids[0])] else {
+            // A message that a lookahead has reserved is not in the backlog, but may return to it.
+            let isWaiting =
+                backlog.find(Position(edit.ids[0])) != nil
+                || messagesReservedAhead > 0 && !messages(.ready, among: [edit.ids[0]]).isEmpty
+            return isWaiting ? .edited(mask: 0) : .getEmpty
+        }
+        return mask & 1 == 0 ? .edited(mask: 0) : .moving(number: reservation.number)
+    }
+
+    private mutating func reserve(
+        _ message: WaitingMessage, _ order: MoveOrder, wantsNumber: Bool, by edit: MessageEdit
+    ) -> Bool {
+        let now = time.milliseconds
+        if let earlier = backlog.reserved[message.run.first] {
+            guard earlier.order.destination == order.destination else { return false }
+            guard earlier.number == 0 else { return wantsNumber }
+        } else if edit.status == .ready && message.run.state.expiry <= now {
+            // An expired message stays until it reaches the head, and a move would start its TTL again.
+            return false
+        } else if wantsNumber, let number = letterNumbers.take() {
+            return backlog.reserve(
+                .init(message: message, order: order, number: number, until: now + OverdueMove.timeout))
+        }
+        return backlog.reserve(.init(message: message, order: order, until: now + MessageEdit.reservationTime))
+    }
+
+    private mutating func change(_ position: Position, by edit: MessageEdit) -> Bool {
+        let reservation = backlog.reserved[position]
+        guard let message = reservation?.message ?? backlog.find(position),
+            message.status == edit.status || edit.action == .finishMove
+        else { return false }
+        switch edit.action {
+        case .delete:
+            guard reservation == nil else { return false }
+            backlog.delete(message)
+            publishers.receipts.forget(at: position)
+            traffic.recordEnd { $0.removed += 1 }
+        case .makeReady:
+            guard reservation == nil, edit.status != .ready else { return false }
+            backlog.makeReady(message, version: version)
+        case .reserve(let destination):
+            return reserve(message, MoveOrder(destination: destination), wantsNumber: false, by: edit)
+        case .beginMove(let order):
+            guard reserve(message, order, wantsNumber: true, by: edit) else { return false }
+            if reservation == nil { letterNumbers.countIfRecovered(message.run, in: &traffic) }
+        case .release(let destination):
+            guard let reservation, reservation.number == 0, reservation.order.destination == destination else {
+                return false
+            }
+            backlog.release(reservation)
+        case .endMove(let number, let isStored):
+            guard let reservation, reservation.number == number else { return false }
+            if isStored { fallthrough }
+            backlog.release(reservation)
+        case .finishMove:
+            backlog.delete(message)
+            traffic.recordEnd { $0.moved += 1 }
+        }
+        return true
+    }
+}
