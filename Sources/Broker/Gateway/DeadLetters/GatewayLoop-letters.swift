@@ -41,7 +41,7 @@ extension GatewayLoop {
             let waits = node.instant < end
             let isForLetters = waits && !conditions.contains(.ifEmpty)
             let all = isForLetters ? conditions.union(.ifDeadLettersForwarded) : conditions
-            OneShotCommand.run(at: handle, while: isAwaited, { $0.seal($1, all) }) { [self] outcome in
+            handle.ask(while: isAwaited, { $0.seal($1, all) }) { [self] outcome in
                 switch outcome {
                 case nil where node.topology.queue(group: record.group) != nil:
                     // The queue exists but the session was lost, so the outcome is unknown. Retry.

@@ -52,7 +52,11 @@ package struct MessageEditor {
     ) {
         guard !edits.isEmpty else { return answer([]) }
         guard let handle = broker.existing(group) else { return answer(nil) }
-        handle.open { EditSession(handle, $0, answer) }.send(edits, readsFloor: readsFloor, while: isAwaited)
+        BatchSession.run(at: handle, until: .allOutcomes, while: isAwaited) { session in
+            edits.map { handle.client.edit(session, $0) } + (readsFloor ? [handle.client.readFloor(session)] : [])
+        } answer: {
+            answer($0.outcomes)
+        }
     }
 
     /// Removes the waiting message with this key. Answers whether there was one, and otherwise behaves like `edit`.
@@ -63,43 +67,6 @@ package struct MessageEditor {
         let done = { (outcome: Outcome?) in
             if case .edited(let mask)? = outcome { answer(mask != 0) } else { answer(nil) }
         }
-        OneShotCommand.run(at: handle, while: isAwaited, { $0.cancelJob($1, key) }, done)
+        handle.ask(while: isAwaited, { $0.cancelJob($1, key) }, done)
     }
-}
-
-/// A session that sends edits and collects their outcomes.
-private final class EditSession: QueueSessionDelegate {
-    private let handle: QueueHandle
-    private let session: SessionID
-    private var sequences: [UInt64] = []
-    private var outcomes: [UInt64: Outcome] = [:]
-    private let answer: ([Outcome]?) -> Void
-
-    init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping ([Outcome]?) -> Void) {
-        self.handle = handle
-        self.session = session
-        self.answer = answer
-    }
-
-    func send(_ edits: [MessageEdit], readsFloor: Bool, while isAwaited: @escaping () -> Bool) {
-        for edit in edits {
-            let sequence = handle.client.edit(session, edit)
-            guard sequence != 0 else { return finish(nil) }
-            sequences.append(sequence)
-            handle.limit(sequence, of: session, while: isAwaited) { [handle, session] in handle.close(session) }
-        }
-        if readsFloor { sequences.append(handle.client.readFloor(session)) }
-    }
-
-    private func finish(_ result: [Outcome]?) {
-        handle.close(session)
-        answer(result)
-    }
-
-    func outcome(_ outcome: Outcome, of sequence: UInt64) {
-        outcomes[sequence] = outcome
-        if outcomes.count == sequences.count { finish(sequences.compactMap { outcomes[$0] }) }
-    }
-
-    func ended(_ end: SessionEnd) { answer(nil) }
 }

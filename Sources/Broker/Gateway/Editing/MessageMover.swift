@@ -91,27 +91,44 @@ package struct MessageMover {
         guard let destination, let handle = broker.existing(destination.group) else {
             return end(names, areStored: names.map { _ in false }, .destinationGone, answer)
         }
-        let session = handle.open { id in MoveSession(handle, id) { end(names, areStored: $0, $1, answer) } }
-        let isStream = destination.type == .stream
-        for message in messages {
-            var options = message.content.options
-            options.isKept = true
-            options.mustFit =
-                order.mustFit && !isStream && options.delay == nil && broker.node.topology.isEnabled(.fittingInsertions)
-            // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
-            options.isDeadLetter = true
-            message.content.message.withUnsafeBytes { bytes in
-                if message.number == 0, let receipt = message.receipt {
-                    if isStream { options.publishingID = receipt.publishingID }
-                    return session.publish(bytes, options, JobHeader(key: receipt.key, action: .receipt))
-                }
-                options.publishingID = PublishingID(publisher: publisher, number: message.number)
-                let rule = message.isDeadLetter || status == .parked ? nil : handle.workQueue?.jobs
-                let job = rule?.header(copying: bytes, .move) ?? JobHeader(key: .absent, action: .move)
-                session.publish(bytes, options, job, floor: floor)
+        BatchSession.run(at: handle, until: .allApplied) { session in
+            messages.map { publish($0, floor: floor, to: handle, isStream: destination.type == .stream, in: session) }
+        } answer: { batch in
+            let areStored = batch.acceptances
+            switch batch.end {
+            case nil: end(names, areStored: areStored, areStored.contains(false) ? .full : nil, answer)
+            case .lost: end(names, areStored: areStored, .inDoubt, answer)
+            case .queueGone:
+                let rest = repeatElement(false, count: names.count - areStored.count)
+                end(names, areStored: areStored + rest, .destinationGone, answer)
             }
         }
-        session.endIfQueueIsGone()
+    }
+
+    private func publish(
+        _ message: MovingMessage, floor: LetterFloor?, to handle: QueueHandle, isStream: Bool, in session: SessionID
+    ) -> UInt64 {
+        var options = message.content.options
+        options.isKept = true
+        options.mustFit =
+            order.mustFit && !isStream && options.delay == nil && broker.node.topology.isEnabled(.fittingInsertions)
+        // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
+        options.isDeadLetter = true
+        return message.content.message.withUnsafeBytes { bytes in
+            func send(_ job: JobHeader, floor: LetterFloor?) -> UInt64 {
+                options.group = handle.messageGroup(of: bytes)
+                return handle.client.publish(session, options, job: job, floor: floor, length: bytes.count) {
+                    $0.copyMemory(from: bytes)
+                }
+            }
+            if message.number == 0, let receipt = message.receipt {
+                if isStream { options.publishingID = receipt.publishingID }
+                return send(JobHeader(key: receipt.key, action: .receipt), floor: nil)
+            }
+            options.publishingID = PublishingID(publisher: publisher, number: message.number)
+            let rule = message.isDeadLetter || status == .parked ? nil : handle.workQueue?.jobs
+            return send(rule?.header(copying: bytes, .move) ?? JobHeader(key: .absent, action: .move), floor: floor)
+        }
     }
 
     /// - Parameter areStored: the answers for the first messages. The others stay reserved.
@@ -126,60 +143,5 @@ package struct MessageMover {
         }
         let moved = zip(messages, areStored).filter(\.1).map(\.0.id)
         source.send(edits) { answer(MoveOutcome(moved: moved, obstacle: $0 == nil ? .inDoubt : obstacle)) }
-    }
-}
-
-/// A session that publishes reserved messages to their destination.
-private final class MoveSession: QueueSessionDelegate {
-    typealias Answer = (_ areStored: [Bool], MoveOutcome.Obstacle?) -> Void
-
-    private let handle: QueueHandle
-    private let session: SessionID
-    /// Sequence numbers.
-    private var unanswered = Ring<UInt64>()
-    private var rejections: Set<UInt64> = []
-    private var areStored: [Bool] = []
-    private let answer: Answer
-
-    init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping Answer) {
-        self.handle = handle
-        self.session = session
-        self.answer = answer
-    }
-
-    func publish(
-        _ envelope: UnsafeRawBufferPointer, _ options: PublishOptions, _ job: JobHeader, floor: LetterFloor? = nil
-    ) {
-        var options = options
-        options.group = handle.messageGroup(of: envelope)
-        unanswered.append(
-            handle.client.publish(session, options, job: job, floor: floor, length: envelope.count) {
-                $0.copyMemory(from: envelope)
-            })
-    }
-
-    func endIfQueueIsGone() {
-        guard handle.client.isGone else { return }
-        handle.close(session)
-        ended(.queueGone)
-    }
-
-    func outcome(_ outcome: Outcome, of sequence: UInt64) {
-        if case .rejected = outcome { rejections.insert(sequence) }
-    }
-
-    func applied(through: UInt64) {
-        while let sequence = unanswered.first, sequence <= through {
-            unanswered.popFirst()
-            areStored.append(!rejections.contains(sequence))
-        }
-        guard unanswered.isEmpty else { return }
-        handle.close(session)
-        answer(areStored, rejections.isEmpty ? nil : .full)
-    }
-
-    func ended(_ end: SessionEnd) {
-        guard case .queueGone = end else { return answer(areStored, .inDoubt) }
-        answer(areStored + repeatElement(false, count: unanswered.count), .destinationGone)
     }
 }

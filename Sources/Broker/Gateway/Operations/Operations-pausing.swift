@@ -60,53 +60,16 @@ package struct QueuePauser {
     ) {
         broker.whenAnswered(by: record, while: isAwaited) {
             guard let handle = broker.existing(record.group) else { return done(false) }
-            PauseSession.run(at: handle, until: until, while: isAwaited) { end in
-                guard let end else { return confirmExistence(of: record, while: isAwaited, done) }
+            BatchSession.run(at: handle, until: .allApplied, while: isAwaited) {
+                [handle.client.pause($0, until: until)]
+            } answer: {
+                guard let end = $0.end else { return confirmExistence(of: record, while: isAwaited, done) }
                 guard case .lost = end else { return done(false) }
                 // The command may have been applied, but repeating it changes nothing.
-                broker.node.schedule(after: PauseSession.retryDelay) {
+                broker.node.schedule(after: .milliseconds(100)) {
                     sendPause(to: record, until: until, while: isAwaited, done)
                 }
             }
         }
     }
-}
-
-/// A session for one pause command, which has no outcome and is complete when it is applied.
-private final class PauseSession: QueueSessionDelegate {
-    static let retryDelay = Interval.milliseconds(100)
-
-    private let handle: QueueHandle
-    private let session: SessionID
-    /// The sequence number of the command; 0 if the queue is gone.
-    private let sequence: UInt64
-    private let answer: (SessionEnd?) -> Void
-
-    private init(
-        _ handle: QueueHandle, _ session: SessionID, until: WallTime, _ answer: @escaping (SessionEnd?) -> Void
-    ) {
-        self.handle = handle
-        self.session = session
-        self.answer = answer
-        sequence = handle.client.pause(session, until: until)
-    }
-
-    /// - Parameter answer: gets nil when the command is applied.
-    static func run(
-        at handle: QueueHandle, until: WallTime, while isAwaited: @escaping () -> Bool,
-        _ answer: @escaping (SessionEnd?) -> Void
-    ) {
-        let pause = handle.open { PauseSession(handle, $0, until: until, answer) }
-        guard pause.sequence != 0 else { return pause.finish(.queueGone) }
-        handle.limit(pause.sequence, of: pause.session, while: isAwaited) { handle.close(pause.session) }
-    }
-
-    private func finish(_ end: SessionEnd?) {
-        handle.close(session)
-        answer(end)
-    }
-
-    func applied(through: UInt64) { if through >= sequence { finish(nil) } }
-    func outcome(_ outcome: Outcome, of sequence: UInt64) {}
-    func ended(_ end: SessionEnd) { answer(end) }
 }

@@ -15,7 +15,7 @@ extension Operations {
             broker.whenAnswered(by: record, while: isAwaited) {
                 if let channel { return channel.session(for: record.group).perform(action, while: isAwaited, done) }
                 guard let handle = broker.existing(record.group) else { return ifGone() }
-                OneShotCommand.run(at: handle, while: isAwaited, { $0.perform($1, action) }, done)
+                handle.ask(while: isAwaited, { $0.perform($1, action) }, done)
             }
         }
     }

@@ -1,7 +1,7 @@
 import QueueClient
 import QuorumQueue
 
-/// The delegate of a queue session, such as a client's channel, the dead-letter publisher or a one-shot command.
+/// The delegate of a queue session, such as a client's channel, the dead-letter publisher or a `BatchSession`.
 /// Applied commands and deliveries are reported in ranges.
 protocol QueueSessionDelegate: AnyObject {
     /// All commands up to this sequence number are durable on a majority. Their outcomes were reported earlier.
@@ -37,37 +37,4 @@ enum SessionEnd {
     /// It is unknown which of the session's unanswered commands took effect.
     case lost(SessionLoss)
     case queueGone
-}
-
-/// Runs one command in its own session, for a caller without a channel.
-final class OneShotCommand: QueueSessionDelegate {
-    private let handle: QueueHandle
-    private let session: SessionID
-    private let answer: (Outcome?) -> Void
-
-    private init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping (Outcome?) -> Void) {
-        self.handle = handle
-        self.session = session
-        self.answer = answer
-    }
-
-    /// - Parameter command: submits the command to the queue client and returns its sequence number.
-    /// - Parameter answer: receives nil if the outcome is unknown. It is not called after the command is withdrawn.
-    static func run(
-        at handle: QueueHandle, while isAwaited: @escaping () -> Bool,
-        _ command: (inout QueueClient, SessionID) -> UInt64, _ answer: @escaping (Outcome?) -> Void
-    ) {
-        let oneShot = handle.open { OneShotCommand(handle, $0, answer) }
-        let sequence = command(&handle.client, oneShot.session)
-        guard sequence != 0 else { return oneShot.finish(nil) }
-        handle.limit(sequence, of: oneShot.session, while: isAwaited) { handle.close(oneShot.session) }
-    }
-
-    private func finish(_ outcome: Outcome?) {
-        handle.close(session)
-        answer(outcome)
-    }
-
-    func outcome(_ outcome: Outcome, of sequence: UInt64) { finish(outcome) }
-    func ended(_ end: SessionEnd) { answer(nil) }
 }

@@ -95,49 +95,6 @@ package enum RestorationOutcome: Hashable, Sendable {
     case unknownFormat(UInt8)
 }
 
-/// A session that publishes messages from a backup to a queue.
-private final class Restoration: QueueSessionDelegate {
-    private let handle: QueueHandle
-    private let session: SessionID
-    /// The sequence number of the last publish.
-    private var last: UInt64 = 0
-    private var refused = 0
-    private let answer: (RestorationOutcome) -> Void
-
-    init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping (RestorationOutcome) -> Void) {
-        self.handle = handle
-        self.session = session
-        self.answer = answer
-    }
-
-    func publish(_ messages: [RestoredMessage], adoptsKeys: Bool, mustFit: Bool) {
-        let rule = adoptsKeys ? handle.workQueue?.jobs : nil
-        for message in messages {
-            last = message.message.withUnsafeBytes { bytes in
-                var options = message.options
-                options.group = handle.messageGroup(of: bytes)
-                options.mustFit = mustFit && options.delay == nil
-                if let job = rule?.header(copying: bytes, .adopt) {
-                    return handle.client.publish(session, options, job: job, length: bytes.count) {
-                        $0.copyMemory(from: bytes)
-                    }
-                }
-                return handle.client.publish(session, options, length: bytes.count) { $0.copyMemory(from: bytes) }
-            }
-        }
-        if last == 0 { finish(.unknown) }
-    }
-
-    private func finish(_ outcome: RestorationOutcome) {
-        handle.close(session)
-        answer(outcome)
-    }
-
-    func applied(through: UInt64) { if through >= last { finish(.stored(refused: refused)) } }
-    func outcome(_ outcome: Outcome, of sequence: UInt64) { if case .rejected = outcome { refused += 1 } }
-    func ended(_ end: SessionEnd) { answer(.unknown) }
-}
-
 extension GatewayLoop {
     /// Appends messages from a backup to a queue.
     ///
@@ -161,6 +118,25 @@ extension GatewayLoop {
         guard let handle = existing(group) else { return answer(.unknown) }
         guard !messages.isEmpty else { return answer(.stored(refused: 0)) }
         let mustFit = mustFit && node.topology.isEnabled(.fittingInsertions)
-        handle.open { Restoration(handle, $0, answer) }.publish(messages, adoptsKeys: adoptsKeys, mustFit: mustFit)
+        BatchSession.run(at: handle, until: .allApplied) { session in
+            let rule = adoptsKeys ? handle.workQueue?.jobs : nil
+            return messages.map { message in
+                message.message.withUnsafeBytes { bytes in
+                    var options = message.options
+                    options.group = handle.messageGroup(of: bytes)
+                    options.mustFit = mustFit && options.delay == nil
+                    guard let job = rule?.header(copying: bytes, .adopt) else {
+                        return handle.client.publish(session, options, length: bytes.count) {
+                            $0.copyMemory(from: bytes)
+                        }
+                    }
+                    return handle.client.publish(session, options, job: job, length: bytes.count) {
+                        $0.copyMemory(from: bytes)
+                    }
+                }
+            }
+        } answer: {
+            answer($0.end == nil ? .stored(refused: $0.acceptances.count { !$0 }) : .unknown)
+        }
     }
 }

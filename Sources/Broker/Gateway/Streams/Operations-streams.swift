@@ -195,10 +195,11 @@ extension Operations {
         ifGone: @escaping () -> Void, _ done: @escaping () -> Void
     ) {
         guard let handle = broker.existing(record.group) else { return ifGone() }
-        let oneShot = handle.open { OneShotStreamCommand(handle, $0) }
-        oneShot.start(command, while: isAwaited) { end in
+        BatchSession.run(at: handle, until: .allApplied, while: isAwaited) {
+            [handle.client.perform($0, command)]
+        } answer: {
             guard isAwaited() else { return }
-            switch end {
+            switch $0.end {
             case nil: done()
             case .queueGone?: ifGone()
             case .lost?: answer(.failure(silence(of: record)))
@@ -210,36 +211,4 @@ extension Operations {
         .unavailable(
             "\(TopologyResource.queue(record.name, vhost: vhost)) has no leader, or the leader did not respond")
     }
-}
-
-/// One command to a stream, in a session of its own.
-private final class OneShotStreamCommand: QueueSessionDelegate {
-    private let handle: QueueHandle
-    private let session: SessionID
-    private var sequence: UInt64 = 0
-    private var answer: ((SessionEnd?) -> Void)?
-
-    init(_ handle: QueueHandle, _ session: SessionID) {
-        self.handle = handle
-        self.session = session
-    }
-
-    /// - Parameter answer: gets nil when the command is committed.
-    func start(
-        _ command: StreamCommand, while isAwaited: @escaping () -> Bool, _ answer: @escaping (SessionEnd?) -> Void
-    ) {
-        self.answer = answer
-        sequence = handle.client.perform(session, command)
-        guard sequence != 0 else { return ended(.queueGone) }
-        handle.limit(sequence, of: session, while: isAwaited) { [self] in handle.close(session) }
-    }
-
-    func applied(through: UInt64) {
-        guard through >= sequence else { return }
-        handle.close(session)
-        answer.take()?(nil)
-    }
-
-    func outcome(_ outcome: Outcome, of sequence: UInt64) {}
-    func ended(_ end: SessionEnd) { answer.take()?(end) }
 }

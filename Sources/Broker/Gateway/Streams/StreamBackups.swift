@@ -162,47 +162,16 @@ package struct StreamBackups {
             return answer(.failure(.tooLarge(limit: limit)))
         }
         guard let handle = broker.existing(group) else { return answer(.failure(.streamDeleted)) }
-        handle.open { StreamRestoration(handle, $0, answer) }
-            .send(first, chunks.map { RestoredChunk.body(of: $0, from: origin) }, last)
-    }
-}
-
-/// Writes one part of a backup to a stream, in a dedicated session.
-private final class StreamRestoration: QueueSessionDelegate {
-    private let handle: QueueHandle
-    private let session: SessionID
-    private var lastSequence: UInt64 = 0
-    private var isRefused = false
-    private var answer: ((Result<Void, StreamBackupFailure>) -> Void)?
-
-    init(_ handle: QueueHandle, _ session: SessionID, _ answer: @escaping (Result<Void, StreamBackupFailure>) -> Void) {
-        self.handle = handle
-        self.session = session
-        self.answer = answer
-    }
-
-    func send(_ first: [StreamCommand], _ bodies: [Bytes], _ last: [StreamCommand]) {
-        first.forEach(perform)
-        for body in bodies {
-            body.withUnsafeBytes { body in
-                _ = handle.client.publish(session, length: body.count) { $0.copyMemory(from: body) }
+        BatchSession.run(at: handle, until: .allApplied) { session in
+            var sequences = first.map { handle.client.perform(session, $0) }
+            for chunk in chunks {
+                RestoredChunk.body(of: chunk, from: origin).withUnsafeBytes { body in
+                    sequences.append(handle.client.publish(session, length: body.count) { $0.copyMemory(from: body) })
+                }
             }
+            return sequences + last.map { handle.client.perform(session, $0) }
+        } answer: {
+            answer($0.outcomes.map { $0.isEmpty ? .success(()) : .failure(.conflict) } ?? .failure(.unavailable))
         }
-        last.forEach(perform)
-        if lastSequence == 0 { finish(.failure(.unavailable)) }
     }
-
-    private func perform(_ command: StreamCommand) { lastSequence = handle.client.perform(session, command) }
-
-    private func finish(_ result: Result<Void, StreamBackupFailure>) {
-        handle.close(session)
-        answer.take()?(result)
-    }
-
-    func applied(through: UInt64) {
-        if through >= lastSequence { finish(isRefused ? .failure(.conflict) : .success(())) }
-    }
-
-    func outcome(_ outcome: Outcome, of sequence: UInt64) { isRefused = true }
-    func ended(_ end: SessionEnd) { answer.take()?(.failure(.unavailable)) }
 }
