@@ -22,9 +22,15 @@ extension ClientConnection {
             for channel in openChannels { channel.publisher.noteLeaving() }
             gateway.deadlines.heartbeatAfter = nil
             gateway.deadlines.silenceLimit = nil
-            guard let leavingSince else { return leavingSince = broker.now }
+            guard let leavingSince else {
+                leavingSince = broker.now
+                return
+            }
             // Blocked publishes get more time while the client is connected, or while they make progress.
-            if hasWaitingPublisher && !output.hasLostSocket { return self.leavingSince = broker.now }
+            if hasWaitingPublisher && !output.hasLostSocket {
+                self.leavingSince = broker.now
+                return
+            }
             let since = openChannels.reduce(leavingSince) { max($0, $1.publisher.lastProgress) }
             guard broker.now - since > broker.configuration.closeTimeout else { return }
         }

@@ -36,7 +36,10 @@ package final class NodeAnnouncer {
         guard !isAnnounced, !isAnnouncing else { return }
         isAnnouncing = true
         node.propose(.registerNode(record)) { [self] result in
-            guard case .success = result else { return isAnnouncing = false }
+            guard case .success = result else {
+                isAnnouncing = false
+                return
+            }
             node.propose(.nodeIncarnation(node.nodeID, node.incarnation)) { [self] result in
                 isAnnouncing = false
                 // If a later start of this node is on record, the process restarts (`ShardEvent.outrun`).

@@ -44,7 +44,10 @@ package class ClientSocket: ChannelInboundHandler, @unchecked Sendable {
             .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: readSize))
             .channelOption(.writeBufferWaterMark, value: .init(low: 512 << 10, high: 1 << 20))
             .connect(host: settings.host, port: settings.port).whenComplete { [self, number = attempts] result in
-                guard attempt == number else { return _ = result.map { $0.close(promise: nil) } }
+                guard attempt == number else {
+                    _ = result.map { $0.close(promise: nil) }
+                    return
+                }
                 do {
                     channel = try result.get()
                     try channel?.pipeline.syncOperations.addHandler(self)

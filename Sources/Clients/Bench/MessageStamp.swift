@@ -130,7 +130,10 @@ package struct MessageBody: Sendable {
     private func hasFiller(_ body: UnsafeRawBufferPointer, from position: UInt32) -> Bool {
         var isEqual = true
         forEachFillerPart(from: position) { offset, part in
-            guard let expected = part.baseAddress, let found = body.baseAddress else { return isEqual = false }
+            guard let expected = part.baseAddress, let found = body.baseAddress else {
+                isEqual = false
+                return
+            }
             if memcmp(expected, found + offset, part.count) != 0 { isEqual = false }
         }
         return isEqual

@@ -127,7 +127,10 @@ package struct AMQPObserver {
         if let ledger { follow(method, on: channel, in: ledger, at: now) }
         func deliver(_ tag: UInt64, to consumer: Consumer?, isAgain: Bool) {
             let isAtRisk = consumer?.isAutoAck == true && consumer?.queue != ClientActivity.temporaryQueues
-            guard !isLost else { return activity.lostDeliveries += isAtRisk ? 1 : 0 }
+            guard !isLost else {
+                activity.lostDeliveries += isAtRisk ? 1 : 0
+                return
+            }
             activity.delivered += 1
             activity.redelivered += isAgain ? 1 : 0
             activity.autoAcknowledged += isAtRisk ? 1 : 0
@@ -267,7 +270,10 @@ package struct AMQPObserver {
             channel.unconfirmed.insert((), at: channel.unconfirmed.highest + 1)
             activity.unconfirmed += 1
         }
-        guard !channel.confirms, !channel.isTransactional else { return hasAskedForConfirm = true }
+        guard !channel.confirms, !channel.isTransactional else {
+            hasAskedForConfirm = true
+            return
+        }
         guard !isReply else { return }
         activity.publishedWithoutConfirms += 1
         if isLost { activity.lostPublishes += 1 } else { noteMessage(at: now) }

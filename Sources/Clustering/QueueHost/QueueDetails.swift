@@ -65,7 +65,10 @@ extension QueueService {
     package func streamHoldings(of group: GroupID) -> StreamHoldings? { queues[group]?.stream?.holdings }
 
     private func updateHead(of queue: HostedQueue, to id: MessageID?) {
-        guard let id else { return queue.head = QueueHead() }
+        guard let id else {
+            queue.head = QueueHead()
+            return
+        }
         guard id != queue.head.message, queue.head.awaited == nil else { return }
         if let entry = queue.replica.entry(at: id.index) {
             queue.head.load(id, from: entry)

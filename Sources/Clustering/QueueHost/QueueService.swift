@@ -141,7 +141,10 @@ package final class QueueService: MachineService {
 
     /// Sets whether an event loop of this node is behind. Deliveries to it wait while it is.
     package func setBackedUp(loop: UInt16, _ isBackedUp: Bool) {
-        guard !isBackedUp else { return backedUpLoops[loop] = backedUpLoops[loop] ?? [] }
+        guard !isBackedUp else {
+            backedUpLoops[loop] = backedUpLoops[loop] ?? []
+            return
+        }
         for group in backedUpLoops.removeValue(forKey: loop)?.sorted() ?? [] { queues[group]?.replica.setNeedsFlush() }
     }
 

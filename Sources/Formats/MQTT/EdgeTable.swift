@@ -46,7 +46,10 @@ struct EdgeTable: Sendable {
         links[node] = Link()
         count -= 1
         var previous = Int(buckets[bucket])
-        guard previous != node else { return buckets[bucket] = next }
+        guard previous != node else {
+            buckets[bucket] = next
+            return
+        }
         while links[previous].next != node { previous = Int(links[previous].next) }
         links[previous].next = next
     }

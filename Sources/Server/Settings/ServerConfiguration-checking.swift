@@ -62,7 +62,10 @@ extension ServerConfiguration {
     private mutating func settleInheritedVerification(_ given: Set<String>) {
         let key = ServerConfiguration.managementTLSSection + ".fail_if_no_peer_cert"
         guard managementTLS.requiresCertificate, !given.contains(key) else { return }
-        if !managementTLS.verifiesPeer { return managementTLS.requiresCertificate = false }
+        if !managementTLS.verifiesPeer {
+            managementTLS.requiresCertificate = false
+            return
+        }
         guard secureManagement != nil, !given.contains("management.ssl.verify") else { return }
         warnings.append(
             located(

@@ -50,7 +50,8 @@ extension ServerConfiguration {
             reason = "the other nodes cannot reach \(host)"
         } else {
             discovery?.listenHost = host
-            return peers.interface = host
+            peers.interface = host
+            return
         }
         report(ignored: located("\(ServerConfiguration.interfaceKey) has no effect: \(reason)").description)
     }

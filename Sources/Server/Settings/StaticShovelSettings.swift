@@ -40,7 +40,10 @@ package struct StaticShovelSettings: Sendable {
     }
 
     private mutating func set(_ path: String, to value: String) {
-        guard let dot = path.firstIndex(of: "."), !value.hasPrefix("[{") else { return terms[path] = value }
+        guard let dot = path.firstIndex(of: "."), !value.hasPrefix("[{") else {
+            terms[path] = value
+            return
+        }
         fields[String(path[..<dot]), default: [:]][String(path[dot...].dropFirst())] = value
     }
 

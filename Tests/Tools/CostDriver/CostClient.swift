@@ -68,7 +68,10 @@ class CostClient: ConnectionTransport {
             let tag = payload.loadUnaligned(fromByteOffset: 4, as: UInt64.self).bigEndian
             confirmed(tag, isMultiple: payload[12] & 1 == 1)
         default:
-            guard let method = try? Method(payload: payload) else { return lastError = "the broker wrote no method" }
+            guard let method = try? Method(payload: payload) else {
+                lastError = "the broker wrote no method"
+                return
+            }
             if case .channelClose(let close) = method { lastError = close.replyText }
             if case .connectionClose(let close) = method { lastError = close.replyText }
             answers.append(method.name)

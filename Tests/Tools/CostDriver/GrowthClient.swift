@@ -119,14 +119,18 @@ final class GrowthClient: ConnectionTransport {
         guard start < rest.count else { return }
         // A large body is written in slices.
         guard rest.count - start >= FrameFormat.headerLength, rest[start] == FrameType.body.rawValue else {
-            return bench.lastError = "the broker wrote half a frame"
+            bench.lastError = "the broker wrote half a frame"
+            return
         }
         let size = Int(rest.loadUnaligned(fromByteOffset: start + 3, as: UInt32.self).bigEndian)
         missingBytes = start + size + FrameFormat.overhead - rest.count
     }
 
     private func heard(_ payload: UnsafeRawBufferPointer) {
-        if payload.isDelivery { return deliveries += 1 }
+        if payload.isDelivery {
+            deliveries += 1
+            return
+        }
         switch try? Method(payload: payload) {
         case .basicAck(let ack)?: confirmed = max(confirmed, Int(ack.deliveryTag))
         case .channelClose(let close)?: bench.lastError = close.replyText

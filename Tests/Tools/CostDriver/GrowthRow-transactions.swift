@@ -106,7 +106,8 @@ private final class TransactionalReceiver: ConnectionTransport {
         while offset < bytes.count {
             let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
             guard let size = try? AMQP10Frame.size(in: rest), size <= rest.count else {
-                return bench.lastError = "the broker wrote half a frame"
+                bench.lastError = "the broker wrote half a frame"
+                return
             }
             offset += size
             switch try? AMQP10Frame(UnsafeRawBufferPointer(rebasing: rest[..<size])) {

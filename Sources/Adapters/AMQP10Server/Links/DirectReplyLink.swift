@@ -38,7 +38,8 @@ final class DirectReplyLink: BufferedLink {
                     "dropped a direct reply: it is too large for its link, or the link does not keep up",
                     level: .warning)
             }
-            return hasDropped = true
+            hasDropped = true
+            return
         }
         session.channel.earlierTraffic[.classic].toAutoAckConsumers &+= 1
     }

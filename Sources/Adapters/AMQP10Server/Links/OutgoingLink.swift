@@ -53,7 +53,8 @@ class OutgoingLink: AMQP10Link {
     final func sendFlow(isDrained: Bool = false, available: UInt32? = nil) {
         guard !hasEnded else { return }
         guard isAttached, !session.outbox.isSending(for: self) else {
-            return owedFlow = (isDrained || owedFlow?.isDrained == true, available ?? owedFlow?.available)
+            owedFlow = (isDrained || owedFlow?.isDrained == true, available ?? owedFlow?.available)
+            return
         }
         var flow = Performative.Flow.Link(handle: handle)
         (flow.deliveryCount, flow.credit) = (allowance.count, allowance.remaining)

@@ -218,7 +218,10 @@ final class Mesh {
         // The frame is for an earlier process of this node. The sender learns of this one from any answer.
         guard header.receiverLoop == broker.gateway.loop,
             header.receiverProcess == Incarnation(0) || header.receiverProcess == broker.node.incarnation
-        else { return peer.dueFrame = peer.dueFrame ?? .acknowledgement }
+        else {
+            peer.dueFrame = peer.dueFrame ?? .acknowledgement
+            return
+        }
         peer.acknowledge(header.acknowledged, now: broker.now)
         switch header.kind {
         case .acknowledgement: break

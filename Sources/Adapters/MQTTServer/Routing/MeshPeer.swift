@@ -105,7 +105,10 @@ final class MeshPeer {
     }
 
     func append(_ record: MeshRecord, isReliable: Bool = false, now: Instant) {
-        guard !isSuspended else { return hasMissed = hasMissed || isReliable }
+        guard !isSuspended else {
+            hasMissed = hasMissed || isReliable
+            return
+        }
         record.encode(into: &open)
         if isReliable { openHasReliableMessages = true }
         if open.count >= MeshPeer.batchSize { closeBatch(now: now) }
@@ -116,7 +119,10 @@ final class MeshPeer {
         // A suspended stream is empty because it drops its records. Only the next stream's state confirms a barrier.
         guard !isSuspended else { return }
         if !open.isEmpty { closeBatch(now: now) }
-        guard !unacknowledged.isEmpty else { return confirmedBarrier = barrier }
+        guard !unacknowledged.isEmpty else {
+            confirmedBarrier = barrier
+            return
+        }
         unacknowledged[unacknowledged.count - 1].barrier = barrier
     }
 

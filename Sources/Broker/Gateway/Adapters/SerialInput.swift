@@ -114,7 +114,10 @@ package final class SerialInput {
         }
         if overtake != nil { executeOutOfTurn() }
         isParsing = false
-        guard !isClosed else { return buffer = ByteWriter() }
+        guard !isClosed else {
+            buffer = ByteWriter()
+            return
+        }
         compact()
         let waiting = buffer.count - start
         setHeldBytes(isReady ? 0 : waiting)

@@ -253,7 +253,10 @@ final class StreamFeed {
 
     private func reportSkip(of offsets: Range<UInt64>, _ subscription: Subscription) {
         guard offsets.upperBound > cursor.startOffset else { return }
-        if subscription.options.link != 0 || subscription.options.knownStream != nil { return unreadable = offsets }
+        if subscription.options.link != 0 || subscription.options.knownStream != nil {
+            unreadable = offsets
+            return
+        }
         guard !hasReportedSkip else { return }
         hasReportedSkip = true
         subscription.channel.broker.logger.warning(

@@ -53,7 +53,10 @@ struct DeadLetterBacklog {
         guard numbers.contains(number) else { return }
         bodyBytes = max(0, bodyBytes - (bodyLength() ?? bodyBytes / count))
         count -= 1
-        guard count > 0 else { return self = DeadLetterBacklog() }
+        guard count > 0 else {
+            self = DeadLetterBacklog()
+            return
+        }
         numbers.remove(number)
         largeSizes[number] = nil
         scan.pass(number)

@@ -118,7 +118,10 @@ final class DeadLetterOutbox {
     }
 
     private func send(_ item: Item, to target: PublishTarget) {
-        guard let letter = item.letter.unsettled, let routed = letter.routed else { return fetchedBytes -= item.weight }
+        guard let letter = item.letter.unsettled, let routed = letter.routed else {
+            fetchedBytes -= item.weight
+            return
+        }
         var options = PublishOptions(priority: routed.priority, expiration: routed.expiration)
         options.isDeadLetter = broker.node.topology.isEnabled(.queueBacklogBytes)
         var floor: LetterFloor?

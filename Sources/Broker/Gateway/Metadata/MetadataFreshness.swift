@@ -27,7 +27,10 @@ struct MetadataFreshness {
                 }
                 checked = binding
             }
-            if change.mayAddRoute(in: topology) { return routeGeneration += 1 }
+            if change.mayAddRoute(in: topology) {
+                routeGeneration += 1
+                return
+            }
         }
     }
 

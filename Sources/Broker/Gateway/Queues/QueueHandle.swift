@@ -147,7 +147,10 @@ final class QueueHandle {
     /// Marks the queue as stalled after `stallTime` of congestion, so that the waiters' connections are read again.
     func checkWaiters(now: Instant) {
         guard !waiters.isEmpty, !isStalled else { return }
-        guard let since = congestedSince else { return congestedSince = now }
+        guard let since = congestedSince else {
+            congestedSince = now
+            return
+        }
         isStalled = now - since >= QueueHandle.stallTime
         for publisher in waiters where isStalled { publisher.updateCongestion() }
     }

@@ -29,7 +29,10 @@ final class SpoolRounds {
     }
 
     private func begin() {
-        guard let broker = due.first?.broker else { return isWriting = false }
+        guard let broker = due.first?.broker else {
+            isWriting = false
+            return
+        }
         var round = Round(broker: broker)
         var numbers: [Bytes: Int] = [:]
         var size = 0

@@ -88,7 +88,10 @@ package final class StreamCursor {
     func advance(to offset: UInt64) {
         position = max(position, offset)
         guard let (run, index) = current, position >= run.chunks[index].endOffset else { return }
-        guard index + 1 == run.chunks.count else { return current = (run, index + 1) }
+        guard index + 1 == run.chunks.count else {
+            current = (run, index + 1)
+            return
+        }
         current = following.take().map(locate)
         readSize = min(2 * readSize, StreamCursor.readSizes.upperBound)
         readsAhead = true

@@ -101,7 +101,10 @@ package final class StreamSession: QueueSessionDelegate {
     private func poll(_ watch: UInt64, _ group: String, after: UInt64, _ changed: @escaping (StreamGroupStatus) -> Void)
     {
         watches[watch] = channel.broker.streams.ask(.watch(group: group, after: after), of: handle.group) { [self] in
-            guard case .success(.group(let status)) = $0 else { return watches[watch] = nil }
+            guard case .success(.group(let status)) = $0 else {
+                watches[watch] = nil
+                return
+            }
             poll(watch, group, after: status?.version ?? after, changed)
             if let status { changed(status) }
         }

@@ -53,7 +53,10 @@ final class PositionCheckpointer {
     func save(_ position: StreamPosition?, isUrgent: Bool) {
         guard !isWriting else { return }
         // Messages of a queue that carry offsets are counted too, although they may leave nothing to write.
-        guard position != saved else { return unsavedCount = 0 }
+        guard position != saved else {
+            unsavedCount = 0
+            return
+        }
         let wait = !isUrgent ? PositionCheckpointer.interval : hasFailed ? .milliseconds(50) : .zero
         guard lastWrite.map({ context.now - $0 >= wait }) ?? true, !isOutdated, stored?.epoch ?? 0 <= epoch else {
             return

@@ -94,7 +94,8 @@ final class SourceKeepAlive {
                 found.consumerCount <= (holder?.isConsuming == true ? 1 : 0)
             else {
                 if holder?.isConsuming == true { holder.take()?.connection.leave(context) }
-                return problem = nil
+                problem = nil
+                return
             }
             guard mayHold != nil else { return probe(queue, on: connection) }
             if holder == nil && context.now >= nextAttempt { hold(queue, at: source.uri, version: version) }
@@ -150,7 +151,8 @@ final class SourceKeepAlive {
     /// RabbitMQ 4 gives credit only to AMQP 1.0 clients, which it always accepts.
     private func hold(_ queue: String, at uri: LinkURI, version: Int) {
         guard version >= 4 else {
-            return holder = (LinkConnection(to: uri, name: name, context, owner: self), false)
+            holder = (LinkConnection(to: uri, name: name, context, owner: self), false)
+            return
         }
         var uri = uri
         uri.amqp10 = LinkURI.AMQP10Settings(idleTimeout: 1_000 * UInt32(uri.heartbeat))

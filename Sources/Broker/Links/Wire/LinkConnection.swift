@@ -132,7 +132,10 @@ package final class LinkConnection: BaseEndConnection {
     private func write(_ frame: LinkFrame) { frame.encode(channel: LinkConnection.dataChannel, into: &output) }
 
     func acknowledge(through tag: UInt64) {
-        guard !prefetch.withholdsAcknowledgements else { return prefetch.withheldTag = tag }
+        guard !prefetch.withholdsAcknowledgements else {
+            prefetch.withheldTag = tag
+            return
+        }
         output.writeAck(channel: LinkConnection.dataChannel, deliveryTag: tag, multiple: true)
         flush()
     }

@@ -139,13 +139,19 @@ package struct TrialLedger: Sendable {
 
     /// A consumer has received a message that it never acknowledges, so the broker has to deliver it again.
     package mutating func hold(_ stamp: MessageStamp?) {
-        guard let stamp else { return damaged += 1 }
+        guard let stamp else {
+            damaged += 1
+            return
+        }
         if stamp.run == run { held.insert(stamp.sequence) }
     }
 
     /// Records a message of the MQTT session that was offline.
     package mutating func replay(_ stamp: MessageStamp?) {
-        guard let stamp else { return damaged += 1 }
+        guard let stamp else {
+            damaged += 1
+            return
+        }
         if stamp.run == run && stamp.sequence < count { _ = replayed.insert(stamp.sequence) }
     }
 

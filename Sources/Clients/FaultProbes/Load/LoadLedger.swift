@@ -136,7 +136,10 @@ package struct LoadLedger {
     }
 
     package mutating func deliver(_ number: UInt64) {
-        guard var message = open[number], !message.isDelivered else { return counts.repeated += 1 }
+        guard var message = open[number], !message.isDelivered else {
+            counts.repeated += 1
+            return
+        }
         message.isDelivered = true
         counts.delivered += 1
         newestDelivered = max(newestDelivered, number)

@@ -42,7 +42,10 @@ package struct DelayLine {
     package mutating func removeFirst(count: Int = .max) {
         guard let first = items.popFirst(), case .bytes(let bytes) = first.item else { return }
         size -= min(count, bytes.count)
-        guard count < bytes.count else { return size -= DelayLine.overhead }
+        guard count < bytes.count else {
+            size -= DelayLine.overhead
+            return
+        }
         items.prepend((first.due, .bytes(bytes.dropFirst(count))))
     }
 

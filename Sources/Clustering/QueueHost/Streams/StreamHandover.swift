@@ -44,7 +44,8 @@ final class StreamHandover {
     func review() {
         guard let current = pass, !isReading else { return }
         guard let replica = stream.queue?.replica, replica.isServing, replica.term == current.term else {
-            return pass = nil
+            pass = nil
+            return
         }
         guard current.offsets.isEmpty else { return read(current) }
         guard current.isAwaited, isComplete else { return }
@@ -59,7 +60,8 @@ final class StreamHandover {
         stream.submit(.verify(from: start, byteLimit: StreamHandover.stepSize)) { [unowned self] result in
             isReading = false
             guard result.failure == nil, result.inventory != nil else {
-                return retryAt = stream.host.now + StreamHandover.retryDelay
+                retryAt = stream.host.now + StreamHandover.retryDelay
+                return
             }
             guard pass?.revision == current.revision, pass?.term == current.term else { return }
             pass?.offsets = min(result.offset ?? end, end)..<end

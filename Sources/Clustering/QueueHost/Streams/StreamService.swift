@@ -114,7 +114,10 @@ package final class StreamService {
 
     func timerFired(_ group: GroupID) {
         guard group == .topology else { return replicas[group]?.timerFired() ?? () }
-        guard drivesScrub else { return isScrubbing = false }
+        guard drivesScrub else {
+            isScrubbing = false
+            return
+        }
         submit(.scrub(byteLimit: StreamService.scrubBytes), for: .topology) { [unowned self] result in
             for group in result.groups {
                 host.workers.run(for: group) { $0.queues.streams.replicas[group]?.refreshInventory() }

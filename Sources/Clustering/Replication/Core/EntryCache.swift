@@ -85,7 +85,10 @@ package struct EntryCacheBudget {
             guard let item = arrivals.popFirst() else { break }
             if isHeld(item.group, item.index) { swept.append(item) }
         }
-        guard arrivals.isEmpty else { return sweepsAt = 0 }
+        guard arrivals.isEmpty else {
+            sweepsAt = 0
+            return
+        }
         (arrivals, swept) = (swept, Ring())
         sweepsAt = max(EntryCacheBudget.fewItems, 2 * arrivals.count)
     }

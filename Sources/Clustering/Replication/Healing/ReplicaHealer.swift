@@ -60,7 +60,10 @@ package final class ReplicaHealer {
 
     func runTimers() {
         guard nextDeadline != .distantFuture, nextDeadline <= shard.now else { return }
-        guard shard.isMain, let delay = shard.configuration.healing.after else { return nextDeadline = .distantFuture }
+        guard shard.isMain, let delay = shard.configuration.healing.after else {
+            nextDeadline = .distantFuture
+            return
+        }
         defer { nextDeadline = shard.now + (pass == nil ? Self.idleInterval : Self.busyInterval) }
         // Only this node's link to a peer may be down.
         let absent = shard.clusterMembers.filter { shard.states[$0] == .down }
@@ -90,7 +93,10 @@ package final class ReplicaHealer {
         scan(&current)
         // The scan also finds the moves of an earlier leader, which count towards the concurrency.
         if current.unscanned.isEmpty { startMoves(&current) }
-        guard current.unscanned.isEmpty, current.affected.isEmpty, moves.isEmpty else { return pass = current }
+        guard current.unscanned.isEmpty, current.affected.isEmpty, moves.isEmpty else {
+            pass = current
+            return
+        }
         nextPass = shard.now + Self.passInterval
         report(.finished(remaining: current.skipped))
     }

@@ -267,7 +267,10 @@ package final class LeadershipBalancer {
     /// A node is up. If it is a process that was suspected, its machine or network is likely to fail again soon.
     func nodeUp(_ peer: NodeID, isSameProcess: Bool) {
         scheduleReturn(of: peer)
-        guard isSameProcess else { return settlesAt[peer] = nil }
+        guard isSameProcess else {
+            settlesAt[peer] = nil
+            return
+        }
         let time = shard.now + shard.configuration.leaderReturnDelay * 3
         settlesAt[peer] = time
         returns.expect(peer, at: time)

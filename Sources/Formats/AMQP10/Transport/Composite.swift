@@ -153,7 +153,10 @@ struct FieldWriter: ~Copyable {
 
     /// Writes a field with `write`, unless `value` is nil.
     mutating func field<Value>(_ value: Value?, _ write: (inout ByteWriter, Value) -> Void) {
-        guard let value else { return nulls += 1 }
+        guard let value else {
+            nulls += 1
+            return
+        }
         for _ in 0..<nulls { writer.writeCode(.null) }
         count = count + nulls + 1
         nulls = 0

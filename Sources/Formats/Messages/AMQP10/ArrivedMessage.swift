@@ -96,10 +96,15 @@ package struct ArrivedMessage {
         var replaces = isAnnotation
         switch name {
         case _ where ArrivedMessage.directives.contains(name): header.value = try decode()
-        case "x-exchange" where isAnnotation: return exchange = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
+        case "x-exchange" where isAnnotation:
+            exchange = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
+            return
         case "x-routing-key" where isAnnotation:
-            return routingKey = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
-        case "x-opt-jms-dest" where isAnnotation: return jmsDestination = value.integer.map { UInt8(clamping: $0) }
+            routingKey = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
+            return
+        case "x-opt-jms-dest" where isAnnotation:
+            jmsDestination = value.integer.map { UInt8(clamping: $0) }
+            return
         case "x-cc" where isAnnotation:
             header = FieldTable.Field("CC", try decode())
             guard case .array = header.value else { throw .invalid("x-cc: not a list") }

@@ -32,7 +32,10 @@ struct ExpirySweep: Sendable {
             position = .sessions(from: 0)
         }
         while let current = position, queues.work < limit {
-            guard queues.messages.expiringCount > 0 else { return position = nil }
+            guard queues.messages.expiringCount > 0 else {
+                position = nil
+                return
+            }
             switch current {
             case .sessions(let first): position = sweepSessions(from: first, &queues, until: limit)
             case .sharedSubscriptions(let first): position = sweepShared(from: first, &queues, until: limit)

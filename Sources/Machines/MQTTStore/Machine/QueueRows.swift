@@ -20,7 +20,10 @@ struct QueueRows: Sendable {
         }
         set {
             let rest = index - front.count
-            guard rest >= 0 else { return front[index] = newValue }
+            guard rest >= 0 else {
+                front[index] = newValue
+                return
+            }
             pages[rest / QueueRows.pageSize][rest % QueueRows.pageSize] = newValue
         }
     }
@@ -40,7 +43,10 @@ struct QueueRows: Sendable {
         count -= 1
         guard front.isEmpty else { return }
         // An idle session keeps no buffer.
-        guard !pages.isEmpty else { return self = QueueRows() }
+        guard !pages.isEmpty else {
+            self = QueueRows()
+            return
+        }
         for item in pages.removeFirst() { front.append(item) }
     }
 }

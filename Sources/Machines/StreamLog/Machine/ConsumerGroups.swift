@@ -109,7 +109,10 @@ package struct ConsumerGroups: Sendable {
         guard let members = groups[name]?.members else { return }
         let staying = members.filter { !isLeaving($0) }
         memberCount -= members.count - staying.count
-        guard !staying.isEmpty else { return groups[name] = nil }
+        guard !staying.isEmpty else {
+            groups[name] = nil
+            return
+        }
         groups[name]?.members = staying
         rebalance(name)
     }

@@ -37,7 +37,10 @@ package struct NamedNumbers: Sendable {
     /// - Parameter floor: numbers below it are obsolete.
     mutating func set(_ name: Bytes, to value: UInt64, obsoleteBelow floor: UInt64 = 0) {
         writeCount += 1
-        if let index = items.index(forKey: name) { return items.values[index] = (value, writeCount) }
+        if let index = items.index(forKey: name) {
+            items.values[index] = (value, writeCount)
+            return
+        }
         if items.count >= limit { evict(obsoleteBelow: floor) }
         // The name may be a slice of a log entry, which must not stay in memory.
         items[name.compacted()] = (value, writeCount)

@@ -182,7 +182,10 @@ package struct StreamState: Sendable {
         if !batch.reference.isEmpty {
             let lastID = batch.id(of: chunk.entryCount - 1)
             if let highest = sequences[batch.reference], batch.id(of: 0) <= highest {
-                guard lastID > highest else { return duplicateCount += UInt64(chunk.recordCount) }
+                guard lastID > highest else {
+                    duplicateCount += UInt64(chunk.recordCount)
+                    return
+                }
                 if let size = batch.expandedSize {
                     guard let data = BlockCompressor.expand(chunk.data, to: size) else { return }
                     chunk.data = data

@@ -140,7 +140,10 @@ final class SimulatedAMQP10Sender {
         case (.discharging(let request, let sent, let isRollback), _) where range.contains(request):
             transaction = nil
             simulation.coverage.add(.amqp10Transaction)
-            guard !isRollback else { return waiting = sent + waiting }
+            guard !isRollback else {
+                waiting = sent + waiting
+                return
+            }
             if disposition.state != .accepted { onRefusal(sent.map(\.stamp.message)) }
             answer(sent.map(\.stamp.message), disposition.state)
         case (_, .transactional): break

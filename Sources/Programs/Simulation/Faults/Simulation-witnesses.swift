@@ -46,7 +46,10 @@ extension Simulation {
             seconds(of: roles.restored) > strays.newest[roles.restored] ?? Incarnation(0),
             hasEvidence(roles.witness, against: copy, of: store), let absent = contents(of: disk(of: roles.absent)),
             let restored = contents(of: copy.volume.disk)
-        else { return truceUntil = now }
+        else {
+            truceUntil = now
+            return
+        }
         trace.note(roles.restored, "restored without a witness", copy.mark.frame, 0)
         count(exchange(copy.volume, on: roles.restored).disk)
         strays.putBack.insert(store)

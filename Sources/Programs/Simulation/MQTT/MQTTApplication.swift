@@ -296,7 +296,10 @@ final class MQTTApplication {
         if answer.type != .pubcomp && !answer.reason.isError {
             checker.acknowledged(outgoing[index].number, on: outgoing[index].topic, isRetained: habits.retains)
         }
-        guard answer.type == .pubrec && !answer.reason.isError else { return _ = outgoing.remove(at: index) }
+        guard answer.type == .pubrec && !answer.reason.isError else {
+            _ = outgoing.remove(at: index)
+            return
+        }
         outgoing[index].isReleased = true
         if !loses(connection) { acknowledge(.pubrel, answer.packetID, on: connection) }
     }

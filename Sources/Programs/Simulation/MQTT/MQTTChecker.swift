@@ -245,7 +245,10 @@ final class MQTTChecker {
     /// If a subscriber skips the successor of its retained message, it would have kept an outdated value had the
     /// publisher stopped there.
     private func followRetained(_ message: Message, isRetained: Bool, _ name: String, _ subscriber: inout Subscriber) {
-        guard !isRetained else { return subscriber.replayed[message.topic] = message.number }
+        guard !isRetained else {
+            subscriber.replayed[message.topic] = message.number
+            return
+        }
         guard let replayed = subscriber.replayed[message.topic], message.number > replayed else { return }
         subscriber.replayed[message.topic] = nil
         simulation.coverage.add(.mqttRetainedReplaced)

@@ -163,7 +163,10 @@ extension VirtualNetwork {
     ) {
         guard let receiver = stream.receiver else { return }
         receiver.thread(after: pause) { [unowned self] in
-            guard receiver.now - stream.began < PeerLinkLimits().handshakeTimeout else { return stream.isClosed = true }
+            guard receiver.now - stream.began < PeerLinkLimits().handshakeTimeout else {
+                stream.isClosed = true
+                return
+            }
             if isCut(sender, receiver.node) { return retransmit(from: sender, over: stream, after: pause * 2, deliver) }
             stream.isWaiting = false
             deliver(receiver)

@@ -30,7 +30,10 @@ extension FaultPlan {
         (damage, misdirection, diskLoss, disks) = (nil, 0, nil, DiskFaults())
         (move, dismissal, readmission, maintenance, misnaming) = (nil, nil, nil, nil, nil)
         (layout.joiners, layout.longAbsence, shard.healing.after) = (0, nil, nil)
-        guard role != .membership else { return shard.verifiesEveryStart = options.seed % 5 == 0 }
+        guard role != .membership else {
+            shard.verifiesEveryStart = options.seed % 5 == 0
+            return
+        }
         disks = role == .olderCopies ? DiskFaults(areAllRestored: true) : DiskFaults(majority: .seconds(4))
         (freshQueues, leasedQueues, policies, hasPair, hasMoves) = (nil, nil, nil, false, false)
         (largestPadding, load.idleQueues, clocks) = (256, 0, ClockFaults())

@@ -29,7 +29,8 @@ struct IdleQueues {
         else { return }
         process.loop(after: .zero) { [unowned process] in
             guard process.shard.topology.virtualHost(IdleQueues.vhost) != nil else {
-                return _ = process.propose(.putVirtualHost(VirtualHostRecord(name: IdleQueues.vhost)))
+                _ = process.propose(.putVirtualHost(VirtualHostRecord(name: IdleQueues.vhost)))
+                return
             }
             guard simulation.cluster.hasAdmittedAll else { return }
             for number in numbers { _ = process.propose(.declareQueue(declaration(number))) }

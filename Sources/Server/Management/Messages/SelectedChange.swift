@@ -58,7 +58,10 @@ struct SelectedChange {
             report.scanned = (report.scanned ?? 0) + page.scanned
             report.total = max(page.total - (isDryRun ? 0 : report.messages - before), 0)
             report.end = (last ?? page.end).text
-            guard last == nil, let next = page.next else { return report.next = nil }
+            guard last == nil, let next = page.next else {
+                report.next = nil
+                return
+            }
             report.next = rest.cursor(after: page)
             rest.after = next
             rest.end = page.end

@@ -149,7 +149,8 @@ struct SelectedMove {
         guard !change.isDryRun else {
             let effect = mayDrop ? "drops its oldest messages" : "stops the move"
             if target.drops { report.note("Queue '\(target.queue.name)' \(effect) at its length limit.") }
-            return report.messages += batch.count
+            report.messages += batch.count
+            return
         }
         try await send(batch, to: target, &report)
     }

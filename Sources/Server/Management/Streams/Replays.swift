@@ -138,7 +138,10 @@ struct Replays {
                 }
                 var waiting = Int.max
                 while let (refused, reason) = try await store(messages, in: queue) {
-                    guard Instant.now < deadline else { return progress.blocked = reason }
+                    guard Instant.now < deadline else {
+                        progress.blocked = reason
+                        return
+                    }
                     try await Task.sleep(
                         for: refused < waiting ? Replays.drainingDelay : Replays.stuckDelay)
                     waiting = refused

@@ -31,7 +31,8 @@ final class ProxyHandler: ChannelInboundHandler {
         buffer.writeImmutableBuffer(unwrapInboundIn(data))
         do {
             guard let header = try buffer.withUnsafeReadableBytes({ try ProxyHeader.parse($0) }) else {
-                return state = .reading(buffer)
+                state = .reading(buffer)
+                return
             }
             if let source = header.source, let destination = header.destination {
                 context.fireUserInboundEventTriggered(
