@@ -29,7 +29,7 @@ extension ClientChannel {
 
     private func writeReply(_ reply: MessageView) {
         guard let replyTag, output.waitingBytes < ClientChannel.replyBacklog else { return }
-        guard let properties = reply.properties(MessageHistory(), maxSize: gateway.connection.propertiesLimit) else {
+        guard let properties = reply.properties(DeliveryRecord(), maxSize: gateway.connection.propertiesLimit) else {
             return logLostReply(reply)
         }
         gateway.earlierTraffic[.classic].toAutoAckConsumers &+= 1

@@ -26,7 +26,7 @@
 
         /// Delivers a message to a consumer, unless this is the delivery to sabotage.
         func deliver(
-            _ body: Bytes, _ number: UInt64, _ history: MessageHistory, to source: any QueueConsumer,
+            _ body: Bytes, _ number: UInt64, _ history: DeliveryRecord, to source: any QueueConsumer,
             _ consumer: UInt32,
             at session: QueueSession
         ) {
@@ -35,7 +35,7 @@
             if let held, held.consumer == consumer {
                 self.held = nil
                 deliver()
-                return source.deliver(firstNumber: held.number, MessageHistory(), MessageBodies(held.body))
+                return source.deliver(firstNumber: held.number, DeliveryRecord(), MessageBodies(held.body))
             }
             guard seen == Sabotage.faultyDelivery else { return deliver() }
             switch kind {

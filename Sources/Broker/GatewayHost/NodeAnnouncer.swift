@@ -42,7 +42,7 @@ package final class NodeAnnouncer {
             }
             node.propose(.nodeIncarnation(node.nodeID, node.incarnation)) { [self] result in
                 isAnnouncing = false
-                // If a later start of this node is on record, the process restarts (`ShardEvent.outrun`).
+                // If a later start of this node is on record, the process restarts (`ShardEvent.staleIncarnation`).
                 guard case .success(let outcome) = result, outcome != .stale else { return }
                 isAnnounced = true
                 onAnnounced()

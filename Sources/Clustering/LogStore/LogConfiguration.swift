@@ -23,7 +23,7 @@ package struct LogConfiguration: Hashable, Sendable {
 
     /// The idle time after which the log appends an empty batch. A batch is written only after the previous one was
     /// synced, so the empty one tells recovery that the last real write cannot be torn.
-    package static let attestationDelay = Interval.milliseconds(10)
+    package static let syncMarkerDelay = Interval.milliseconds(10)
     /// The total number of attempts for a read that fails.
     static let readAttempts = 3
     /// The maximum total size in bytes of the records that are queued for writing in one call (`NodeLog.stage`).

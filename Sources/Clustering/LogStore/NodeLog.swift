@@ -29,7 +29,7 @@ package struct NodeLog<D: Disk>: Sendable {
     /// The next batch to write, held back while the log seals a full segment or waits for space.
     private var draft: FrameDraft?
     private var inFlight: InFlight?
-    private var attestation: Attestation
+    private var syncMarker: SyncMarker
     private var sizer: FrameSizer
     private var elections = ElectionPacer()
 
@@ -54,7 +54,7 @@ package struct NodeLog<D: Disk>: Sendable {
     private(set) var stagedCount: UInt64 = 0
     private(set) var durableCount: UInt64 = 0
 
-    private enum Attestation: Sendable {
+    private enum SyncMarker: Sendable {
         /// No marker is needed to show that the last write was synced: that write holds no records, or there is none.
         case notNeeded
         /// The last write was synced, but only a later write can prove that to recovery. Without one, recovery would
@@ -73,7 +73,7 @@ package struct NodeLog<D: Disk>: Sendable {
         salts = start.salts
         nextSequence = start.nextSequence
         chain = start.chain
-        attestation = chain.directory.isEmpty ? .notNeeded : .wanted
+        syncMarker = chain.directory.isEmpty ? .notNeeded : .wanted
         sizer = FrameSizer(configuration)
         identity = start.identity
         accounts = start.accounts
@@ -82,11 +82,11 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 
     package var hasWork: Bool {
-        !staged.isEmpty || draft != nil || stagedCopies != nil || attestation == .requested || attestation == .cleanStop
+        !staged.isEmpty || draft != nil || stagedCopies != nil || syncMarker == .requested || syncMarker == .cleanStop
     }
 
     /// Whether the idle log should append an empty batch. Recovery trusts that a write was synced if another follows.
-    package var needsAttestation: Bool { attestation == .wanted && !hasWork && inFlight == nil }
+    package var needsSyncMarker: Bool { syncMarker == .wanted && !hasWork && inFlight == nil }
 
     /// Whether writes must wait for a new segment file, because the active one has reached its size limit.
     package var isWaitingForSegment: Bool {
@@ -124,11 +124,11 @@ package struct NodeLog<D: Disk>: Sendable {
 
     /// Queues an empty batch, because recovery knows that a write was synced only if another follows it. With
     /// `cleanStop`, the batch also marks a clean shutdown, and no records may be queued afterwards.
-    package mutating func stageAttestation(cleanStop: Bool = false) {
+    package mutating func stageSyncMarker(cleanStop: Bool = false) {
         if cleanStop {
-            attestation = .cleanStop
-        } else if attestation == .wanted {
-            attestation = .requested
+            syncMarker = .cleanStop
+        } else if syncMarker == .wanted {
+            syncMarker = .requested
         }
     }
 
@@ -143,7 +143,7 @@ package struct NodeLog<D: Disk>: Sendable {
         guard let draft else { return nil }
         let head = FrameHeader.size + chain.directory.count + draft.directory.count
         // An empty batch marks the previous write as synced. Give it a new page, so one bad page cannot erase both.
-        let gap = draft.onlyAttests ? active.pageRest : 0
+        let gap = draft.isOnlySyncMarker ? active.pageRest : 0
         let frameLength = gap + align(head + draft.recordsLength, to: SegmentHeader.alignment)
         if !active.hasSpace(for: frameLength, directoryLength: draft.directory.count) {
             if ready.isEmpty && active.position >= configuration.growthLimit {
@@ -177,8 +177,8 @@ package struct NodeLog<D: Disk>: Sendable {
             FrameSummary(
                 number: header.number, recordsOffset: header.offset + header.headLength,
                 recordsLength: header.recordsLength, holdsDamage: false, directory: draft.directory), end: header.end)
-        if attestation != .cleanStop || header.flags.contains(.cleanStop) {
-            attestation = draft.directory.isEmpty ? .notNeeded : .wanted
+        if syncMarker != .cleanStop || header.flags.contains(.cleanStop) {
+            syncMarker = draft.directory.isEmpty ? .notNeeded : .wanted
         }
         durableCount += UInt64(draft.completions.count)
         precondition(durableCount <= stagedCount, "more submissions completed than staged")
@@ -226,11 +226,11 @@ package struct NodeLog<D: Disk>: Sendable {
         stagedBytes -= bytes
         precondition(staged.isEmpty ? stagedBytes == 0 : stagedBytes >= 0, "staged bytes miscounted")
         // During shutdown, skip the records that compaction has queued for copying. The originals remain valid.
-        let copies = attestation == .cleanStop ? nil : stagedCopies
+        let copies = syncMarker == .cleanStop ? nil : stagedCopies
         stagedCopies = nil
         if batch.isEmpty && copies == nil {
-            guard attestation == .requested || attestation == .cleanStop else { return nil }
-            if attestation == .cleanStop { flags.insert(.cleanStop) }
+            guard syncMarker == .requested || syncMarker == .cleanStop else { return nil }
+            if syncMarker == .cleanStop { flags.insert(.cleanStop) }
         }
         return FrameDraft(batch, copies: copies, flags: flags, sequence: &nextSequence)
     }

@@ -67,7 +67,7 @@ package protocol PeerLinksDelegate: AnyObject {
 
     /// A peer refused this process because it has seen this node with the higher start counter `known`, so no peer will
     /// accept it. The clock may have been behind when the data directory was created.
-    func outrun(by known: Incarnation)
+    func staleIncarnation(by known: Incarnation)
 
     /// Messages can be sent to the node from now on. `bootstrap` is what the peer's `PeerLinks.bootstrap` was.
     func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes)
@@ -95,7 +95,7 @@ extension PeerLinksDelegate {
     package func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? { nil }
     package func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool { false }
     package func notAdmitted(_ refusal: PeerRefusal) {}
-    package func outrun(by known: Incarnation) {}
+    package func staleIncarnation(by known: Incarnation) {}
     package func receivedAll(from node: NodeID) {}
     package func peerLinkDrained(_ node: NodeID) {}
     package func name(of node: NodeID) -> String? { nil }

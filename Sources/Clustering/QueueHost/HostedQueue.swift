@@ -318,7 +318,7 @@ final class HostedQueue: HostedMachine {
             if topology.isEnabled(.queueBacklogBytes) { newest = 5 }
             if topology.isEnabled(.orderedRetries) { newest = 6 }
             if topology.isEnabled(.numberedDeadLetters) { newest = 7 }
-            if topology.isEnabled(.letterFloors) { newest = 8 }
+            if topology.isEnabled(.deadLetterFloors) { newest = 8 }
             if max(machine.version, leadership.proposedVersion) < newest {
                 leadership.proposedVersion = newest
                 propose { $0.upgrade(to: newest) }

@@ -40,7 +40,7 @@ final class MoveWatch {
     private func handOver(_ move: OverdueMove, _ bodies: ScatteredBodies, of queue: HostedQueue) {
         var batch = move
         batch.messages = []
-        batch.floor = queue.readMachine { $0.behaviour.usesDeadLetterFloors ? LetterFloor(of: &$0) : nil }
+        batch.floor = queue.readMachine { $0.behaviour.usesDeadLetterFloors ? DeadLetterFloor(of: &$0) : nil }
         for var message in move.messages {
             guard let body = bodies[message.id] else { break }
             let annotations = queue.machine.backlog.annotations[Position(rawValue: message.id.rawValue)]

@@ -115,7 +115,7 @@ extension LeaderEvent {
         let first = try reader.readVarint()
         guard first >= 1, first <= CommandLimits.number else { throw .invalid("delivery") }
         self = .deliver(
-            session: session, consumer: consumer, firstNumber: first, try MessageHistory(decoding: &reader),
+            session: session, consumer: consumer, firstNumber: first, try DeliveryRecord(decoding: &reader),
             bodies: try MessageBodies(decoding: &reader, of: bytes))
     }
 }

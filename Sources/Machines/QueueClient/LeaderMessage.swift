@@ -94,7 +94,7 @@ public enum LeaderEvent: Sendable {
     case sessionClosed(session: UInt64)
     /// Messages for a consumer, numbered from `firstNumber`.
     case deliver(
-        session: UInt64, consumer: UInt32, firstNumber: UInt64, MessageHistory, bodies: MessageBodies)
+        session: UInt64, consumer: UInt32, firstNumber: UInt64, DeliveryRecord, bodies: MessageBodies)
     /// The queue removed the consumer and requeued its messages, for example because another consumer replaced it.
     case consumerGone(session: UInt64, consumer: UInt32)
     /// The session's forwarder no longer holds these dead letters, which it may not have received yet.

@@ -148,12 +148,12 @@ extension Attachment {
         precondition(bodies.count == Int(delivery.count))
         budget.total += bodies.bytes.count
         budget.message += bodies.bytes.count
-        if delivery.isForLink || delivery.letterOffset != 0 {
+        if delivery.isForLink || delivery.deadLetterOffset != 0 {
             let first = Position(index: delivery.index, ordinal: Int(delivery.firstOrdinal)).rawValue
             events.append(
                 .positions(
                     session: delivery.consumer.session.number, consumer: delivery.consumer.number,
-                    offset: first &+ delivery.letterOffset &- delivery.firstNumber))
+                    offset: first &+ delivery.deadLetterOffset &- delivery.firstNumber))
         }
         events.append(
             .deliver(

@@ -55,7 +55,7 @@ extension QueueClient {
     /// Enqueues a message that has a key, or its source's floor, or both.
     /// - Returns: the sequence number; 0 when the session is gone.
     public mutating func publish(
-        _ session: SessionID, _ options: PublishOptions, job: JobHeader?, floor: LetterFloor? = nil, length: Int,
+        _ session: SessionID, _ options: PublishOptions, job: JobHeader?, floor: DeadLetterFloor? = nil, length: Int,
         fill: (UnsafeMutableRawBufferPointer) -> Void
     ) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -190,7 +190,7 @@ extension QueueClient {
     }
 
     /// Tells the queue which dead letters its forwarding consumer cannot publish at present.
-    public mutating func report(_ letters: BlockedLetters, of session: SessionID, consumer: UInt32) {
+    public mutating func report(_ letters: BlockedDeadLetters, of session: SessionID, consumer: UInt32) {
         guard let index = open(session) else { return }
         settleNow(index)
         _ = begin(index, size: 2 * CommandLimits.tag)
@@ -209,7 +209,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Asks for the queue's `LetterFloor`. The result is `floor`.
+    /// Asks for the queue's `DeadLetterFloor`. The result is `floor`.
     @discardableResult
     public mutating func readFloor(_ session: SessionID) -> UInt64 {
         guard let index = open(session) else { return 0 }

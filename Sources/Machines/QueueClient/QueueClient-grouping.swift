@@ -18,7 +18,7 @@ extension QueueClient {
     }
 
     /// Announces the messages of a transaction that follow.
-    public mutating func announce(_ share: TransactionShare, in session: SessionID) {
+    public mutating func announce(_ share: TransactionPart, in session: SessionID) {
         guard let index = open(session) else { return }
         _ = begin(index, size: 0)
         encoder.share(share)

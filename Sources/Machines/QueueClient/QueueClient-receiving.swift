@@ -210,7 +210,7 @@ extension QueueClient {
     }
 
     private mutating func deliver(
-        _ number: UInt64, _ consumer: UInt32, _ first: UInt64, _ history: MessageHistory,
+        _ number: UInt64, _ consumer: UInt32, _ first: UInt64, _ history: DeliveryRecord,
         _ bodies: MessageBodies, into events: inout [QueueClientEvent]
     ) {
         guard let index = find(number), let slot = sessions[index].consumer(consumer),

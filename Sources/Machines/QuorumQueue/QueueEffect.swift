@@ -40,15 +40,15 @@ public struct Delivery: Hashable, Sendable {
     /// The number of messages delivered, from 1 to 4,096.
     public var count: UInt16
     /// The delivery counts and the redelivered flag, which all of these messages share.
-    public var history: MessageHistory
+    public var history: DeliveryRecord
     /// Whether the consumer is a shovel or federation link, which is also told the messages' log positions.
     public var isForLink: Bool
     /// For dead letters that have numbers, what to add to their log positions to get those; otherwise 0.
-    public var letterOffset: UInt64
+    public var deadLetterOffset: UInt64
 
     public init(
         consumer: ConsumerID, firstNumber: UInt64, index: LogIndex, firstOrdinal: UInt16, count: UInt16,
-        history: MessageHistory, isForLink: Bool = false, letterOffset: UInt64 = 0
+        history: DeliveryRecord, isForLink: Bool = false, deadLetterOffset: UInt64 = 0
     ) {
         self.consumer = consumer
         self.firstNumber = firstNumber
@@ -57,7 +57,7 @@ public struct Delivery: Hashable, Sendable {
         self.count = count
         self.history = history
         self.isForLink = isForLink
-        self.letterOffset = letterOffset
+        self.deadLetterOffset = deadLetterOffset
     }
 
     /// The last message's delivery number.
@@ -73,7 +73,7 @@ extension [QueueEffect] {
         guard case .deliver(var joined)? = last, joined.index == next.index,
             joined.firstOrdinal + joined.count == next.firstOrdinal, joined.consumer == next.consumer,
             next.consumer.number != 0, joined.firstNumber + UInt64(joined.count) == next.firstNumber,
-            joined.history == next.history, joined.letterOffset == next.letterOffset
+            joined.history == next.history, joined.deadLetterOffset == next.deadLetterOffset
         else { return append(.deliver(next)) }
         joined.count += next.count
         self[count - 1] = .deliver(joined)

@@ -131,9 +131,9 @@ public struct QueueRules: Hashable, Sendable {
     ///
     /// Suspected messages are delivered one at a time to find the culprit. That is slow, so it starts only when half of
     /// the delivery limit is used up. A limit below 2 leaves no attempts for the search.
-    var suspectThreshold: UInt8? { deliveryLimit.map { UInt8(clamping: $0 / 2 + 1) } }
+    var poisonThreshold: UInt8? { deliveryLimit.map { UInt8(clamping: $0 / 2 + 1) } }
 
-    func isSuspect(_ state: MessageState) -> Bool { suspectThreshold.map { state.losses >= $0 } ?? false }
+    func isSuspect(_ state: MessageState) -> Bool { poisonThreshold.map { state.losses >= $0 } ?? false }
 
     /// How long a consumer that holds a suspected poison message gets no other message, in milliseconds. Without this
     /// bound, a consumer that acknowledges in batches would wait for ever.

@@ -43,7 +43,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case requestAfterClose = "requests that followed another connection's close"
     case lastingCut = "links that stayed cut"
     case lastingOutage = "nodes that stayed down while another was damaged"
-    case outrun = "starts with an outdated incarnation"
+    case staleIncarnation = "starts with an outdated incarnation"
     case otherNumber = "starts under another node's number"
     case renewedDisk = "disks replaced as the probes allowed"
     case lateHandshake = "heartbeat connections that opened after a newer one"

@@ -38,7 +38,7 @@ package final class Simulation {
     /// The nodes that must not restart yet.
     var keptDown: Set<NodeID> = []
     /// No fault begins before this moment.
-    var truceUntil = Instant.zero
+    var faultsPausedUntil = Instant.zero
     /// The clients that move to another node when theirs dies.
     private(set) var reconnectingClients: [ReconnectingClient] = []
     /// The optional workloads, each nil unless the run's options ask for it.
@@ -258,19 +258,19 @@ package final class Simulation {
 
     /// May inject a fault at a leader's election or first commit, when mistakes about terms are most likely to show.
     func leaderAdvanced(_ process: SimulatedProcess, isFirstCommit: Bool) {
-        if plant == .changeBeforeBarrier && !isFirstCommit { dismissSomebody(at: process) }
-        guard hasFaults, now >= truceUntil, plan.leaderHunt > 0 else { return }
+        if plant == .changeBeforeBarrier && !isFirstCommit { removeAnyMember(at: process) }
+        guard hasFaults, now >= faultsPausedUntil, plan.newLeaderFaultOdds > 0 else { return }
         if hunt.leadersLeft == 0 {
-            guard now >= hunt.next, random.oneIn(plan.leaderHunt) else { return }
+            guard now >= hunt.next, random.oneIn(plan.newLeaderFaultOdds) else { return }
             // Several leaders are hit in a row, and then the cluster gets time to work.
-            hunt.leadersLeft = 1 + random.next(below: plan.isDivergent ? 12 : 6)
+            hunt.leadersLeft = 1 + random.next(below: plan.divergesLogs ? 12 : 6)
         }
         // Muting new leaders makes logs diverge. Killing one at its first commit tests that the commit survives.
-        guard random.oneIn(2) || (plan.isDivergent && isFirstCommit) else { return }
+        guard random.oneIn(2) || (plan.divergesLogs && isFirstCommit) else { return }
         hunt.leadersLeft -= 1
         if hunt.leadersLeft == 0 { hunt.next = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
-        if !isFirstCommit && (plan.isDivergent || random.oneIn(2)) { return mute(process.node) }
-        let spread: UInt64 = plan.isDivergent ? 8 : isFirstCommit ? 12 : 18
+        if !isFirstCommit && (plan.divergesLogs || random.oneIn(2)) { return mute(process.node) }
+        let spread: UInt64 = plan.divergesLogs ? 8 : isFirstCommit ? 12 : 18
         let wait = Interval(nanoseconds: random.next(below: 1 << (8 + random.next(below: spread))))
         scheduler.after(wait) { [unowned self] in
             guard hasFaults, process.isAlive else { return }

@@ -62,7 +62,7 @@ enum LogImages {
             log.stage(step, ticket: UInt64(number))
             _ = flush(&log, disk)
         }
-        log.stageAttestation()
+        log.stageSyncMarker()
         _ = flush(&log, disk)
     }
 
@@ -91,7 +91,7 @@ enum LogImages {
             log.stage(chunks + [.snapshotCurrent(mark)], ticket: 100)
             _ = flush(&log, disk)
             if isReclaimed { reclaim(&log, disk, locations, mark) }
-            log.stageAttestation(cleanStop: isReclaimed)
+            log.stageSyncMarker(cleanStop: isReclaimed)
             _ = flush(&log, disk)
         }
     }

@@ -94,7 +94,7 @@ enum MachineSeeds {
             encoder.session(worker, firstSequence: 16, lowWater: 15)
             encoder.readFloor()
             let options = PublishOptions(publishingID: PublishingID(publisher: 1, number: 9))
-            encoder.enqueue(options, job: nil, floor: LetterFloor(of: &source), length: 0) { _ in }
+            encoder.enqueue(options, job: nil, floor: DeadLetterFloor(of: &source), length: 0) { _ in }
         },
     ]
 

@@ -173,7 +173,7 @@ enum PeerSeeds {
             .refused(session: 1, .stale), .outOfSequence(session: 2, expected: 8), .sessionClosed(session: 3),
             .deliver(
                 session: 4, consumer: 1, firstNumber: 2,
-                MessageHistory(deliveryCount: 1, acquiredCount: 2, redelivered: true),
+                DeliveryRecord(deliveryCount: 1, acquiredCount: 2, redelivered: true),
                 bodies: MessageBodies(Bytes("abbc"), lengths: [1, 2, 1])),
         ]
         return [

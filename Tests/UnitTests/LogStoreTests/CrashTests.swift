@@ -83,7 +83,7 @@ private struct Model: Equatable {
                     log.stage(model.next(&random), ticket: UInt64(states.count))
                     states.append(model)
                 }
-                if random.oneIn(6) { log.stageAttestation() }
+                if random.oneIn(6) { log.stageSyncMarker() }
                 // The last round ends in the middle of something.
                 let end = round == rounds ? random.next(below: 4) : 3
                 while let write = try log.prepareFrame() {
@@ -95,7 +95,7 @@ private struct Model: Equatable {
                     for completion in log.frameDurable(write) { completed = Int(completion.ticket) }
                 }
                 if random.oneIn(4) {
-                    log.stageAttestation()
+                    log.stageSyncMarker()
                     while let write = try log.prepareFrame() {
                         try disk.write(write.file, at: write.offset, write.parts)
                         if random.oneIn(4) { return }

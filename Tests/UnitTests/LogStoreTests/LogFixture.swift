@@ -42,7 +42,7 @@ struct LogFixture {
     }
 
     mutating func attest() throws {
-        log.stageAttestation()
+        log.stageSyncMarker()
         try flush()
     }
 

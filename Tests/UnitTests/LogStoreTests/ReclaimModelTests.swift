@@ -107,7 +107,7 @@ import Testing
                 for _ in 0..<random.next(below: 12) {
                     if try step(&hosted) == .waiting { try hosted.flush() }
                 }
-                if random.oneIn(5) { hosted.log.stageAttestation() }
+                if random.oneIn(5) { hosted.log.stageSyncMarker() }
                 if random.oneIn(20) {
                     try hosted.flush()
                     try hosted.verifyEntries()

@@ -270,7 +270,7 @@ import Testing
         var hosted = try filled(entries: 60)
         let pattern = (0..<200).map { UInt8(255 - $0) }
         try hosted.write { $0.snapshot(1, at: 60, bytes: pattern, chunk: 300) { _ in false } }
-        hosted.log.stageAttestation()
+        hosted.log.stageSyncMarker()
         try hosted.flush()
         #expect(try !hosted.reclaim().isEmpty)
         let segment = hosted.log.activeSegment

@@ -36,7 +36,7 @@ import Testing
     }
 
     @Test("a process that comes after a later one of its node is told so")
-    func outrun() async throws {
+    func staleIncarnation() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             try await first.stop()
@@ -44,7 +44,7 @@ import Testing
             _ = await third.recorder.wait { if case .up = $0 { true } else { false } }
             try await third.stop()
             let late = try await Node.start(1, incarnation: 3, peers: [second.endpoint()], on: group)
-            _ = await late.recorder.wait { $0 == .outrun(Incarnation(7)) }
+            _ = await late.recorder.wait { $0 == .staleIncarnation(Incarnation(7)) }
             try await late.stop()
             try await second.stop()
         }

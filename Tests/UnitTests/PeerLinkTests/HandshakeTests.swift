@@ -263,7 +263,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("a refusal tells the later start that is known, behind what older versions read")
-    func outrun() throws {
+    func staleIncarnation() throws {
         let older = "0703" + digits(Bytes("old"))
         let plain = try refusal(PeerRefusal(.stale, "old"))
         #expect(plain.heard == PeerRefusal(.stale, "old") && digits(plain.payload) == older)

@@ -28,9 +28,9 @@ import Testing
         for (incarnation, frame) in [(1, 7), (1, 7), (1, 9), (2, 3), (1, 1)] as [(UInt32, UInt64)] {
             witness.heard(frame: frame, from: process(incarnation))
         }
-        #expect(!witness.isRewound(process(1)) && !witness.isRewound(process(2)))
+        #expect(!witness.isRolledBack(process(1)) && !witness.isRolledBack(process(2)))
         witness.heard(frame: 2, from: process(2))
-        #expect(witness.isRewound(process(2)))
+        #expect(witness.isRolledBack(process(2)))
         #expect(witness.frames(of: process(1).store).map(\.frame) == [9, 3])
         for incarnation in 3...9 as ClosedRange<UInt32> { witness.heard(frame: 5, from: process(incarnation)) }
         #expect(witness.frames(of: process(1).store).map(\.incarnation.rawValue) == [6, 7, 8, 9])
@@ -54,7 +54,7 @@ import Testing
             #expect(newer.channel.isActive)
             // Stopping waits for the heartbeat thread, which has then handled everything that it had read.
             try await node.stop()
-            #expect(try await !node.run { $0.isRewound(process) })
+            #expect(try await !node.run { $0.isRolledBack(process) })
         }
     }
 

@@ -90,10 +90,10 @@ import Testing
             let process = second.identity
             second.log.frame.withLock { $0 = 43 }
             while try await first.run({ $0.frames(of: process.store).last?.frame }) != 43 { await Task.yield() }
-            #expect(try await !first.run { $0.isRewound(process) })
+            #expect(try await !first.run { $0.isRolledBack(process) })
             second.log.frame.withLock { $0 = 42 }
             while try await first.run({ $0.lastHeartbeat(of: process.node)?.frame }) != 42 { await Task.yield() }
-            #expect(try await first.run { $0.isRewound(process) })
+            #expect(try await first.run { $0.isRolledBack(process) })
             try await first.stop()
             try await second.stop()
         }

@@ -10,7 +10,7 @@ enum LinkEvent: Equatable, Sendable {
     case received(Bytes, NodeID)
     case verdict(LivenessVerdict)
     case drained(NodeID)
-    case outrun(Incarnation)
+    case staleIncarnation(Incarnation)
 }
 
 /// A delegate that turns calls into a stream, so that a test can await them in order.
@@ -25,7 +25,7 @@ final class Recorder: PeerLinksDelegate, Sendable {
     func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? {
         refusedStores.withLock { $0.contains(peer.identity.store) } ? PeerRefusal(.notAdmitted, "another store") : nil
     }
-    func outrun(by known: Incarnation) { continuation.yield(.outrun(known)) }
+    func staleIncarnation(by known: Incarnation) { continuation.yield(.staleIncarnation(known)) }
     func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes) { continuation.yield(.up(peer, bootstrap)) }
     func peerLinkDown(_ node: NodeID, reason: PeerLinkDownReason) { continuation.yield(.down(node, reason)) }
     func received(_ payload: Bytes, from node: NodeID) { continuation.yield(.received(payload, node)) }

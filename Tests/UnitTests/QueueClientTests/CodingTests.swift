@@ -93,7 +93,7 @@ private let leaderMessages: [LeaderMessage] = [
         let event = deliver(4, 9, 5, ["", "bb", "", "cccc"], redelivered: true)
         let sent = LeaderEvents(epoch: 1, number: 1, gateway: gateway, incarnation: Incarnation(1), events: [event])
         guard case .events(let events) = try LeaderMessage(decoding: encoded(.events(sent))),
-            case .deliver(4, 9, 5, MessageHistory(redelivered: true), let bodies) = events.events.first
+            case .deliver(4, 9, 5, DeliveryRecord(redelivered: true), let bodies) = events.events.first
         else {
             Issue.record("another message")
             return

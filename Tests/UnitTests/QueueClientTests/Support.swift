@@ -108,7 +108,7 @@ func deliver(
     _ session: UInt64, _ consumer: UInt32, _ first: UInt64, _ bodies: [String], redelivered: Bool = false
 ) -> LeaderEvent {
     .deliver(
-        session: session, consumer: consumer, firstNumber: first, MessageHistory(redelivered: redelivered),
+        session: session, consumer: consumer, firstNumber: first, DeliveryRecord(redelivered: redelivered),
         bodies: MessageBodies(Bytes(bodies.joined()), lengths: bodies.map(\.utf8.count)))
 }
 

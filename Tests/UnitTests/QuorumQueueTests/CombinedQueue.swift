@@ -44,9 +44,9 @@ struct CombinedQueue {
         }
         let offset = asShare ? 1 : 0
         apply(commands: batch.count + offset) { encoder in
-            if asShare { encoder.share(TransactionShare(.first)) }
+            if asShare { encoder.share(TransactionPart(.first)) }
             for var message in batch {
-                message.options.isInShare = asShare
+                message.options.isInTransaction = asShare
                 guard let job = message.job else {
                     encoder.add(.enqueue(1, message.options))
                     continue

@@ -186,7 +186,7 @@ struct CommandStream {
     private mutating func retryCommand(_ consumer: UInt32) -> Command {
         switch random.next(below: 4) {
         case 0:
-            let letters = BlockedLetters(
+            let letters = BlockedDeadLetters(
                 count: Int(random.next(below: 30)), bytes: Int(random.next(below: 60)),
                 queue: random.oneIn(2) ? "q" : nil, routingKey: random.oneIn(2) ? "" : nil)
             return .blocked(consumer: consumer, letters)

@@ -176,6 +176,6 @@ struct ConsumerTests {
         let history = queue.say(.session(a, 5), .reviveDeadLetters).compactMap { effect in
             if case .deliver(let delivery) = effect { delivery.history } else { nil }
         }
-        #expect(history == [MessageHistory(redelivered: true)])
+        #expect(history == [DeliveryRecord(redelivered: true)])
     }
 }

@@ -50,14 +50,14 @@ import Testing
         commands += repeatElement(.return(consumer: 1, 1...99, .lost), count: 23)
         commands += [
             .attach(consumer: 2, ConsumerOptions(prefetch: 1, takesDeadLetters: true)),
-            .blocked(consumer: 2, BlockedLetters(count: 1, bytes: 3, queue: "q", routingKey: "k")),
+            .blocked(consumer: 2, BlockedDeadLetters(count: 1, bytes: 3, queue: "q", routingKey: "k")),
             .reread(consumer: 2, 1...1, numberedFrom: 1), .reviveDeadLetters, .purge, .close,
         ]
         return commands.enumerated().map { [.session(session(1, node: 9), UInt64($0 + 1)), $1] }
     }
 
     /// Two letters with a gap between them, which carry a floor. The queue stands in for their source.
-    private static func letters(_ round: UInt64, floor: LetterFloor) -> CommandBatch {
+    private static func letters(_ round: UInt64, floor: DeadLetterFloor) -> CommandBatch {
         var encoder = CommandEncoder()
         encoder.session(session(2, node: 9), firstSequence: 3 * round + 1, lowWater: 0)
         if round == 0 { encoder.open() } else { encoder.readFloor() }
@@ -78,7 +78,7 @@ import Testing
         for index in 1...length {
             let entry =
                 if version >= 8, index > 150, index % 2 == 1 {
-                    entry(UInt64(index), letters(UInt64(index - 151) / 2, floor: LetterFloor(of: &machine)))
+                    entry(UInt64(index), letters(UInt64(index - 151) / 2, floor: DeadLetterFloor(of: &machine)))
                 } else {
                     entry(UInt64(index), index <= opening.count ? opening[index - 1] : stream.next())
                 }

@@ -96,7 +96,8 @@ struct LimitedQueue {
     }
 
     /// Returns the names of the delivered messages.
-    mutating func apply(_ commands: [Command], job: JobHeader? = nil, floor: LetterFloor? = nil) throws -> [String] {
+    mutating func apply(_ commands: [Command], job: JobHeader? = nil, floor: DeadLetterFloor? = nil) throws -> [String]
+    {
         var writer = ByteWriter()
         machine.encodeSnapshot(into: &writer)
         var twin = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())

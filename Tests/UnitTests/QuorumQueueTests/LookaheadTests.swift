@@ -134,7 +134,7 @@ struct LookaheadTests {
         leader.commit()
         let deliveries = leader.machine.deliveries(to: ConsumerID(session: session(1, node: 2), number: 1), after: 1)
         #expect(deliveries.map(\.count) == [6])
-        #expect(deliveries.allSatisfy { $0.history == MessageHistory(redelivered: true) })
+        #expect(deliveries.allSatisfy { $0.history == DeliveryRecord(redelivered: true) })
     }
 
     @Test func theLogAgreesWithEveryForecastThroughAnyChangeOfLeader() throws {

@@ -13,7 +13,7 @@ struct ModelTests {
                 one.firstNumber += UInt64(index)
                 one.firstOrdinal += index
                 one.count = 1
-                one.letterOffset = 0
+                one.deadLetterOffset = 0
                 return .deliver(one)
             }
         }

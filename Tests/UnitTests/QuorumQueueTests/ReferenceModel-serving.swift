@@ -63,7 +63,9 @@ extension ReferenceModel {
 
     func isEligible(_ id: ConsumerID) -> Bool {
         guard let session = sessions[id.session], let consumer = session.consumers[id.number] else { return false }
-        if let suspect = consumer.suspect, messages.contains(where: { $0.holder == id && $0.number == suspect }) {
+        if let poisonCandidate = consumer.poisonCandidate,
+            messages.contains(where: { $0.holder == id && $0.number == poisonCandidate })
+        {
             return false
         }
         return consumer.attached && !session.suspended && held(id) < consumer.prefetch + consumer.blocked.count
@@ -200,7 +202,7 @@ extension ReferenceModel {
         guard let number = sessions[id.session]?.consumers[id.number]?.next else { return }
         sessions[id.session]?.consumers[id.number]?.next += 1
         if id != deadConsumer && isSuspect(messages[at]) {
-            sessions[id.session]?.consumers[id.number]?.suspect = number
+            sessions[id.session]?.consumers[id.number]?.poisonCandidate = number
         }
         messages[at].holder = id
         messages[at].number = number

@@ -9,7 +9,7 @@ struct ReferenceModel {
         var length = 0
         /// Milliseconds, as all times.
         var expiry: UInt64?
-        var history = MessageHistory()
+        var history = DeliveryRecord()
         /// It stands before those that never left the queue.
         var isReturned = false
         /// It waits for this time.
@@ -35,9 +35,9 @@ struct ReferenceModel {
         var next: UInt64 = 1
         /// The highest delivery number that it may get; nil unless it uses credit.
         var creditLimit: UInt64?
-        var blocked = BlockedLetters()
+        var blocked = BlockedDeadLetters()
         /// The delivery number of its last suspect.
-        var suspect: UInt64?
+        var poisonCandidate: UInt64?
     }
     struct Session {
         var last: UInt64 = 1

@@ -110,7 +110,7 @@ struct Dialogue {
             Delivery(
                 consumer: consumer, firstNumber: number, index: LogIndex(index), firstOrdinal: ordinals.lowerBound,
                 count: UInt16(ordinals.count),
-                history: MessageHistory(
+                history: DeliveryRecord(
                     deliveryCount: failed, acquiredCount: acquired, redelivered: acquired > 0, death: death)))
     }
 }

@@ -9,18 +9,18 @@ import Testing
 
     private func messages(_ count: Int, group: UInt32 = 0) -> Command {
         var options = PublishOptions()
-        (options.isInShare, options.group) = (true, group)
+        (options.isInTransaction, options.group) = (true, group)
         return .enqueue(count, options)
     }
 
-    private let share = Command.share(TransactionShare(.first))
+    private let share = Command.share(TransactionPart(.first))
 
     @Test(arguments: [false, true], [4, 5] as [UInt64])
     func aShareIsStoredWholeOrNotAtAll(isSplit: Bool, room: UInt64) throws {
         var queue = try queue(room: room)
         if isSplit {
-            _ = try queue.apply([.share(TransactionShare(.first, laterMessages: 3, laterBytes: 9)), messages(2)])
-            _ = try queue.apply([.share(TransactionShare(.next)), messages(3)])
+            _ = try queue.apply([.share(TransactionPart(.first, laterMessages: 3, laterBytes: 9)), messages(2)])
+            _ = try queue.apply([.share(TransactionPart(.next)), messages(3)])
         } else {
             _ = try queue.apply([share, messages(5)])
         }
@@ -30,15 +30,15 @@ import Testing
     @Test func aDelayedMessageOfALaterPartIsNotRefusedForTheEarlierParts() throws {
         var queue = try queue(room: 3)
         var delayed = PublishOptions(delay: 1_000)
-        delayed.isInShare = true
+        delayed.isInTransaction = true
         _ = try queue.apply([share, messages(3)])
-        _ = try queue.apply([.share(TransactionShare(.next)), .enqueue(1, delayed)])
+        _ = try queue.apply([.share(TransactionPart(.next)), .enqueue(1, delayed)])
         #expect(queue.list(.ready).count == 3 && queue.list(.delayed).count == 1)
     }
 
     @Test func aRefusedShareDoesNotAffectTheNext() throws {
         var queue = try queue(room: 3)
-        _ = try queue.apply([share, messages(5), share, messages(2), .share(TransactionShare(.refused)), messages(1)])
+        _ = try queue.apply([share, messages(5), share, messages(2), .share(TransactionPart(.refused)), messages(1)])
         #expect(queue.machine.messagesReady == 2)
     }
 
@@ -55,10 +55,10 @@ import Testing
         #expect(queue.machine.messagesReady + queue.machine.messagesUnacknowledged == (prefetch == 2 ? 5 : 0))
     }
 
-    @Test(arguments: [2, 3], [TransactionShare.Part.first, .next])
-    func oneFullGroupRefusesThePart(count: Int, part: TransactionShare.Part) throws {
+    @Test(arguments: [2, 3], [TransactionPart.Part.first, .next])
+    func oneFullGroupRefusesThePart(count: Int, part: TransactionPart.Part) throws {
         var queue = try LimitedQueue { ($0.limits.grouping, $0.limits.groupMaxLength) = (1, 2) }
-        _ = try queue.apply([.share(TransactionShare(part)), messages(1, group: 1), messages(count, group: 2)])
+        _ = try queue.apply([.share(TransactionPart(part)), messages(1, group: 1), messages(count, group: 2)])
         #expect(queue.machine.messagesReady == (count == 2 ? 3 : 0))
     }
 
@@ -75,17 +75,17 @@ import Testing
         for command in [.configure(rules, asOf: .zero), .session(session(1), 1), .open] as [Command] {
             encoder.add(command)
         }
-        func publish(_ steps: String, isInShare: Bool) {
+        func publish(_ steps: String, isInTransaction: Bool) {
             for step in steps.split(separator: " ") {
                 var options = PublishOptions(delay: step.first == "~" ? 1_000 : nil)
-                options.isInShare = isInShare
+                options.isInTransaction = isInTransaction
                 let header = job(step.first == "-" ? .cancel : .replace, UInt64(step.suffix(1)) ?? 0, size: 3)
                 encoder.enqueue(options, job: header, length: step.first == "+" ? 6 : 3) { _ in }
             }
         }
-        publish("~3 1 2", isInShare: false)
+        publish("~3 1 2", isInTransaction: false)
         encoder.add(share)
-        publish(steps, isInShare: true)
+        publish(steps, isInTransaction: true)
         var machine = QueueMachine(settings: QueueSettings(version: 7))
         var effects: [QueueEffect] = []
         machine.apply(entry(1, encoder.take()), into: &effects)

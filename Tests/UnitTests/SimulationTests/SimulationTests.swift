@@ -77,7 +77,7 @@ import Testing
     /// Disks leave their machines and come back, and clocks, numbers and links are wrong.
     @Test func seedsReachWhatBecomesOfWholeDisks() {
         let points: [CoveragePoint] = [
-            .diskAway, .diskReturn, .olderCopy, .setAside, .outrun, .otherNumber, .renewedDisk, .severedLink,
+            .diskAway, .diskReturn, .olderCopy, .setAside, .staleIncarnation, .otherNumber, .renewedDisk, .severedLink,
             .metadataRound, .droppedConnection,
         ]
         var coverage = Coverage()

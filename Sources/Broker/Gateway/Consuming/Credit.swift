@@ -52,7 +52,7 @@ package final class Credit {
     private var received: UInt64 = 0
     /// The highest delivery number that the queue may assign.
     private var granted: UInt64 = 0
-    private var waiting = Ring<(number: UInt64, history: MessageHistory, message: Bytes)>()
+    private var waiting = Ring<(number: UInt64, history: DeliveryRecord, message: Bytes)>()
     /// The client's output, which counts the bytes of the waiting messages of all its subscriptions.
     private let output: ConnectionOutput
     /// When the waiting messages last made progress.
@@ -109,13 +109,13 @@ package final class Credit {
 
     /// Returns whether a message can be delivered now. If not, it is kept until it can.
     @inline(__always)
-    func admits(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) -> Bool {
+    func admits(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) -> Bool {
         guard remaining == 0 || isHeld() else { return true }
         keep(number, history, message)
         return false
     }
 
-    private func keep(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) {
+    private func keep(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) {
         guard let subscription else { return }
         let limit = subscription.channel.broker.configuration.backlogLimit
         if output.waitingForCredit >= limit || subscription.channel.broker.clientBudget.isTight { setOverfull(true) }

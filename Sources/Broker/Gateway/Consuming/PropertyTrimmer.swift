@@ -38,7 +38,7 @@ package enum PropertyTrimmer {
 
 extension MessageView {
     /// The count headers that this queue raises. Those of a dead letter go on from the counts of its earlier queues.
-    func countHeaders(_ history: MessageHistory, adding last: Int64 = 0) -> [(name: StaticString, value: Int64)] {
+    func countHeaders(_ history: DeliveryRecord, adding last: Int64 = 0) -> [(name: StaticString, value: Int64)] {
         let counts: [(name: StaticString, own: Int64)] = [
             ("x-acquired-count", Int64(history.acquiredCount) + last),
             ("x-delivery-count", Int64(history.deliveryCount) + last),
@@ -53,7 +53,7 @@ extension MessageView {
     /// and `x-delivery-count` after a failed delivery. The counts are omitted if they do not fit.
     ///
     /// - Returns: nil if the properties cannot be shortened to `maxSize` bytes.
-    package func properties(_ history: MessageHistory, maxSize: Int) -> Bytes? {
+    package func properties(_ history: DeliveryRecord, maxSize: Int) -> Bytes? {
         if history.acquiredCount > 0, let scan = try? PropertyScan(properties) {
             var writer = ByteWriter(capacity: properties.count + 64)
             scan.write(properties, settingHeaders: countHeaders(history), into: &writer)

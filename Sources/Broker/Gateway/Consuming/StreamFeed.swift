@@ -116,7 +116,7 @@ final class StreamFeed {
             let bodies = MessageBodies(run.take(), lengths: lengths)
             lengths.removeAll(keepingCapacity: true)
             let start = subscription.output.position
-            subscription.deliver(firstNumber: subscription.deliveredCount + 1, MessageHistory(), bodies)
+            subscription.deliver(firstNumber: subscription.deliveredCount + 1, DeliveryRecord(), bodies)
             subscription.output.noteRecords(from: start)
         }
         if budget <= 0 { wake(after: StreamFeed.yieldTime) }

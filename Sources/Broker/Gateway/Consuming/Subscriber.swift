@@ -83,7 +83,7 @@ package struct OutgoingMessage {
 package struct DeliveryRun: ~Copyable {
     package let subscription: Subscription
     package let isRedelivered: Bool
-    package let history: MessageHistory
+    package let history: DeliveryRecord
     private let bodies: MessageBodies
     private let bytes: UnsafeRawBufferPointer
     private let firstNumber: UInt64
@@ -98,7 +98,7 @@ package struct DeliveryRun: ~Copyable {
 
     /// - Parameter bytes: the memory of `bodies`.
     init(
-        _ subscription: Subscription, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies,
+        _ subscription: Subscription, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies,
         bytes: UnsafeRawBufferPointer
     ) {
         self.subscription = subscription

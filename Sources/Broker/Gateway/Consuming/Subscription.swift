@@ -103,13 +103,13 @@ package final class Subscription: QueueConsumer {
         attached.take()?(.success(self))
     }
 
-    func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+    func deliver(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         if state == .attaching { activate() }
         hand(firstNumber: firstNumber, history, bodies)
         credit?.noteReceived(through: firstNumber + UInt64(bodies.endIndex) - 1)
     }
 
-    func hand(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+    func hand(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         guard state == .active, let subscriber else {
             for number in firstNumber..<firstNumber + UInt64(bodies.endIndex) { requeue(number...number, .unused) }
             return
@@ -128,7 +128,7 @@ package final class Subscription: QueueConsumer {
 
     /// Returns whether flow control lets a message go to the client now. If not, it was requeued or is kept for later.
     @inline(__always)
-    func admits(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) -> Bool {
+    func admits(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) -> Bool {
         if output.bytes.count >= ConnectionOutput.spillSize { output.spill() }
         if (output.isBackedUp || throttle.flow != .full) && requeuesExcess(number) { return false }
         return !options.usesCredit || credit?.admits(number, history, message) == true

@@ -10,7 +10,7 @@ struct BacklogFetch {
     var numbers: Set<UInt64>
     /// The number of the letter for each delivery number of a copy.
     var originals: [UInt64: UInt64] = [:]
-    var copies: [UInt64: UnsettledLetter] = [:]
+    var copies: [UInt64: UnsettledDeadLetter] = [:]
     /// The sequence number of the last command that requests copies; nil once it is applied.
     var sequence: UInt64?
 }

@@ -29,7 +29,7 @@ struct DeadLetter {
     ///   - isMarked: whether stored messages record how many `x-death` entries the broker wrote.
     /// - Throws: if the stored properties are malformed.
     init(
-        _ envelope: MessageView, queue: String, reason: DeathReason, history: MessageHistory?, time: UInt64,
+        _ envelope: MessageView, queue: String, reason: DeathReason, history: DeliveryRecord?, time: UInt64,
         isMarked: Bool
     ) throws(Refusal) {
         self.queue = queue

@@ -36,7 +36,7 @@ struct DeadLetterBacklog {
         waiting.min { ($0.value.lowest, $0.key) < ($1.value.lowest, $1.key) }?.key ?? lastBlockingQueue
     }
 
-    mutating func insert(_ number: UInt64, _ letter: UnsettledLetter) {
+    mutating func insert(_ number: UInt64, _ letter: UnsettledDeadLetter) {
         scan.routedIn = min(scan.routedIn, letter.routedIn)
         for queue in letter.storedIn { stored[queue, default: RangeSet()].insert(number) }
         guard !numbers.contains(number) else { return }
@@ -63,7 +63,7 @@ struct DeadLetterBacklog {
         for queue in storingQueues(of: number) { stored.remove(number, at: queue) }
     }
 
-    mutating func wait(_ number: UInt64, for target: GroupID, _ letter: UnsettledLetter) {
+    mutating func wait(_ number: UInt64, for target: GroupID, _ letter: UnsettledDeadLetter) {
         insert(number, letter)
         waiting[target, default: RangeSet()].insert(number)
         lastBlockingQueue = target

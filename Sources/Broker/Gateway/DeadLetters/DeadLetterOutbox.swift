@@ -124,7 +124,7 @@ final class DeadLetterOutbox {
         }
         var options = PublishOptions(priority: routed.priority, expiration: routed.expiration)
         options.isDeadLetter = broker.node.topology.isEnabled(.queueBacklogBytes)
-        var floor: LetterFloor?
+        var floor: DeadLetterFloor?
         if let id = routed.publishingID {
             // A target would shorten its record of the publisher as it does for a source of dead letters.
             (options.publishingID, options.isDeadLetter) = (id, false)

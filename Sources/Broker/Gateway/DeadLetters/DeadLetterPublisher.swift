@@ -68,7 +68,7 @@ final class DeadLetterPublisher {
         sources[group] = source
     }
 
-    func receive(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory, of source: DeadLetterSource) {
+    func receive(_ bodies: MessageBodies, from first: UInt64, _ history: DeliveryRecord, of source: DeadLetterSource) {
         guard isCurrent(source) else { return }
         source.lastUse = broker.now
         source.adaptPrefetch(to: bodies.map(\.count).max() ?? 0)
@@ -133,9 +133,9 @@ final class DeadLetterPublisher {
         guard let known = id.unsettled else { return }
         // The local metadata may not contain the queue yet.
         guard let record = broker.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
-        let letter: OutgoingLetter
-        do throws(OutgoingLetter.Obstacle) {
-            letter = try OutgoingLetter(known, of: record, on: broker)
+        let letter: OutgoingDeadLetter
+        do throws(OutgoingDeadLetter.Obstacle) {
+            letter = try OutgoingDeadLetter(known, of: record, on: broker)
         } catch {
             switch error {
             case .noExchange: return end(source)

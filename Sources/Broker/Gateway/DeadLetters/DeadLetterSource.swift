@@ -17,7 +17,7 @@ final class DeadLetterSource {
     let handle: QueueHandle
     let session: SessionID
     /// The letters in memory, by number. A blocked letter is here only while it is being routed or sent.
-    var letters: [UInt64: UnsettledLetter] = [:]
+    var letters: [UInt64: UnsettledDeadLetter] = [:]
     /// The size of the `letters` that have `usesWindow` set.
     private(set) var bytes = 0 { didSet { publisher.bytes += bytes - oldValue } }
     /// The size of the fetched letters that the topic bridge has not answered. No fetch starts while there are any.
@@ -42,7 +42,7 @@ final class DeadLetterSource {
     /// Kept up to date only while the `BacklogFetcher` lists this source.
     var routes: DeadLetterRoutes?
     /// What the queue was last told about the backlog.
-    private var reported = BlockedLetters()
+    private var reported = BlockedDeadLetters()
     private(set) var fetch: BacklogFetch?
     /// No fetch starts before this time.
     private(set) var nextFetch = Instant.zero
@@ -74,10 +74,10 @@ final class DeadLetterSource {
     /// Records a trace ID, and returns whether it was new.
     func isNew(_ trace: String, _ number: UInt64) -> Bool { traces.updateValue(number, forKey: trace) == nil }
 
-    func add(_ message: Bytes, number: UInt64, _ history: MessageHistory) {
+    func add(_ message: Bytes, number: UInt64, _ history: DeliveryRecord) {
         lastReceived = number
         guard recalledEarly.remove(number) == nil else { return }
-        let letter = UnsettledLetter(
+        let letter = UnsettledDeadLetter(
             message, history, identity: identityOffsets[DeadLetterSource.consumer].map { number &+ $0 })
         let known = letters.updateValue(letter, forKey: number)
         precondition(known == nil, "the queue client lets each delivery through once")
@@ -134,7 +134,7 @@ final class DeadLetterSource {
         letters = [:]
         bytes = 0
         backlog = DeadLetterBacklog()
-        reported = BlockedLetters()
+        reported = BlockedDeadLetters()
         fetch = nil
         unrouted.removeAll()
         synced.removeAll()
@@ -159,7 +159,7 @@ final class DeadLetterSource {
     /// Tells the queue about a change of the backlog, so that it delivers further letters in place of blocked ones.
     func reportBacklog() {
         guard backlog.count + reported.count > 0, canReread else { return }
-        let report = BlockedLetters(
+        let report = BlockedDeadLetters(
             count: backlog.count, bytes: backlog.bodyBytes,
             queue: backlog.blockingQueue.flatMap { handle.broker.node.topology.queue(group: $0)?.name },
             routingKey: backlog.unroutable?.key)
@@ -186,11 +186,11 @@ final class DeadLetterSource {
         if absent.isEmpty { routeFetched() } else { handle.markDirty() }
     }
 
-    private func receiveCopies(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory) {
+    private func receiveCopies(_ bodies: MessageBodies, from first: UInt64, _ history: DeliveryRecord) {
         for (offset, body) in bodies.enumerated() {
             let copy = first + UInt64(offset)
             guard let number = fetch?.originals[copy] else { continue }
-            var letter = UnsettledLetter(body, history, identity: identityOffsets[0].map { copy &+ $0 })
+            var letter = UnsettledDeadLetter(body, history, identity: identityOffsets[0].map { copy &+ $0 })
             letter.open = 0
             letter.usesWindow = false
             letter.storedIn = backlog.storingQueues(of: number)
@@ -235,13 +235,13 @@ struct DeadLetterID {
     let number: UInt64
 
     /// Nil when the letter is not in memory.
-    var unsettled: UnsettledLetter? { source.letters[number] }
+    var unsettled: UnsettledDeadLetter? { source.letters[number] }
 }
 
 extension DeadLetterSource: QueueSessionDelegate {
     private var publisher: DeadLetterPublisher { handle.broker.deadLetters }
 
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         defer { identityOffsets[consumer] = nil }
         guard consumer != 0 else { return receiveCopies(bodies, from: firstNumber, history) }
         publisher.receive(bodies, from: firstNumber, history, of: self)

@@ -13,7 +13,7 @@ extension GatewayLoop {
     /// How long a deletion with `ifEmpty` waits for consumers to settle their deliveries.
     private static let settlementTimeout = Interval.milliseconds(200)
 
-    private func mayHaveLetters(_ record: QueueRecord) -> Bool {
+    private func mayHaveDeadLetters(_ record: QueueRecord) -> Bool {
         node.topology.isEnabled(.deadLettersBeforeDeletion)
             && node.topology.effectiveArguments(of: record)["dead-letter-exchange"] != nil
     }
@@ -27,7 +27,7 @@ extension GatewayLoop {
         // `ifEmpty` also covers dead letters. It waits briefly because recent deliveries may not be settled yet.
         let timeout: Interval =
             if conditions.contains(.ifEmpty) { GatewayLoop.settlementTimeout } else {
-                mayHaveLetters(record) ? GatewayLoop.deadLetterTimeout : .zero
+                mayHaveDeadLetters(record) ? GatewayLoop.deadLetterTimeout : .zero
             }
         seal(record, conditions, until: node.instant + timeout, while: isAwaited, answer)
     }
@@ -58,7 +58,7 @@ extension GatewayLoop {
 
     /// Waits for the dead letters of several queues concurrently, and then calls `action`.
     func afterDeadLetters(_ records: [QueueRecord], within timeout: Interval, _ action: @escaping () -> Void) {
-        let records = records.filter { mayHaveLetters($0) }
+        let records = records.filter { mayHaveDeadLetters($0) }
         var waiting = records.count
         guard waiting > 0 else { return action() }
         for record in records {
@@ -73,7 +73,7 @@ extension GatewayLoop {
     package func afterDeadLetters(
         _ record: QueueRecord, within timeout: Interval = deadLetterTimeout, _ action: @escaping () -> Void
     ) {
-        guard mayHaveLetters(record) else { return action() }
+        guard mayHaveDeadLetters(record) else { return action() }
         var waiting: (() -> Void)? = action
         func end() {
             waiting?()

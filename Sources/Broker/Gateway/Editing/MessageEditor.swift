@@ -45,7 +45,7 @@ package struct MessageEditor {
 
     /// Answers with the outcome of each edit, and otherwise behaves like `edit`.
     ///
-    /// - Parameter readsFloor: whether to add the queue's `LetterFloor` as a last outcome.
+    /// - Parameter readsFloor: whether to add the queue's `DeadLetterFloor` as a last outcome.
     package func send(
         _ edits: [MessageEdit], readsFloor: Bool = false, while isAwaited: @escaping () -> Bool = { true },
         _ answer: @escaping ([Outcome]?) -> Void

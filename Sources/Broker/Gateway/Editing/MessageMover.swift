@@ -62,7 +62,7 @@ package struct MessageMover {
             let action: MessageEdit.Action =
                 asksForNumbers ? .beginMove(order) : .reserve(destination: order.destination)
             let edits = messages.map { MessageEdit(action, in: status, ids: [$0.id]) }
-            let readsFloor = asksForNumbers && broker.node.topology.isEnabled(.letterFloors)
+            let readsFloor = asksForNumbers && broker.node.topology.isEnabled(.deadLetterFloors)
             source.send(edits, readsFloor: readsFloor, while: isAwaited) { outcomes in
                 guard let outcomes else { return answer(MoveOutcome(obstacle: .inDoubt)) }
                 var reserved: [MovingMessage] = []
@@ -75,7 +75,7 @@ package struct MessageMover {
                         reserved.append(message)
                     }
                 }
-                let floor: LetterFloor? = if case .floor(let floor)? = outcomes.last { floor } else { nil }
+                let floor: DeadLetterFloor? = if case .floor(let floor)? = outcomes.last { floor } else { nil }
                 forward(reserved, floor: floor) {
                     answer(MoveOutcome(moved: $0.moved, obstacle: $0.obstacle, gone: gone))
                 }
@@ -84,7 +84,7 @@ package struct MessageMover {
     }
 
     /// Publishes reserved messages, and tells the source how the destination has answered.
-    func forward(_ messages: [MovingMessage], floor: LetterFloor?, _ answer: @escaping (MoveOutcome) -> Void) {
+    func forward(_ messages: [MovingMessage], floor: DeadLetterFloor?, _ answer: @escaping (MoveOutcome) -> Void) {
         guard !messages.isEmpty else { return answer(MoveOutcome()) }
         // The bodies need not wait for the source's answer.
         let names = messages.map { (id: $0.id, number: $0.number) }
@@ -106,7 +106,7 @@ package struct MessageMover {
     }
 
     private func publish(
-        _ message: MovingMessage, floor: LetterFloor?, to handle: QueueHandle, isStream: Bool, in session: SessionID
+        _ message: MovingMessage, floor: DeadLetterFloor?, to handle: QueueHandle, isStream: Bool, in session: SessionID
     ) -> UInt64 {
         var options = message.content.options
         options.isKept = true
@@ -115,7 +115,7 @@ package struct MessageMover {
         // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
         options.isDeadLetter = true
         return message.content.message.withUnsafeBytes { bytes in
-            func send(_ job: JobHeader, floor: LetterFloor?) -> UInt64 {
+            func send(_ job: JobHeader, floor: DeadLetterFloor?) -> UInt64 {
                 options.group = handle.messageGroup(of: bytes)
                 return handle.client.publish(session, options, job: job, floor: floor, length: bytes.count) {
                     $0.copyMemory(from: bytes)

@@ -115,7 +115,7 @@ extension Operations {
 
     /// Returns the properties to send, or nil if the client cannot receive the message.
     private func readable(
-        _ message: Bytes, _ history: MessageHistory, from queue: QueueRecord, _ session: QueueSession
+        _ message: Bytes, _ history: DeliveryRecord, from queue: QueueRecord, _ session: QueueSession
     ) -> Bytes? {
         message.withUnsafeBytes { buffer in
             do throws(UnreadableMessage) {
@@ -132,7 +132,7 @@ extension Operations {
     }
 }
 
-extension MessageHistory {
+extension DeliveryRecord {
     /// The history without its counts, as a classic queue reports it.
-    package var uncounted: MessageHistory { MessageHistory(redelivered: redelivered, death: death) }
+    package var uncounted: DeliveryRecord { DeliveryRecord(redelivered: redelivered, death: death) }
 }

@@ -20,8 +20,8 @@ final class Distribution {
         let share: HeldPublishes.Share
         var positions: [Int] = []
         var bytes = 0
-        let beginsShare: Bool
-        var endsShare = false
+        let beginsTransactionPart: Bool
+        var endsTransactionPart = false
     }
 
     fileprivate let messages: [HeldPublishes.Message]
@@ -45,7 +45,7 @@ final class Distribution {
 
     fileprivate func takeBatch() -> Batch {
         precondition(numbered == messages.count && next.share < shares.count)
-        var batch = Batch(share: shares[next.share], beginsShare: next.run == 0 && next.offset == 0)
+        var batch = Batch(share: shares[next.share], beginsTransactionPart: next.run == 0 && next.offset == 0)
         while next.run < batch.share.runs.count {
             let run = batch.share.runs[next.run]
             let position = run.lowerBound + next.offset
@@ -61,7 +61,7 @@ final class Distribution {
             if next.offset == run.count { next = Cursor(share: next.share, run: next.run + 1) }
         }
         next = Cursor(share: next.share + 1)
-        batch.endsShare = true
+        batch.endsTransactionPart = true
         return batch
     }
 }
@@ -129,7 +129,7 @@ extension Publisher {
 
     private func send(_ batch: Distribution.Batch, of distribution: Distribution) {
         let session = current(batch.share.session)
-        let settlements = batch.endsShare ? batch.share.settlements : 0
+        let settlements = batch.endsTransactionPart ? batch.share.settlements : 0
         let isAnnounced = batch.share.isAnnounced
         session.beginGroup(commands: batch.positions.count + settlements + (isAnnounced ? 1 : 0), bytes: batch.bytes)
         if isAnnounced { announce(batch, of: distribution, in: session) }
@@ -138,7 +138,7 @@ extension Publisher {
             restore(message)
             publish.unleasedRoute = nil
             let tag = distribution.firstTag == 0 ? 0 : distribution.firstTag + UInt64(position)
-            publish.options.isInShare = isAnnounced
+            publish.options.isInTransaction = isAnnounced
             message.body.withUnsafeBytes { session.publish(self, $0, tag: tag) }
             if let trace = publish.trace { session.handle.follow(trace) }
         }
@@ -150,7 +150,7 @@ extension Publisher {
     }
 
     private func announce(_ batch: Distribution.Batch, of distribution: Distribution, in session: QueueSession) {
-        guard batch.beginsShare else { return session.continueShare() }
+        guard batch.beginsTransactionPart else { return session.continueTransactionPart() }
         let rule = session.handle.workQueue?.jobs
         let later = batch.share.runs.joined().dropFirst(batch.positions.count).map { distribution.messages[$0] }
         let plain = later.filter { message in
@@ -159,7 +159,7 @@ extension Publisher {
                     message.body.withUnsafeBytes { rule?.header(publishing: head, body: $0) == nil }
                 }
         }
-        session.beginShare(laterMessages: plain.count, laterBytes: plain.reduce(0) { $0 + $1.body.count })
+        session.beginTransactionPart(laterMessages: plain.count, laterBytes: plain.reduce(0) { $0 + $1.body.count })
     }
 
     /// A queue may have ended the channel's idle session while the message waited. The old session would treat the

@@ -7,7 +7,7 @@ package import Topology
 package struct PeekedMessage: Sendable {
     /// The stored envelope, which `MessageView` parses.
     package let message: Bytes
-    package let history: MessageHistory
+    package let history: DeliveryRecord
     /// The number of ready messages after this one.
     package let remaining: UInt64
 }
@@ -60,7 +60,7 @@ private final class PeekSession: QueueSessionDelegate {
         finishIfComplete()
     }
 
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         guard let expected else { return }
         for body in bodies {
             let behind = expected.count - min(expected.count, UInt64(messages.count) + 1)

@@ -76,7 +76,7 @@ final class PublishTarget: QueueSessionDelegate {
     @discardableResult
     func publish(
         _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions = PublishOptions(),
-        checksKey: Bool = false, floor: LetterFloor? = nil, trace: String? = nil,
+        checksKey: Bool = false, floor: DeadLetterFloor? = nil, trace: String? = nil,
         _ answer: ((PublishOutcome) -> Void)? = nil
     ) -> Bool {
         lastUse = handle.broker.now

@@ -47,7 +47,7 @@ extension QueueHandle {
     @inline(__always)
     func publish(
         _ session: SessionID, _ options: PublishOptions, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer,
-        checksKey: Bool, floor: LetterFloor? = nil
+        checksKey: Bool, floor: DeadLetterFloor? = nil
     ) -> UInt64 {
         var options = options
         options.headLength = UInt32(clamping: head.count)
@@ -66,7 +66,7 @@ extension QueueHandle {
     @inline(never)
     private func publishSingly(
         _ session: SessionID, _ options: PublishOptions, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer,
-        checksKey: Bool, floor: LetterFloor?
+        checksKey: Bool, floor: DeadLetterFloor?
     ) -> UInt64? {
         head.withUnsafeBytes { head -> UInt64? in
             let job = checksKey ? workQueue?.jobs?.header(publishing: head, body: body) : nil

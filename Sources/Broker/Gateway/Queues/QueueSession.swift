@@ -7,7 +7,7 @@ import Topology
 
 protocol QueueConsumer: AnyObject {
     /// Delivers envelopes with consecutive delivery numbers, starting at `firstNumber`.
-    func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
+    func deliver(firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies)
     /// For a link's consumer: a message's position in the queue is its delivery number plus this, modulo 2⁶⁴.
     var positionOffset: UInt64? { get set }
     /// See `LeaderEvent.creditStatus`.
@@ -26,7 +26,7 @@ final class QueueSession: QueueSessionDelegate {
     }
 
     enum Got {
-        case message(number: UInt64, MessageHistory, Bytes, remaining: UInt64)
+        case message(number: UInt64, DeliveryRecord, Bytes, remaining: UInt64)
         case empty
         case queueGone
     }
@@ -59,7 +59,7 @@ final class QueueSession: QueueSessionDelegate {
     /// The sequence number of the last command that has requeued messages.
     private var lastRequeue: UInt64 = 0
     /// Whether the queue has refused a part of the current transaction's share.
-    private var hasRefusedShare = false
+    private var hasRefusedTransaction = false
 
     init(handle: QueueHandle, channel: GatewayChannel, id: SessionID) {
         self.handle = handle
@@ -155,14 +155,16 @@ final class QueueSession: QueueSessionDelegate {
     func beginGroup(commands: Int, bytes: Int) { handle.client.beginGroup(id, commands: commands, bytes: bytes) }
 
     /// Announces the first batch of a transaction's messages, and those in later batches that are sure to need room.
-    func beginShare(laterMessages: Int, laterBytes: Int) {
-        hasRefusedShare = false
-        let share = TransactionShare(
+    func beginTransactionPart(laterMessages: Int, laterBytes: Int) {
+        hasRefusedTransaction = false
+        let share = TransactionPart(
             .first, laterMessages: UInt32(clamping: laterMessages), laterBytes: UInt32(clamping: laterBytes))
         handle.client.announce(share, in: id)
     }
 
-    func continueShare() { handle.client.announce(TransactionShare(hasRefusedShare ? .refused : .next), in: id) }
+    func continueTransactionPart() {
+        handle.client.announce(TransactionPart(hasRefusedTransaction ? .refused : .next), in: id)
+    }
 
     func endGroup() { handle.client.endGroup(id) }
 
@@ -328,7 +330,7 @@ final class QueueSession: QueueSessionDelegate {
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         if case .rejected = outcome {
-            hasRefusedShare = true
+            hasRefusedTransaction = true
             if let tag = publishes.tag(of: sequence), !channel.broker.planted(.forgetsRefusals) {
                 publisher.ledger.refuse(tag, .queueFull)
             }
@@ -344,7 +346,7 @@ final class QueueSession: QueueSessionDelegate {
         found?.answer(.outcome(outcome))
     }
 
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         var unused = firstNumber..<firstNumber + UInt64(bodies.count)
         if let source = consumers[consumer] {
             #if TEST_HOOKS

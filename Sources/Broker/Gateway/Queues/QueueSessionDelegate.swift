@@ -8,7 +8,7 @@ protocol QueueSessionDelegate: AnyObject {
     func applied(through: UInt64)
     /// Reports a command's result, if it is more than plain success.
     func outcome(_ outcome: Outcome, of sequence: UInt64)
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies)
     /// See `QueueClientEvent.positions`.
     func locate(_ consumer: UInt32, offset: UInt64)
     /// See `LeaderEvent.creditStatus`.
@@ -25,7 +25,7 @@ protocol QueueSessionDelegate: AnyObject {
 
 extension QueueSessionDelegate {
     func applied(through: UInt64) {}
-    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {}
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {}
     func locate(_ consumer: UInt32, offset: UInt64) {}
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
     func consumerGone(_ consumer: UInt32) {}

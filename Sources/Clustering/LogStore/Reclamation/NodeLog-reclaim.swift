@@ -185,8 +185,8 @@ extension NodeLog {
         var identity = identity
         identity.retired.insert(range)
         let fits = victim.length == SegmentPreparation<D>.fileSize(configuration.segmentSize)
-        let isSuspect = accounts.account(of: victim.segment)?.isSuspect ?? false
-        let keep = fits && !isSuspect && spares.count < spareLimit && victim.generation < .max
+        let mayBeDamaged = accounts.account(of: victim.segment)?.mayBeDamaged ?? false
+        let keep = fits && !mayBeDamaged && spares.count < spareLimit && victim.generation < .max
         return work(
             .retire(
                 identity, SpareSegment(segment: victim.segment, generation: victim.generation), keep: keep))

@@ -33,7 +33,7 @@ package struct SegmentAccount: Sendable {
     /// Whether the file's structure is damaged, which forces compaction even if most of the segment is live.
     var isCondemned = false
     /// Whether the background checksum scrub found any damage in the file, which must then not be reused.
-    var isSuspect = false
+    var mayBeDamaged = false
     /// The sequence numbers of the segment's first and last log frames; zero while unknown.
     var firstFrame: UInt64 = 0
     var lastFrame: UInt64 = 0
@@ -110,7 +110,7 @@ struct SegmentAccounts: Sendable {
         }
     }
 
-    mutating func suspect(_ segment: UInt32) { change(segment) { $0.isSuspect = true } }
+    mutating func markAsMaybeDamaged(_ segment: UInt32) { change(segment) { $0.mayBeDamaged = true } }
 
     /// Lets compaction retry the segments on which it failed, because the cause may have been temporary.
     mutating func unblock() {

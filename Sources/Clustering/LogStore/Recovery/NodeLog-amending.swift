@@ -15,7 +15,7 @@ extension NodeLog {
         var (log, store) = try open(disk: disk, randomness: &randomness)
         defer { log.close() }
         log.stage(records(store), ticket: 1)
-        log.stageAttestation(cleanStop: true)
+        log.stageSyncMarker(cleanStop: true)
         while let write = try log.prepareFrame() {
             try withDiskFailure { () throws(DiskFailure) in
                 try disk.write(write.file, at: write.offset, write.parts)

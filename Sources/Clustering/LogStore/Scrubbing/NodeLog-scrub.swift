@@ -55,7 +55,7 @@ extension NodeLog {
         var report = ScrubReport(segment: outcome.segment, bytes: outcome.bytes)
         // Ignore the result if compaction removed the segment during the scrub: its file may be deleted or reused.
         guard accounts.account(of: outcome.segment) != nil, !scrub.isExcused(outcome) else { return report }
-        if !outcome.records.isEmpty || !outcome.problems.isEmpty { accounts.suspect(outcome.segment) }
+        if !outcome.records.isEmpty || !outcome.problems.isEmpty { accounts.markAsMaybeDamaged(outcome.segment) }
         for record in outcome.records {
             if record.kind == .entries {
                 report.entries.append(record.location)

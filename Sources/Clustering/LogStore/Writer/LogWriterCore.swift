@@ -84,7 +84,7 @@ package struct LogWriterCore<D: Disk> {
     /// When the idle writer must wake: to retry failed work, to append a "last write synced" marker or to add a file.
     private var deadline: Instant {
         var deadline = min(writeRetry ?? .distantFuture, reclaimRetry ?? .distantFuture)
-        if log.needsAttestation { deadline = min(deadline, lastWrite + LogConfiguration.attestationDelay) }
+        if log.needsSyncMarker { deadline = min(deadline, lastWrite + LogConfiguration.syncMarkerDelay) }
         if log.lacksReadySegment { deadline = min(deadline, nextPreparation) }
         // Nothing tells the log when a stream lets go of a segment that compaction has skipped.
         if log.hasDiskAlarm { deadline = min(deadline, roundBegan + .seconds(1)) }
@@ -112,8 +112,8 @@ package struct LogWriterCore<D: Disk> {
         // staged by now: it has to await their sync before it deletes a segment.
         if input.reclaimOutcome != nil { advanceCompaction(in: shell) }
         if planted(.compactsBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
-        if isLastRound || log.needsAttestation && roundBegan >= lastWrite + LogConfiguration.attestationDelay {
-            log.stageAttestation(cleanStop: isLastRound)
+        if isLastRound || log.needsSyncMarker && roundBegan >= lastWrite + LogConfiguration.syncMarkerDelay {
+            log.stageSyncMarker(cleanStop: isLastRound)
         }
     }
 

@@ -41,7 +41,7 @@ struct FrameDraft: Sendable {
     var copiesCheckSegment: UInt32 = 0
 
     /// Whether this log frame is empty and serves only to prove to recovery that the previous frame was synced.
-    var onlyAttests: Bool { completions.isEmpty && copies.isEmpty }
+    var isOnlySyncMarker: Bool { completions.isEmpty && copies.isEmpty }
 
     /// Builds a log frame. New records are numbered from `sequence`; those moved by compaction keep their numbers.
     init(

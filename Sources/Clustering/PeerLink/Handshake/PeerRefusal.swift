@@ -49,7 +49,7 @@ package struct PeerRefusal: Error, Hashable, Sendable {
     }
 
     /// Refuses a process because its node has already been seen with a higher start counter.
-    package static func outrun(_ peer: PeerIdentity, by known: Incarnation) -> PeerRefusal {
+    package static func staleIncarnation(_ peer: PeerIdentity, by known: Incarnation) -> PeerRefusal {
         PeerRefusal(
             .stale, "\(peer.node) has already run as \(known), but this process is \(peer.incarnation)", known: known)
     }

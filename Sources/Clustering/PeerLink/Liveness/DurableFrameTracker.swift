@@ -23,7 +23,7 @@ package struct DurableFrameTracker: Sendable {
     /// For each data directory, the highest durable log frame that each recent process reported, oldest first.
     private var frames: [StoreID: [ProcessFrame]] = [:]
     /// For each data directory, the last process whose reported log position went backwards.
-    private var rewound: [StoreID: Incarnation] = [:]
+    private var rolledBack: [StoreID: Incarnation] = [:]
 
     package init() {}
 
@@ -32,7 +32,7 @@ package struct DurableFrameTracker: Sendable {
         var known = frames[process.store] ?? []
         if let last = known.last, last.incarnation >= process.incarnation {
             guard last.incarnation == process.incarnation else { return }
-            if frame < last.frame { rewound[process.store] = process.incarnation }
+            if frame < last.frame { rolledBack[process.store] = process.incarnation }
             guard frame > last.frame else { return }
             known.removeLast()
         }
@@ -45,5 +45,5 @@ package struct DurableFrameTracker: Sendable {
     package func frames(of store: StoreID) -> [ProcessFrame] { frames[store] ?? [] }
 
     /// Returns whether the process has reported a lower durable log position than in an earlier heartbeat.
-    package func isRewound(_ process: PeerIdentity) -> Bool { rewound[process.store] == process.incarnation }
+    package func isRolledBack(_ process: PeerIdentity) -> Bool { rolledBack[process.store] == process.incarnation }
 }

@@ -245,7 +245,7 @@ package final class HeartbeatService: Sendable {
     package func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.frameTracker.frames(of: store) } }
 
     /// Whether a process has reported a lower durable log position than in an earlier heartbeat.
-    package func isRewound(_ process: PeerIdentity) -> Bool { withShared { $0.frameTracker.isRewound(process) } }
+    package func isRolledBack(_ process: PeerIdentity) -> Bool { withShared { $0.frameTracker.isRolledBack(process) } }
 
     func isResponsive(_ node: NodeID) -> Bool {
         let now = MonotonicClock.now()

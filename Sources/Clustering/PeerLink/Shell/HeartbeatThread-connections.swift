@@ -289,7 +289,7 @@ extension HeartbeatThread {
             return .twice(node)
         }
         if let known = service.incarnation(of: node), known > peer.identity.incarnation {
-            return .outrun(peer.identity, by: known)
+            return .staleIncarnation(peer.identity, by: known)
         }
         guard connection.target == nil, let index = peers.firstIndex(where: { $0.node == node }) else { return nil }
         if let current = peers[index].inbound?.peer, current.identity.incarnation == peer.identity.incarnation,

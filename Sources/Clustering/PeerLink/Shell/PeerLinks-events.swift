@@ -27,7 +27,7 @@ extension PeerLinks: PeerConnectionOwner {
             return .twice(node)
         }
         if let known = heartbeats.incarnation(of: node), known > peer.identity.incarnation {
-            return .outrun(peer.identity, by: known)
+            return .staleIncarnation(peer.identity, by: known)
         }
         if handler.target == nil, let current = peers[index].link?.peer,
             current.identity.incarnation == peer.identity.incarnation, current.attempt >= peer.attempt
@@ -54,7 +54,7 @@ extension PeerLinks: PeerConnectionOwner {
 
     /// Tells the delegate that an authenticated peer has refused this node.
     func refused(_ refusal: PeerRefusal) {
-        if let known = refusal.known { delegate?.outrun(by: known) }
+        if let known = refusal.known { delegate?.staleIncarnation(by: known) }
         if refusal.needsAction { delegate?.notAdmitted(refusal) }
     }
 

@@ -230,7 +230,7 @@ package final class PeerLinks {
     package func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.frames(of: store) }
 
     /// Whether a process has reported a lower durable log position than in an earlier heartbeat.
-    package func isRewound(_ process: PeerIdentity) -> Bool { heartbeats.isRewound(process) }
+    package func isRolledBack(_ process: PeerIdentity) -> Bool { heartbeats.isRolledBack(process) }
 
     /// Whether a peer's port accepts connections, which it also does while its process is frozen.
     package func isListening(_ node: NodeID) -> Bool { heartbeats.withShared { $0.listening.contains(node) } }

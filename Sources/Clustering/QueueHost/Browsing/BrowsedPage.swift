@@ -9,7 +9,7 @@ package struct BrowsedMessage: Equatable, Sendable {
     package var publishedAt: WallTime
     /// CRC32C of the message as it was stored, without annotations.
     package var checksum: UInt32
-    package var history: MessageHistory
+    package var history: DeliveryRecord
     package var due: WallTime?
     /// The milliseconds until `due` in the queue's time, which may differ from every node's clock; nil if it is due.
     package var delay: UInt64?
@@ -134,7 +134,7 @@ extension BrowsedMessage {
         self.init(
             id: MessageID(rawValue: try reader.readVarint()), envelope: try reader.readCopy(),
             publishedAt: WallTime(milliseconds: try reader.readVarint()), checksum: try reader.read(),
-            history: try MessageHistory(decoding: &reader))
+            history: try DeliveryRecord(decoding: &reader))
         due = try reader.readOptional().map { WallTime(milliseconds: $0) }
         delay = try reader.readOptional()
         let flags = try reader.read(UInt8.self)

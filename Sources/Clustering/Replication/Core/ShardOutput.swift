@@ -113,7 +113,7 @@ package enum ShardEvent: Equatable, Sendable {
     /// This node has diverged from a peer that has a majority, so it must set its data aside and replicate it again.
     case historyAbandoned(for: NodeID)
     /// The metadata group rejects this process's requests, because it has recorded a higher start number for the node.
-    case outrun(by: Incarnation)
+    case staleIncarnation(by: Incarnation)
     /// Groups that lost their majority wait until these nodes report their last log entries or are declared lost.
     case awaitsSurvivors([NodeID])
     /// The group's membership changed with the entry at this index.

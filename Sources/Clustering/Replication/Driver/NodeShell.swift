@@ -46,7 +46,7 @@ package protocol PeerTransport: AnyObject {
     func silence(of node: NodeID) -> Interval
     func lastHeartbeat(of node: NodeID) -> Heartbeat?
     func frames(of store: StoreID) -> [ProcessFrame]
-    func isRewound(_ process: PeerIdentity) -> Bool
+    func isRolledBack(_ process: PeerIdentity) -> Bool
     func isListening(_ node: NodeID) -> Bool
 }
 
@@ -55,7 +55,7 @@ package enum NodeEnding: Sendable {
     /// Restart on an empty data directory, and keep the old contents.
     case setAside(reason: String)
     /// Restart with a start number above the one that the peers have seen.
-    case outrun(by: Incarnation)
+    case staleIncarnation(by: Incarnation)
     case refused(reason: String)
     case newerMetadata
 }

@@ -85,7 +85,8 @@ package final class PeerDriver: PeerLinksDelegate {
         node.setNeedsFlush()
         return admission.refusal(
             of: peer.identity, found: peer.found, level: FeatureLevel(bits: peer.features),
-            heard: links?.frames(of: peer.identity.store) ?? [], isRewound: links?.isRewound(peer.identity) ?? false)
+            heard: links?.frames(of: peer.identity.store) ?? [],
+            isRolledBack: links?.isRolledBack(peer.identity) ?? false)
     }
 
     /// Decides whether an unknown node may connect. A cluster member may, because this node's member list can be
@@ -121,12 +122,12 @@ package final class PeerDriver: PeerLinksDelegate {
         node.setNeedsFlush()
     }
 
-    package func outrun(by known: Incarnation) { perform(.restart(above: known)) }
+    package func staleIncarnation(by known: Incarnation) { perform(.restart(above: known)) }
 
     func perform(_ action: PeerAdmission.Action) {
         switch action {
         case .setAside(let reason): shell.end(.setAside(reason: reason))
-        case .restart(let known): shell.end(.outrun(by: known))
+        case .restart(let known): shell.end(.staleIncarnation(by: known))
         case .exit(let reason): shell.end(.refused(reason: reason))
         case .resetLink(let peer, _): reset(peer, .closed)
         case .logError(let text): shell.note(.error(text))
@@ -246,7 +247,7 @@ package final class PeerDriver: PeerLinksDelegate {
         guard let links else { return }
         for peer in shard.peerNodes {
             let linked = links.linkedPeer(peer)
-            if let linked, links.isRewound(linked) { shard.rollbacks.rewound(linked) }
+            if let linked, links.isRolledBack(linked) { shard.rollbacks.rewound(linked) }
             guard case .up = links.liveness(of: peer), let heartbeat = links.lastHeartbeat(of: peer) else { continue }
             if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
                 shard.histories.heard(linked, frame: frame)

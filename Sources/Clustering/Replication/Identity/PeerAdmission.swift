@@ -54,7 +54,7 @@ package final class PeerAdmission {
     ///   - heard: the log positions that heartbeats have reported for the peer's data directory.
     ///   - isRewound: whether the heartbeats of this process have reported a decreasing position.
     package func refusal(
-        of peer: PeerIdentity, found: StoreMark?, level: FeatureLevel, heard: [ProcessFrame], isRewound: Bool
+        of peer: PeerIdentity, found: StoreMark?, level: FeatureLevel, heard: [ProcessFrame], isRolledBack: Bool
     ) -> PeerRefusal? {
         let node = peer.node.rawValue
         if let reason = retirement(of: peer.store, peer.node) { return PeerRefusal(.retired, reason) }
@@ -66,11 +66,11 @@ package final class PeerAdmission {
         guard !shard.planted(.trustsRollbacks) else { return nil }
         shard.histories.heard(heard, of: peer)
         if found == nil && level >= ClusterFeature.returningStores.level { shard.rollbacks.accepted(peer) }
-        if isRewound { shard.rollbacks.rewound(peer) }
+        if isRolledBack { shard.rollbacks.noteRollback(peer) }
         let older = "the data directory of node \(node) was rolled back to an older copy"
         switch shard.rollbacks.verdict(on: peer, found: found, knowing: level) {
         case .welcome, .awaitsHistory: return nil
-        case .isOutrun(let known): return .outrun(peer, by: known)
+        case .staleIncarnation(let known): return .staleIncarnation(peer, by: known)
         case .isReplaceable: return PeerRefusal(.wentBack, older)
         case .isOlder:
             return PeerRefusal(
@@ -158,7 +158,7 @@ package final class PeerAdmission {
         switch event {
         case .foreignStore(let node, let store), .wentBack(let node, let store), .leftOutOfEpoch(let node, let store):
             .resetLink(node, store)
-        case .outrun(let known): .restart(above: known)
+        case .staleIncarnation(let known): .restart(above: known)
         case .historyAbandoned:
             .setAside(
                 reason: "the cluster has continued without this data directory, which may hold confirmed messages")

@@ -25,7 +25,7 @@ package enum StoreVerdict: Hashable, Sendable {
     case awaitsHistory
     /// The connecting node's start counter is below one already seen for its data directory. The check therefore cannot
     /// tell whether the writes of that higher-numbered run are still there.
-    case isOutrun(by: Incarnation)
+    case staleIncarnation(by: Incarnation)
 }
 
 /// Detects data directories that were rolled back, by remembering how far each node's log was durable.
@@ -75,7 +75,7 @@ package final class RollbackDetector {
     ) -> StoreVerdict {
         guard isEnabled else { return .welcome }
         if let known = marks.highWaterMark(of: identity.store)?.incarnation, known > identity.incarnation {
-            return .isOutrun(by: known)
+            return .staleIncarnation(by: known)
         }
         guard marks.hasRolledBack(identity, found: found) else { return .welcome }
         shard.distrust(identity.node)
@@ -105,7 +105,7 @@ package final class RollbackDetector {
     }
 
     /// Handles a running process whose durable log position has decreased, as after a virtual machine is restored.
-    package func rewound(_ process: PeerIdentity) {
+    package func noteRollback(_ process: PeerIdentity) {
         guard isEnabled else { return }
         marks.markRolledBack(process)
         guard let peer = shard.peers[process.node], peer.isLinked, !peer.isDistrusted,

@@ -33,7 +33,7 @@ struct MetadataEffects {
                 if applied.outcome == .stale, let known = shard.topology.newestIncarnation(of: shard.node),
                     known > shard.incarnation
                 {
-                    shard.output.events.append(.outrun(by: known))
+                    shard.output.events.append(.staleIncarnation(by: known))
                 }
             }
             for change in applied.changes { perform(change, at: entry.index) }

@@ -241,7 +241,7 @@ extension ReplicationNode: NodeShell {
             restart("\(reason): \(outcome)") { order, disk throws(DiskFailure) in
                 _ = try order.scheduleSetAside(on: disk)
             }
-        case .outrun(let known):
+        case .staleIncarnation(let known):
             // Start numbers derive from the clock. Either it was behind when this data directory was created, or the
             // node has run on another directory since it last used this one.
             restart("the peers have seen a later start of this node, so its clock is or was behind") {

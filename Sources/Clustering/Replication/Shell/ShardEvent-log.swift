@@ -62,7 +62,7 @@ extension ShardEvent {
                 "removing the replica of a queue that the recovered metadata lacks",
                 metadata: ["group": "\(group)", "index": "\(index)"])
         // Events that make the node restart are not logged here, because the restart is.
-        case .outrun, .historyAbandoned: break
+        case .staleIncarnation, .historyAbandoned: break
         case .storeReplaced(let node, let store) where store.isAwaited:
             logger.warning(
                 "the cluster continues without the permanently lost data directory of \(name(of: node))")

@@ -158,7 +158,7 @@ package struct Backlog: Sendable {
             run.state.redelivered = true
         }
         ready.unpark(&run)
-        run.state.letterOffset = 0
+        run.state.deadLetterOffset = 0
         run.state.death = nil
         run.state.deliveryCount = 0
         run.state.losses = 0

@@ -9,7 +9,7 @@ struct DeadLetters: Sendable {
     /// How many of them a forwarder has had, so that they have numbers.
     private(set) var numberedCount = 0
     /// The dead letters that the forwarding consumer last reported as unpublishable. They are not in `count`.
-    var blocked = BlockedLetters()
+    var blocked = BlockedDeadLetters()
 
     var count: Int { runs.count }
 
@@ -40,7 +40,7 @@ struct DeadLetters: Sendable {
 
     private mutating func adjustTotals(_ run: MessageRun, by sign: Int) {
         bytes += sign * run.bytes
-        if run.state.letterOffset != 0 { numberedCount += sign * Int(run.count) }
+        if run.state.deadLetterOffset != 0 { numberedCount += sign * Int(run.count) }
     }
 
     func forEach(_ visit: (MessageRun) -> Void) { runs.forEach(visit) }

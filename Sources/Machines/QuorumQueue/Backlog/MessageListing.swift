@@ -17,7 +17,7 @@ public struct ListedRange: Hashable, Sendable {
     public var index: LogIndex
     /// The numbers of the messages within their log entry, from 0.
     public var ordinals: Range<Int>
-    public var history = MessageHistory()
+    public var history = DeliveryRecord()
     /// When delayed messages become ready.
     public var due: WallTime?
     /// The consumer that holds unacknowledged messages.

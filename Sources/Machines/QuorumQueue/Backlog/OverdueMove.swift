@@ -20,7 +20,7 @@ package struct OverdueMove: Sendable {
     /// By ascending number.
     package var messages: [Message]
     /// Set by the leader, from state machine version 8 on.
-    package var floor: LetterFloor?
+    package var floor: DeadLetterFloor?
 
     /// Takes the oldest move to the destination that follows `previous`, so that an unavailable one delays no other.
     package init?(in backlog: borrowing Backlog, at time: WallTime, after previous: UInt64) {

@@ -15,7 +15,7 @@ struct Reservations: Sendable {
     struct Reservation: Sendable {
         var message: WaitingMessage
         var order: MoveOrder
-        /// From `LetterNumbers`; 0 for a move by receipts, which clusters below feature level 13 make.
+        /// From `DeadLetterNumbers`; 0 for a move by receipts, which clusters below feature level 13 make.
         var number: UInt64 = 0
         /// In milliseconds. Then the leader finishes a numbered move, and any other message returns.
         var until: UInt64

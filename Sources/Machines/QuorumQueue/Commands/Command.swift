@@ -104,7 +104,7 @@ public enum Command: Hashable, Sendable {
     case postpone(consumer: UInt32, ClosedRange<UInt64>, ReturnReason, until: WallTime)
     /// The consumer that forwards dead letters reports those that it cannot publish at present. `blocked` and `reread`
     /// require the feature `queue_rules_6`.
-    indirect case blocked(consumer: UInt32, BlockedLetters)
+    indirect case blocked(consumer: UInt32, BlockedDeadLetters)
     /// Resends unsettled dead letters to the internal consumer that publishes them to the dead-letter exchange. The
     /// copies arrive like `basic.get` deliveries, and need no acknowledgement.
     case reread(consumer: UInt32, ClosedRange<UInt64>, numberedFrom: UInt64)
@@ -117,10 +117,10 @@ public enum Command: Hashable, Sendable {
     indirect case edit(MessageEdit)
     /// Removes the message that has this key and waits for its first delivery.
     case cancelJob(JobKey)
-    case share(TransactionShare)
+    case share(TransactionPart)
     /// Lets the leader send a consumer so many messages before its settlements are committed. Requires `queue_rules_7`.
     case lookAhead(consumer: UInt32, UInt32)
-    /// Asks for the queue's ``LetterFloor``. Requires `queue_rules_8`.
+    /// Asks for the queue's ``DeadLetterFloor``. Requires `queue_rules_8`.
     case readFloor
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
@@ -209,7 +209,7 @@ public struct EnqueueRun: Hashable, Sendable {
     public var options: PublishOptions
     /// The offset of the message's `JobHeader` within the command headers; 0 if it has none.
     var jobOffset: UInt32 = 0
-    /// The same for its `LetterFloor`.
+    /// The same for its `DeadLetterFloor`.
     var floorOffset: UInt32 = 0
     /// The offset of the bodies' checksums within the command headers. Each is a little-endian CRC32C (u32), which in
     /// a grouped command is followed by the message's group (u32).
@@ -235,14 +235,14 @@ public struct EnqueueRun: Hashable, Sendable {
     }
 
     /// Returns the floor of the queue that has sent the command's only message, if it has one.
-    public func floor(in headers: UnsafeRawBufferPointer) -> LetterFloor? {
+    public func floor(in headers: UnsafeRawBufferPointer) -> DeadLetterFloor? {
         guard floorOffset != 0 else { return nil }
         var reader = ByteReader(UnsafeRawBufferPointer(rebasing: headers[Int(floorOffset)...]))
-        return try? LetterFloor(decoding: &reader)
+        return try? DeadLetterFloor(decoding: &reader)
     }
 
     /// Machines before version 8 have no place for a floor in their snapshots.
-    func floor(in entry: Entry, version: UInt32) -> LetterFloor? {
+    func floor(in entry: Entry, version: UInt32) -> DeadLetterFloor? {
         floorOffset == 0 || !QueueBehaviour(version).usesDeadLetterFloors
             ? nil : entry.headers.withUnsafeBytes { floor(in: $0) }
     }

@@ -73,7 +73,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
 
     /// Adds a message that has a key, or its source's floor, or both.
     public mutating func enqueue(
-        _ options: PublishOptions, job: JobHeader?, floor: LetterFloor? = nil, length: Int,
+        _ options: PublishOptions, job: JobHeader?, floor: DeadLetterFloor? = nil, length: Int,
         fill: (UnsafeMutableRawBufferPointer) -> Void
     ) {
         if let floor {
@@ -201,7 +201,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     }
 
     /// Reports dead letters that cannot be forwarded. The queue name and routing key may have 1,024 bytes each.
-    public mutating func blocked(consumer: UInt32, _ letters: BlockedLetters) {
+    public mutating func blocked(consumer: UInt32, _ letters: BlockedDeadLetters) {
         precondition(consumer != 0)
         sessionCommand(.blocked)
         headers.writeVarint(UInt64(consumer))
@@ -216,7 +216,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(first)
     }
 
-    /// Asks for the queue's ``LetterFloor``.
+    /// Asks for the queue's ``DeadLetterFloor``.
     public mutating func readFloor() { sessionCommand(.readFloor) }
 
     /// Fetches one message, as for `basic.get`. It is delivered under the reserved consumer number 0.
@@ -249,7 +249,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     }
 
     /// Announces the messages of a transaction.
-    public mutating func share(_ share: TransactionShare) {
+    public mutating func share(_ share: TransactionPart) {
         sessionCommand(.share)
         share.encode(into: &headers)
         countThroughShare = commandCount

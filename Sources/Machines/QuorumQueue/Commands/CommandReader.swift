@@ -51,7 +51,7 @@ public struct CommandReader {
         case .blocked, .reread: return try readDeadLetterCommand(tag)
         case .get: return .get(autoAck: try readFlag())
         case .take: return .take
-        case .share: return .share(try TransactionShare(decoding: &reader))
+        case .share: return .share(try TransactionPart(decoding: &reader))
         case .readFloor: return .readFloor
         case .floor, .job, .edit, .cancelJob: return try readSingleMessageCommand(tag)
         case .pause: return .pause(until: WallTime(milliseconds: try reader.readVarint()))
@@ -105,7 +105,7 @@ public struct CommandReader {
     @inline(never)
     private mutating func readDeadLetterCommand(_ tag: CommandTag) throws(DecodingFailure) -> Command {
         let consumer = try readConsumer()
-        guard tag == .reread else { return .blocked(consumer: consumer, try BlockedLetters(decoding: &reader)) }
+        guard tag == .reread else { return .blocked(consumer: consumer, try BlockedDeadLetters(decoding: &reader)) }
         let numbers = try readNumbers()
         let first = try reader.readVarint()
         guard first >= 1 && first <= CommandLimits.number else { throw .invalid("delivery numbers") }
@@ -119,7 +119,7 @@ public struct CommandReader {
         var (next, floorOffset, jobOffset): (CommandTag?, Int, Int) = (tag, 0, 0)
         if next == .floor {
             floorOffset = reader.offset
-            _ = try LetterFloor(decoding: &reader)
+            _ = try DeadLetterFloor(decoding: &reader)
             next = CommandTag(rawValue: try reader.read())
         }
         if next == .job {

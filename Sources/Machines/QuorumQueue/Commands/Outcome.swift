@@ -25,7 +25,7 @@ public enum Outcome: Hashable, Sendable {
     case edited(mask: UInt64)
     /// A message is reserved for a move under this number. With 0, its destination needs a receipt instead.
     case moving(number: UInt64)
-    case floor(LetterFloor)
+    case floor(DeadLetterFloor)
 }
 
 /// The reason why a queue rejected a message.
@@ -131,7 +131,7 @@ extension Outcome {
         case 9: self = .drained(through: try reader.readVarint(), ready: try reader.readVarint())
         case 10: self = .edited(mask: try reader.readVarint())
         case 11: self = .moving(number: try reader.readVarint())
-        case 12: self = .floor(try LetterFloor(decoding: &reader))
+        case 12: self = .floor(try DeadLetterFloor(decoding: &reader))
         default: throw .invalid("outcome")
         }
     }

@@ -21,8 +21,8 @@ public struct PublishOptions: Hashable, Sendable {
     /// Whether a `drop-head` queue must refuse the message instead of dropping another for it. It is for
     /// messages with an ID or a job header. Requires the feature `fitting_insertions`.
     public var mustFit = false
-    /// Whether the message belongs to the session's last ``TransactionShare``.
-    public var isInShare = false
+    /// Whether the message belongs to the session's last ``TransactionPart``.
+    public var isInTransaction = false
     /// The ID of the message's ``MessageGroup``; 0 for a queue without groups. Requires the feature `work_queues`.
     public var group: UInt32 = 0
     /// The message's time to live, in milliseconds.
@@ -86,17 +86,17 @@ public struct PublishOptions: Hashable, Sendable {
     /// Requires state machine version 6.
     public mutating func admit() { if !isLinked { headAndMarks |= PublishOptions.repeated } }
 
-    /// The encoded field that holds `headLength`, `isAdmitted` in bit 28, `mustFit` in 29 and `isInShare` in 30.
+    /// The encoded field that holds `headLength`, `isAdmitted` in bit 28, `mustFit` in 29 and `isInTransaction` in 30.
     var encodedHead: UInt32 {
         get {
             headLength | (isAdmitted ? PublishOptions.repeated : 0) | (mustFit ? 1 << 29 : 0)
-                | (isInShare ? 1 << 30 : 0)
+                | (isInTransaction ? 1 << 30 : 0)
         }
         set {
             headLength = newValue
             if newValue & PublishOptions.repeated != 0 { admit() }
             mustFit = newValue & 1 << 29 != 0
-            isInShare = newValue & 1 << 30 != 0
+            isInTransaction = newValue & 1 << 30 != 0
         }
     }
 

@@ -75,7 +75,7 @@ package enum SpooledBatches {
             guard case .enqueue(let run) = command else { continue }
             var options = run.options
             options.admit()
-            options.isInShare = false
+            options.isInTransaction = false
             for message in 0..<run.count {
                 let body = UnsafeRawBufferPointer(rebasing: bodies[start..<start + run.length])
                 start += run.length

@@ -70,7 +70,7 @@ package struct DeliveryForecast {
     private func goesToTheEnd(_ run: EnqueueRun) -> Bool {
         let options = run.options
         return options.expiration == nil && options.delay == nil && run.jobOffset == 0 && !run.isGrouped
-            && !options.isInShare && rules.rank(of: options.priority) <= level.priority
+            && !options.isInTransaction && rules.rank(of: options.priority) <= level.priority
     }
 
     /// Appends the deliveries with numbers above `sent`.

@@ -150,7 +150,7 @@ extension Consumer {
 
     fileprivate var mayLookAhead: Bool {
         lookahead.limit > 0 && prefetch <= Lookahead.largestPrefetch && unsettled.count <= prefetch && !isSuspended
-            && pausedUntil == 0 && suspect == 0 && !options.usesCredit && options.link == 0
+            && pausedUntil == 0 && poisonCandidate == 0 && !options.usesCredit && options.link == 0
     }
 }
 

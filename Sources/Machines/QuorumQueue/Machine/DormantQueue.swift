@@ -9,7 +9,7 @@ package final class DormantQueue {
     private let rules: QueueRules
     private let rulesIndex: LogIndex
     private let publishers: Publishers
-    private let letterNumbers: LetterNumbers
+    private let deadLetterNumbers: DeadLetterNumbers
     private let gateways: [QueueMachine.GatewayRecord]
     private let nodes: [QueueMachine.NodeRecord]
     private let attachments: UInt64
@@ -28,7 +28,7 @@ package final class DormantQueue {
         rules = machine.rules
         rulesIndex = machine.rulesIndex
         publishers = machine.publishers
-        letterNumbers = machine.letterNumbers
+        deadLetterNumbers = machine.deadLetterNumbers
         gateways = machine.gateways
         nodes = machine.nodes
         attachments = machine.attachments
@@ -47,7 +47,7 @@ package final class DormantQueue {
         machine.rules = rules
         machine.rulesIndex = rulesIndex
         machine.publishers = publishers
-        machine.letterNumbers = letterNumbers
+        machine.deadLetterNumbers = deadLetterNumbers
         machine.gateways = gateways
         machine.nodes = nodes
         machine.attachments = attachments

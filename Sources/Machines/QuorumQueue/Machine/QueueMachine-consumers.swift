@@ -55,11 +55,11 @@ extension QueueMachine {
             setCredit(limit, drains: drains, of: number, at: index, sequence: sequence, into: &effects)
         case .blocked(let number, let letters):
             guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
-            backlog.deadLetters.blocked = letters.count > 0 ? letters : BlockedLetters()
+            backlog.deadLetters.blocked = letters.count > 0 ? letters : BlockedDeadLetters()
         case .reread(let number, let numbers, let first):
             guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
             effects += consumers[slot].copies(of: numbers, numberedFrom: first).map { .deliver($0) }
-        case .readFloor: record(.floor(LetterFloor(of: &self)), at: index, sequence: sequence, into: &effects)
+        case .readFloor: record(.floor(DeadLetterFloor(of: &self)), at: index, sequence: sequence, into: &effects)
         case .get(let autoAck):
             get(autoAck: autoAck, at: index, sequence: sequence, into: &effects)
         case .take: get(autoAck: false, isOperator: true, at: index, sequence: sequence, into: &effects)
@@ -169,7 +169,7 @@ extension QueueMachine {
         consumers[slot].isAttached = false
         if deadLetterSlot == slot {
             deadLetterSlot = nil
-            backlog.deadLetters.blocked = BlockedLetters()
+            backlog.deadLetters.blocked = BlockedDeadLetters()
         } else {
             attachedConsumers -= 1
             precondition(attachedConsumers >= 0, "more consumers were detached than attached")
@@ -201,7 +201,7 @@ extension QueueMachine {
 
     /// Once a consumer has settled or requeued messages, lets it receive more, or deletes it if detached and empty.
     private mutating func rejoinOrFree(_ slot: Int) {
-        if consumers[slot].suspect != 0 { consumers[slot].reviewSuspect() }
+        if consumers[slot].poisonCandidate != 0 { consumers[slot].reviewPoisonCandidate() }
         addToRotation(slot)
         let id = consumers[slot].id
         guard !consumers[slot].isAttached && id.number != 0 && consumers[slot].unsettled.count == 0 else { return }
@@ -258,7 +258,7 @@ extension QueueMachine {
         var taken = 0
         let countsLetters = !behaviour.ignoresForwardingAttempts
         let recordsLoss = isLost && behaviour.isolatesPoisonMessages
-        let threshold = isLost ? rules.suspectThreshold : nil
+        let threshold = isLost ? rules.poisonThreshold : nil
         consumers[slot].unsettled.remove(numbers) { run in
             var messages = run.messages
             messages.state.redelivered = true
@@ -270,7 +270,7 @@ extension QueueMachine {
             taken += Int(run.count)
         }
         unsettledCount -= taken
-        if consumers[slot].suspect != 0 { consumers[slot].reviewSuspect() }
+        if consumers[slot].poisonCandidate != 0 { consumers[slot].reviewPoisonCandidate() }
         swap(&runs, &scratch.returning)
     }
 

@@ -54,9 +54,9 @@ extension QueueMachine {
             guard credit > 0, var run = backlog.deadLetters.popFirst(limit: credit) else { break }
             if run.state.holdsGroup { hasFreedGroup = true }
             backlog.ready.unpark(&run)
-            if behaviour.numbersDeadLetters && run.state.letterOffset == 0 {
-                letterNumbers.assign(to: &run)
-                letterNumbers.countIfRecovered(run, in: &traffic)
+            if behaviour.numbersDeadLetters && run.state.deadLetterOffset == 0 {
+                deadLetterNumbers.assign(to: &run)
+                deadLetterNumbers.countIfRecovered(run, in: &traffic)
             }
             give(run, to: slot, into: &effects)
         }

@@ -39,7 +39,7 @@ extension QueueMachine {
         } else if edit.status == .ready && message.run.state.expiry <= now {
             // An expired message stays until it reaches the head, and a move would start its TTL again.
             return false
-        } else if wantsNumber, let number = letterNumbers.take() {
+        } else if wantsNumber, let number = deadLetterNumbers.take() {
             return backlog.reserve(
                 .init(message: message, order: order, number: number, until: now + OverdueMove.timeout))
         }
@@ -64,7 +64,7 @@ extension QueueMachine {
             return reserve(message, MoveOrder(destination: destination), wantsNumber: false, by: edit)
         case .beginMove(let order):
             guard reserve(message, order, wantsNumber: true, by: edit) else { return false }
-            if reservation == nil { letterNumbers.countIfRecovered(message.run, in: &traffic) }
+            if reservation == nil { deadLetterNumbers.countIfRecovered(message.run, in: &traffic) }
         case .release(let destination):
             guard let reservation, reservation.number == 0, reservation.order.destination == destination else {
                 return false

@@ -9,7 +9,7 @@ extension QueueMachine {
         _ run: EnqueueRun, _ first: Position, count: Int, of entry: Entry, in context: CommandContext, at index: Int,
         into effects: inout [QueueEffect]
     ) -> Bool {
-        if run.options.isInShare {
+        if run.options.isInTransaction {
             return enqueue(shared: run, first, count: count, of: entry, in: context, at: index, into: &effects)
         }
         if run.jobOffset != 0, let job = entry.headers.withUnsafeBytes({ run.job(in: $0) }) {

@@ -27,11 +27,11 @@ extension QueueMachine {
     ///
     /// - Returns: the messages to deliver.
     @inline(never)
-    mutating func isolateIfSuspect(_ run: MessageRun, at slot: Int) -> MessageRun {
-        guard rules.isSuspect(run.state), consumers[slot].suspect == 0, consumers[slot].id.number != 0,
+    mutating func isolateIfPoisonous(_ run: MessageRun, at slot: Int) -> MessageRun {
+        guard rules.isSuspect(run.state), consumers[slot].poisonCandidate == 0, consumers[slot].id.number != 0,
             consumers[slot].options.link == 0
         else { return run }
-        consumers[slot].suspect = consumers[slot].nextNumber
+        consumers[slot].poisonCandidate = consumers[slot].nextNumber
         consumers[slot].pausedUntil = time.milliseconds + QueueRules.isolationTime
         service.recordPause(until: consumers[slot].pausedUntil)
         guard run.count > 1 else { return run }

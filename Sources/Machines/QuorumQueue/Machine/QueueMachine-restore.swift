@@ -27,8 +27,8 @@ extension QueueMachine {
         try backlog.restore(&reader, decoder, version: version)
         try publishers.restore(&reader, version: version, appliedIndex: appliedIndex)
         if behaviour.storesSeal { isSealed = try reader.readFlags(below: 2) != 0 }
-        if behaviour.numbersDeadLetters { letterNumbers.next = try reader.readVarint() }
-        try letterNumbers.restoreSection(&reader)
+        if behaviour.numbersDeadLetters { deadLetterNumbers.next = try reader.readVarint() }
+        try deadLetterNumbers.restoreSection(&reader)
         try publishers.links.restore(&reader)
         try backlog.annotations.restore(&reader)
         try backlog.deadLetters.blocked.restoreSection(&reader)
@@ -138,9 +138,9 @@ extension QueueMachine {
         }
         consumer.isSuspended = session.isSuspended
         if behaviour.isolatesPoisonMessages {
-            consumer.suspect = try reader.readVarint()
+            consumer.poisonCandidate = try reader.readVarint()
             consumer.pausedUntil = try reader.readVarint()
-            guard consumer.suspect <= CommandLimits.number else { throw .invalid("suspect") }
+            guard consumer.poisonCandidate <= CommandLimits.number else { throw .invalid("suspect") }
             service.recordPause(until: consumer.pausedUntil)
         }
         consumer.nextNumber = try reader.readVarint()

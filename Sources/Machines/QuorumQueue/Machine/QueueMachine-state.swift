@@ -41,8 +41,8 @@ extension QueueMachine {
         backlog.encode(version: version, into: &writer)
         publishers.encode(version: version, into: &writer)
         if behaviour.storesSeal { writer.write((isSealed ? 1 : 0) as UInt8) }
-        if behaviour.numbersDeadLetters { writer.writeVarint(letterNumbers.next) }
-        letterNumbers.encodeSection(into: &writer)
+        if behaviour.numbersDeadLetters { writer.writeVarint(deadLetterNumbers.next) }
+        deadLetterNumbers.encodeSection(into: &writer)
         publishers.links.encode(into: &writer)
         backlog.annotations.encode(into: &writer)
         backlog.deadLetters.blocked.encodeSection(into: &writer)
@@ -87,7 +87,7 @@ extension QueueMachine {
             if looksAhead { consumer.lookahead.encode(into: &writer) }
         }
         if behaviour.isolatesPoisonMessages {
-            writer.writeVarint(consumer.suspect)
+            writer.writeVarint(consumer.poisonCandidate)
             writer.writeVarint(consumer.pausedUntil)
         }
         writer.writeVarint(consumer.nextNumber)

@@ -29,7 +29,7 @@ public struct QueueMachine: Sendable {
 
     package internal(set) var backlog = Backlog()
     var publishers = Publishers()
-    var letterNumbers = LetterNumbers()
+    var deadLetterNumbers = DeadLetterNumbers()
     var service = ServiceQueue()
     /// The open client sessions, by ascending ID.
     var sessions: [Session] = []
@@ -117,7 +117,7 @@ public struct QueueMachine: Sendable {
         time = max(time, min(entry.header.timestamp, QueueMachine.latestTime))
         stream?.begin(time: time, term: entry.term, version: version)
         guard entry.header.kind == .commands else {
-            if behaviour.numbersDeadLetters { letterNumbers.skip(at: entry, time: time) }
+            if behaviour.numbersDeadLetters { deadLetterNumbers.skip(at: entry, time: time) }
             if entry.header.kind == .noop { reserveAhead() }
             return
         }
@@ -127,7 +127,7 @@ public struct QueueMachine: Sendable {
         for touch in scratch.touched { effects.append(.applied(touch.session, through: touch.through)) }
         scratch.touched.removeAll(keepingCapacity: scratch.touched.capacity <= 64)
         processArrivals(into: &effects)
-        if letterNumbers.next == 0 && behaviour.numbersDeadLetters { letterNumbers.skip(at: entry, time: time) }
+        if deadLetterNumbers.next == 0 && behaviour.numbersDeadLetters { deadLetterNumbers.skip(at: entry, time: time) }
         while serveDeadLetters(into: &effects) { processArrivals(into: &effects) }
         if isLimited || backlog.ready.hasGroups { scheduleWake() } else { service.throttle.wakeAt = MessageState.never }
         reportActivity(formerly: formerlyActive, into: &effects)
@@ -259,7 +259,7 @@ public struct QueueMachine: Sendable {
     /// Delivers up to `limit` consecutive ready messages of one log entry to a consumer.
     mutating func assign(to slot: Int, limit: Int, into effects: inout [QueueEffect]) {
         guard var run = backlog.ready.assign(limit: limit) else { return }
-        if run.state.losses > 0 { run = isolateIfSuspect(run, at: slot) }
+        if run.state.losses > 0 { run = isolateIfPoisonous(run, at: slot) }
         if rules.limits.rate != 0, let pace = rules.limits.queuePace,
             !(run.state.redelivered && planted(.redeliveriesAreFree))
         {

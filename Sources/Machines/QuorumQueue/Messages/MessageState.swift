@@ -48,7 +48,7 @@ struct MessageState: Hashable, Sendable {
 
     /// The difference between a dead letter's number and its position; 0 if it has no number. A dead letter does not
     /// expire, so this shares the memory of `expiry`.
-    var letterOffset: UInt64 {
+    var deadLetterOffset: UInt64 {
         get { death == nil ? 0 : ~expiry }
         set { expiry = ~newValue }
     }
@@ -64,8 +64,8 @@ struct MessageState: Hashable, Sendable {
         if losses < .max { losses += 1 }
     }
 
-    var history: MessageHistory {
-        var history = MessageHistory(
+    var history: DeliveryRecord {
+        var history = DeliveryRecord(
             deliveryCount: deliveryCount, acquiredCount: acquiredCount, redelivered: redelivered, death: death)
         history.losses = losses
         return history

@@ -11,7 +11,7 @@ struct Consumer: Sendable {
     /// The unsettled messages. The prefetch limit bounds them, except for `basic.get` and unforwardable dead letters.
     var unsettled = UnsettledRuns()
     /// The delivery number of the suspected poison message that the consumer holds in isolation; 0 if there is none.
-    var suspect: UInt64 = 0
+    var poisonCandidate: UInt64 = 0
     /// The consumer gets no messages before this wall time in milliseconds; 0 unless it is paused.
     var pausedUntil: UInt64 = 0
     /// False once the consumer is cancelled, and always false for the `basic.get` pseudo-consumer.
@@ -40,9 +40,9 @@ struct Consumer: Sendable {
     var isEligible: Bool { isAttached && !isSuspended && credit > 0 }
 
     /// Unpauses the consumer once it no longer holds the suspected poison message.
-    mutating func reviewSuspect() {
-        guard unsettled.parts(in: suspect...suspect).isEmpty else { return }
-        suspect = 0
+    mutating func reviewPoisonCandidate() {
+        guard unsettled.parts(in: poisonCandidate...poisonCandidate).isEmpty else { return }
+        poisonCandidate = 0
         pausedUntil = 0
     }
 
@@ -60,6 +60,6 @@ struct Consumer: Sendable {
         Delivery(
             consumer: id, firstNumber: run.number, index: run.messages.first.index,
             firstOrdinal: run.messages.first.ordinal, count: run.count, history: run.messages.state.history,
-            isForLink: options.link != 0, letterOffset: run.messages.state.letterOffset)
+            isForLink: options.link != 0, deadLetterOffset: run.messages.state.deadLetterOffset)
     }
 }

@@ -15,7 +15,7 @@ struct Publishers: Sendable {
         /// The log index of the publisher's last message that was not a duplicate.
         var used: LogIndex
         /// The newest floor, if the publisher is a queue that sends its own. `first` then stays above forgotten gaps.
-        var floor: LetterFloor?
+        var floor: DeadLetterFloor?
 
         func isMissing(_ number: UInt64) -> Bool {
             let at = missingIndex(of: number)
@@ -76,7 +76,7 @@ struct Publishers: Sendable {
         }
 
         /// Tracks the numbers from a newer floor on, and forgets the gaps below it.
-        mutating func follow(_ new: LetterFloor) {
+        mutating func follow(_ new: DeadLetterFloor) {
             guard floor.map(new.isNewer) ?? true else { return }
             if new.number < min(floor?.number ?? .max, first) {
                 lowerFirst(to: new.number)
@@ -157,7 +157,7 @@ struct Publishers: Sendable {
     }
 
     /// As `isDuplicate`, but also true for a number that its source has settled.
-    mutating func isDuplicate(_ message: PublishingID, floor: LetterFloor?) -> Bool {
+    mutating func isDuplicate(_ message: PublishingID, floor: DeadLetterFloor?) -> Bool {
         guard let floor, let position = find(message.publisher) else { return isDuplicate(message) }
         records[position].follow(floor)
         guard let newest = records[position].floor, newest.epoch == floor.epoch, message.number < newest.number
@@ -176,7 +176,7 @@ struct Publishers: Sendable {
 
     /// Records that the queue accepted a new message. `version` is the machine version.
     mutating func recordAccepted(
-        _ message: PublishingID, at index: LogIndex, version: UInt32, isDeadLetter: Bool, floor: LetterFloor? = nil
+        _ message: PublishingID, at index: LogIndex, version: UInt32, isDeadLetter: Bool, floor: DeadLetterFloor? = nil
     ) {
         let (position, gaps) = track(message, at: index, version: version, floor: floor)
         records[position].removeMissing(message.number)
@@ -190,8 +190,9 @@ struct Publishers: Sendable {
     }
 
     /// Records that the queue was full and rejected a new message. `version` is the machine version.
-    mutating func recordRefused(_ message: PublishingID, at index: LogIndex, version: UInt32, floor: LetterFloor? = nil)
-    {
+    mutating func recordRefused(
+        _ message: PublishingID, at index: LogIndex, version: UInt32, floor: DeadLetterFloor? = nil
+    ) {
         let (position, gaps) = track(message, at: index, version: version, floor: floor)
         guard !records[position].isMissing(message.number) else { return }
         records[position].last = max(records[position].last, message.number)
@@ -201,7 +202,7 @@ struct Publishers: Sendable {
     }
 
     /// Extends the publisher's record to a message. Returns its index in `records`, and its former number of gaps.
-    private mutating func track(_ message: PublishingID, at index: LogIndex, version: UInt32, floor: LetterFloor?)
+    private mutating func track(_ message: PublishingID, at index: LogIndex, version: UInt32, floor: DeadLetterFloor?)
         -> (position: Int, gaps: Int)
     {
         let position = findOrInsert(for: message)
@@ -288,7 +289,7 @@ extension Publishers {
             }
             guard record.used <= appliedIndex else { throw .invalid("publisher's last use") }
             if QueueBehaviour(version).usesDeadLetterFloors, try reader.readFlags(below: 2) != 0 {
-                record.floor = try LetterFloor(decoding: &reader)
+                record.floor = try DeadLetterFloor(decoding: &reader)
             }
             let refused = try reader.readCount(ofSize: QueueBehaviour(version).storesGapsAsRanges ? 2 : 1)
             guard refused <= Publishers.missingLimit || record.floor != nil else { throw .invalid("refused messages") }

@@ -11,7 +11,7 @@ public struct QueueContents: Sendable {
     /// The tag of the consumer that has exclusive use.
     public var exclusiveTag: String?
     /// The dead letters that cannot be forwarded to their target queues at present.
-    public var blockedLetters = BlockedLetters()
+    public var blockedLetters = BlockedDeadLetters()
 }
 
 extension QueueMachine {

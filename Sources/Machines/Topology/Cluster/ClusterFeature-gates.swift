@@ -8,8 +8,8 @@ extension ClusterFeature {
     package static var lookahead: ClusterFeature { .numberedDeadLetters }
     package static var wholeTransactions: ClusterFeature { .numberedDeadLetters }
     package static var exponentialRetries: ClusterFeature { .numberedDeadLetters }
-    package static var routeMarksByIdentity: ClusterFeature { .letterFloors }
-    package static var extendedDeliveryLimit: ClusterFeature { .letterFloors }
+    package static var routeMarksByIdentity: ClusterFeature { .deadLetterFloors }
+    package static var extendedDeliveryLimit: ClusterFeature { .deadLetterFloors }
     package static var deathCounts: ClusterFeature { .returningStores }
     package static var metadataQueries: ClusterFeature { .returningStores }
     package static var absenceWitnesses: ClusterFeature { .returningStores }

@@ -119,7 +119,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case spools = "spools_for_silent_nodes"
     /// Queues follow the seventh version of their rules.
     case numberedDeadLetters = "queue_rules_7"
-    case letterFloors = "queue_rules_8"
+    case deadLetterFloors = "queue_rules_8"
     case sharedSpools = "shared_spools"
     case keyCeilings = "key_ceilings"
     case firstDeaths = "selection_by_first_death"
@@ -143,7 +143,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
             FeatureLevel(known: 12)
         case .epochs, .joiningReplicas, .fittingInsertions, .earlyVoteRequests, .spools, .numberedDeadLetters:
             FeatureLevel(known: 13)
-        case .letterFloors, .sharedSpools, .keyCeilings, .firstDeaths: FeatureLevel(known: 14)
+        case .deadLetterFloors, .sharedSpools, .keyCeilings, .firstDeaths: FeatureLevel(known: 14)
         }
     }
 
@@ -196,7 +196,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .earlyVoteRequests: "Candidates ask for votes while they sync their own"
         case .numberedDeadLetters:
             "Dead letters arrive once, a queue takes a transaction whole or not at all, and retries can be exponential"
-        case .letterFloors: "Blocked dead letters are not repeated, and a short outage parks no message"
+        case .deadLetterFloors: "Blocked dead letters are not repeated, and a short outage parks no message"
         case .sharedSpools: "The queues of a silent node share one stored copy of a message"
         case .keyCeilings: "A memory alarm on a follower makes its leaders forget deduplication keys"
         case .firstDeaths: "Dead letters can be selected by the queue in which they first died"

@@ -141,7 +141,7 @@ final class Applications {
         simulation.cut(directions, for: .milliseconds(4_000 + random.next(below: 2_000)))
         guard random.oneIn(2) else { return }
         simulation.scheduler.after(.milliseconds(3_900)) { [unowned simulation] in
-            if simulation.hasFaults && simulation.now >= simulation.truceUntil {
+            if simulation.hasFaults && simulation.now >= simulation.faultsPausedUntil {
                 simulation.crash(writer, isMachine: false)
             }
         }

@@ -69,7 +69,7 @@ extension Checker {
         case .orphanRemoved(let group, _): simulation.trace.log("\(process.node) removes the orphan \(group)")
         case .copyVerified: simulation.cluster.operatorChecks.verifiedAt[process.node] = simulation.now
         case .epochEntered, .leftOutOfEpoch, .segmentWanted, .healing, .historyAbandoned: break
-        case .steppedDown, .replicaCreated, .replicaRemoved, .featureLevelRaised, .outrun: break
+        case .steppedDown, .replicaCreated, .replicaRemoved, .featureLevelRaised, .staleIncarnation: break
         }
     }
 }

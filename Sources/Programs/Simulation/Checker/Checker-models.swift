@@ -12,7 +12,7 @@ extension Checker {
         if simulation.applications?.tenant.apply(entry) == true { return }
         var model =
             models.removeValue(forKey: group)
-            ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))
+            ?? QueueModel(group, takesLetters: QueueProfile.takesLetters(topology.queue(group: group)?.name))
         let takesLetters = model.takesLetters
         if takesLetters { deadLetters.targets.insert(group) }
         model.machine.planted.activeBug =

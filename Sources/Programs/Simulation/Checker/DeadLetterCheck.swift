@@ -23,7 +23,7 @@ struct DeadLetterCheck {
     /// Must be called before each change of the topology. The broker may drop a letter that has no route, as happens
     /// while a lost target queue is replaced.
     mutating func noteRoutes(in topology: Topology, newestMessage: Int) {
-        for target in QueueHabits.letterTargets where !hasRoute(to: target, in: topology) {
+        for target in QueueProfile.letterTargets where !hasRoute(to: target, in: topology) {
             unroutableThrough[target] = UInt64(newestMessage)
         }
     }
@@ -35,7 +35,7 @@ struct DeadLetterCheck {
             guard let source = topology.queue(group: model.group)?.name else { return nil }
             let stored = stores[Letter(death: death, source: source), default: 0]
             let settled = model.letters.settlements[death, default: 0]
-            let target = QueueHabits.letterTarget(of: stamp, from: source)
+            let target = QueueProfile.letterTarget(of: stamp, from: source)
             if stored < settled, hasRoute(to: target, in: topology),
                 stamp.message > unroutableThrough[target, default: 0]
             {
@@ -64,6 +64,6 @@ struct DeadLetterCheck {
 
     private func hasRoute(to target: String, in topology: Topology) -> Bool {
         topology.queue(target, vhost: "/") != nil
-            && (target != QueueHabits.letters || !topology.bindings(source: target, vhost: "/").isEmpty)
+            && (target != QueueProfile.letters || !topology.bindings(source: target, vhost: "/").isEmpty)
     }
 }

@@ -166,7 +166,7 @@ final class ClientPool {
     /// In a run with AMQP 1.0, three users in four speak it, unless the queue needs exclusive consumers.
     private func choosesAMQP10(for queue: QueueRecord) -> Bool {
         simulation.options.hasAMQP10 && process.broker.oldestTopology.isEnabled(.amqp10)
-            && !simulation.plan.habits(of: queue.name).isExclusive && !random.oneIn(4)
+            && !simulation.plan.profile(of: queue.name).isExclusive && !random.oneIn(4)
     }
 
     private func openAMQP10Client(_ queue: QueueRecord) -> (any SimulatedClient)? {
@@ -227,18 +227,18 @@ final class ClientPool {
         if simulation.options.hasWorkQueues && !process.broker.oldestTopology.isEnabled(.workQueues) { return }
         if simulation.options.hasSingleMessages && !process.broker.oldestTopology.isEnabled(.singleMessages) { return }
         if plan.hasDeadLetters {
-            guard topology.queue(QueueHabits.letters, vhost: "/") != nil,
-                !topology.bindings(source: QueueHabits.letters, vhost: "/").isEmpty
+            guard topology.queue(QueueProfile.letters, vhost: "/") != nil,
+                !topology.bindings(source: QueueProfile.letters, vhost: "/").isEmpty
             else { return declareLetters(adminChannel) }
         }
         for number in 1...plan.queues {
             let name = "q\(number)"
             guard topology.queue(name, vhost: "/") == nil else { continue }
             if number == plan.queues && number > 1 && !simulation.isHalfway { continue }
-            declare(name, plan.habits(of: name).arguments, adminChannel)
+            declare(name, plan.profile(of: name).arguments, adminChannel)
         }
         if plan.policies != nil && topology.queue(PolicyRounds.queue, vhost: "/") == nil {
-            declare(PolicyRounds.queue, QueueHabits.plain.arguments, adminChannel)
+            declare(PolicyRounds.queue, QueueProfile.plain.arguments, adminChannel)
         }
         if plan.hasPair && !isPairBound && topology.queue("q2", vhost: "/") != nil { bindPair(adminChannel) }
         guard simulation.hasFaults, simulation.options.scenario == nil, random.oneIn(20) else { return }
@@ -256,9 +256,9 @@ final class ClientPool {
 
     /// Declares the dead-letter exchange and its queue, before any queue that uses them.
     private func declareLetters(_ adminChannel: SimulatedChannel) {
-        let name = QueueHabits.letters
+        let name = QueueProfile.letters
         adminChannel.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, type: "fanout", durable: true))) { _ in }
-        declare(name, QueueHabits.plain.arguments, adminChannel)
+        declare(name, QueueProfile.plain.arguments, adminChannel)
         adminChannel.ask(.queueBind(QueueBind(queue: name, exchange: name))) { _ in }
     }
 

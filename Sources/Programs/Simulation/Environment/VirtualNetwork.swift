@@ -13,7 +13,7 @@ final class VirtualNetwork {
     /// By ordered pair: the number of partitions that silence this direction.
     private var cuts: [Int]
     /// The number of active faults that prevent data connections, for each pair of nodes.
-    private var severances: [Int]
+    private var dataLinkPartitions: [Int]
     private var slowness: [UInt64]
     private var disturbances: [Instant]
     private var random: SeededRandom
@@ -24,7 +24,7 @@ final class VirtualNetwork {
         self.random = random
         peerLinks = Array(repeating: nil, count: size * size)
         cuts = Array(repeating: 0, count: size * size)
-        severances = cuts
+        dataLinkPartitions = cuts
         slowness = Array(repeating: 1, count: size * size)
         disturbances = Array(repeating: .zero, count: size * size)
     }
@@ -53,7 +53,7 @@ final class VirtualNetwork {
     private func dial(_ a: NodeID, _ b: NodeID) {
         if peerLinks[pair(a, b)]?.isUsable == true { return }
         guard let lower = simulation.process(a), let upper = simulation.process(b), !lower.isPaused, !upper.isPaused,
-            !lower.isEnding, !upper.isEnding, !isCut(a, b), !isCut(b, a), !isSevered(a, b)
+            !lower.isEnding, !upper.isEnding, !isCut(a, b), !isCut(b, a), !hasPartitionedDataLinks(a, b)
         else { return }
         if let old = peerLinks[pair(a, b)], old.ends[0] === lower, old.ends[1] === upper,
             !old.isClosed[0] && !old.isClosed[1]
@@ -300,18 +300,18 @@ final class VirtualNetwork {
     }
 
     /// Resets the data connection between two nodes and prevents new ones. Heartbeats continue.
-    func sever(_ a: NodeID, _ b: NodeID) {
-        severances[pair(a, b)] += 1
+    func partitionDataLinks(_ a: NodeID, _ b: NodeID) {
+        dataLinkPartitions[pair(a, b)] += 1
         disturbed(a, b)
         reset(a, b)
     }
 
     func join(_ a: NodeID, _ b: NodeID) {
-        severances[pair(a, b)] -= 1
+        dataLinkPartitions[pair(a, b)] -= 1
         disturbed(a, b)
     }
 
-    func isSevered(_ a: NodeID, _ b: NodeID) -> Bool { severances[pair(a, b)] > 0 }
+    func hasPartitionedDataLinks(_ a: NodeID, _ b: NodeID) -> Bool { dataLinkPartitions[pair(a, b)] > 0 }
 
     func setSlowness(_ factor: UInt64, _ from: NodeID, _ to: NodeID) {
         slowness[pairIndex(from, to)] = factor
@@ -322,7 +322,7 @@ final class VirtualNetwork {
         for a in 1...UInt16(size) {
             for b in 1...UInt16(size) where a != b {
                 while isCut(NodeID(a), NodeID(b)) { heal(NodeID(a), NodeID(b)) }
-                while isSevered(NodeID(a), NodeID(b)) { join(NodeID(a), NodeID(b)) }
+                while hasPartitionedDataLinks(NodeID(a), NodeID(b)) { join(NodeID(a), NodeID(b)) }
                 setSlowness(1, NodeID(a), NodeID(b))
                 if peerLinks[pair(NodeID(a), NodeID(b))]?.dropped.isEmpty == false { reset(NodeID(a), NodeID(b)) }
             }

@@ -34,7 +34,7 @@ struct FaultPlan {
     /// A disk is lost, with everything on it, and another takes its place.
     var diskLoss: Interval?
     /// A member is removed from its group and added again.
-    var dismissal: Interval?
+    var memberRemoval: Interval?
     /// An operator moves a queue to other nodes. This happens only in clusters of more than three.
     var move: Interval?
     /// A process stops gracefully, after transferring its leaderships.
@@ -44,15 +44,15 @@ struct FaultPlan {
     var clocks = ClockFaults()
     /// The packets of one data connection are dropped from now on, while heartbeats arrive.
     var connectionDrop: Interval?
-    /// A new leader's node is hit soon after its election, once in so many elections; 0 for never.
-    var leaderHunt: UInt64 = 0
-    /// New leaders are muted, and hit at their first commit.
-    var isDivergent = false
+    /// One in this many new leaders gets a fault soon after its election; 0 for none.
+    var newLeaderFaultOdds: UInt64 = 0
+    /// A new leader's messages are dropped, and its node fails at its first commit, so that the replicas' logs diverge.
+    var divergesLogs = false
     /// A process starts on its own disk under another node's number.
-    var misnaming: Interval?
+    var wrongNodeID: Interval?
     /// No data connection can be made between nodes that hear each other.
-    var severance: Interval?
-    /// An operator stops a node when `check quorum` allows it, often while data connections are severed.
+    var dataLinkPartition: Interval?
+    /// An operator stops a node when `check quorum` allows it, often during a `dataLinkPartition`.
     var maintenance: Interval?
     /// A queue's replica is removed from a node and added again, while that node gets no metadata updates.
     var readmission: Interval?
@@ -93,7 +93,7 @@ struct FaultPlan {
     var load = LoadPlan()
     var queues = 1
     /// The arguments and client behaviour of each queue; empty if all queues are plain.
-    var habits: [QueueHabits] = []
+    var profile: [QueueProfile] = []
     var largestPadding: UInt64 = 256
     /// Requests for counts among a thousand operations.
     var reads: UInt64 = 30
@@ -110,17 +110,17 @@ struct FaultPlan {
     /// Whether the plan has faults that affect one disk at a time, until its node has fully recovered.
     var harmsOneDisk: Bool { damage != nil || diskLoss != nil || disks.away != nil || disks.copies != nil }
 
-    func habits(of queue: String) -> QueueHabits {
-        guard let number = Int(queue.dropFirst()), number >= 1, number <= habits.count else { return .plain }
-        return habits[number - 1]
+    func profile(of queue: String) -> QueueProfile {
+        guard let number = Int(queue.dropFirst()), number >= 1, number <= profile.count else { return .plain }
+        return profile[number - 1]
     }
 
-    var hasDeadLetters: Bool { policies != nil || habits.contains { $0.arguments["x-dead-letter-exchange"] != nil } }
+    var hasDeadLetters: Bool { policies != nil || profile.contains { $0.arguments["x-dead-letter-exchange"] != nil } }
 
     /// Whether a `QueueMover` empties the queue. Messages over the delivery limit must not fill its target for ever.
     func isMoved(_ queue: String) -> Bool {
         guard hasMoves, queue == "q2" else { return false }
-        let target = habits(of: "q1").arguments
+        let target = profile(of: "q1").arguments
         return target["x-max-length"] == nil || target["x-dead-letter-exchange"] != nil
     }
 
@@ -144,8 +144,8 @@ struct FaultPlan {
         linkReset = maybe(50, 300, 8_000)
         slowDisk = maybe(40, 2_000, 12_000)
         slowLink = maybe(40, 2_000, 12_000)
-        if random.oneIn(2) { leaderHunt = 1 + random.next(below: 4) }
-        isDivergent = leaderHunt > 0 && random.oneIn(2)
+        if random.oneIn(2) { newLeaderFaultOdds = 1 + random.next(below: 4) }
+        divergesLogs = newLeaderFaultOdds > 0 && random.oneIn(2)
         if random.oneIn(3) { rawLoss = 1 + random.next(below: 60) }
         if random.oneIn(5) { clientLoss = 1 + random.next(below: 20) }
         write = .microseconds(5 + random.next(below: 50))
@@ -178,7 +178,7 @@ struct FaultPlan {
         fullDisk = maybe(40, 2_000, 12_000)
         if random.oneIn(3) { shard.backlogLimit = 4_096 << random.next(below: 8) }
         diskLoss = maybe(40, 1_000, 10_000)
-        dismissal = maybe(40, 200, 4_000)
+        memberRemoval = maybe(40, 200, 4_000)
         burst = 1 + random.next(below: 12)
         operation = Interval(nanoseconds: operation.nanoseconds * (burst + 1) / 2)
         stop = maybe(40, 2_000, 12_000)
@@ -194,8 +194,8 @@ struct FaultPlan {
             readmission = maybe(50, 1_000, 8_000)
         }
         clocks.mayBeSlow = random.oneIn(3)
-        misnaming = maybe(20, 2_000, 15_000)
-        severance = maybe(30, 1_000, 10_000)
+        wrongNodeID = maybe(20, 2_000, 15_000)
+        dataLinkPartition = maybe(30, 1_000, 10_000)
         maintenance = maybe(15, 5_000, 25_000)
         rounds = maybe(50, 50, 500)
         if random.oneIn(3) { shard.reconciliationLimit = 1 + Int(random.next(below: 3)) }
@@ -204,8 +204,8 @@ struct FaultPlan {
             apply(disks)
         } else {
             // A planted bug gets these faults only if it needs them.
-            misnaming = nil
-            severance = nil
+            wrongNodeID = nil
+            dataLinkPartition = nil
             maintenance = nil
             readmission = nil
             rounds = nil
@@ -227,15 +227,15 @@ struct FaultPlan {
             hasMoves = true
         }
         if random.oneIn(4) { queues = 5 + Int(random.next(below: 8)) }
-        if !random.oneIn(4) { habits = (0..<queues).map { _ in QueueHabits(&random) } }
-        if hasMoves && !habits.isEmpty {
-            if habits.count > 1 { habits[1].isExclusive = false }
+        if !random.oneIn(4) { profile = (0..<queues).map { _ in QueueProfile(&random) } }
+        if hasMoves && !profile.isEmpty {
+            if profile.count > 1 { profile[1].isExclusive = false }
             // The target is full now and then, not for ever.
-            habits[0].arguments["x-max-length"] = random.oneIn(2) ? .int64(8) : nil
-            habits[0].arguments["x-max-length-bytes"] = nil
+            profile[0].arguments["x-max-length"] = random.oneIn(2) ? .int64(8) : nil
+            profile[0].arguments["x-max-length-bytes"] = nil
         }
         // Bugs below the queue rules show sooner if every message stays until it is consumed.
-        if !(plant?.isBrokers ?? true) { habits = [] }
+        if !(plant?.isBrokers ?? true) { profile = [] }
         // The total load does not depend on the number of nodes.
         operation = Interval(nanoseconds: operation.nanoseconds * UInt64(nodes) / 3)
         if plant == nil { leasedQueues = freshQueues }
@@ -280,7 +280,7 @@ struct FaultPlan {
             shard.sessionExpiry = .milliseconds(500)
         case .emptyStoreVotes: diskLoss = .milliseconds(500)
         case .changeBeforeBarrier, .twoChangesAtOnce, .learnerCounts, .removedLeaderCountsItself, .earlyPromotion:
-            dismissal = dismissal ?? .milliseconds(500)
+            memberRemoval = memberRemoval ?? .milliseconds(500)
         case .requestRepeated:
             rounds = .milliseconds(50)
             featureLevel = ClusterFeature.messageTracing.level

@@ -11,9 +11,9 @@ final class OperatorActions {
     init(_ simulation: Simulation) { self.simulation = simulation }
 
     func begin() {
-        simulation.chain(simulation.plan.severance) { [self] in
+        simulation.chain(simulation.plan.dataLinkPartition) { [self] in
             let node = simulation.anyNode
-            sever(node, someOthers(than: node), for: simulation.some(.milliseconds(50), .seconds(6)))
+            partitionDataLinks(node, someOthers(than: node), for: simulation.some(.milliseconds(50), .seconds(6)))
         }
         simulation.chain(simulation.plan.maintenance) { [self] in maintain() }
         simulation.chain(simulation.plan.disks.renewal) { [self] in renewNextDisk() }
@@ -26,9 +26,9 @@ final class OperatorActions {
     }
 
     /// The data connections between nodes cannot be made for a while; heartbeats go on.
-    private func sever(_ node: NodeID, _ others: [NodeID], for time: Interval) {
+    private func partitionDataLinks(_ node: NodeID, _ others: [NodeID], for time: Interval) {
         simulation.trace.note(node, "severed", UInt64(others.count), 0)
-        for other in others { simulation.network.sever(node, other) }
+        for other in others { simulation.network.partitionDataLinks(node, other) }
         simulation.coverage.add(.severedLink)
         simulation.scheduler.after(time) { [self] in
             guard simulation.hasFaults else { return }
@@ -61,7 +61,7 @@ final class OperatorActions {
         let node = NodeID(UInt16(renewals % UInt64(simulation.size)) + 1)
         let previous = NodeID(UInt16((renewals + UInt64(simulation.size) - 1) % UInt64(simulation.size)) + 1)
         guard simulation.checker.topologyApplied > .zero, let process = simulation.process(node),
-            renewals == 0 || simulation.process(previous)?.isReady == true, !simulation.hasMissedDismissal(process),
+            renewals == 0 || simulation.process(previous)?.isReady == true, !simulation.hasMissedItsRemoval(process),
             groupsThatNeed(process).isEmpty, isComplete(but: renewals == 0 ? [node] : [node, previous])
         else { return }
         renewals += 1
@@ -88,11 +88,11 @@ final class OperatorActions {
     /// Stops a node if `check quorum` allows it, while other nodes may have heartbeats but no peer link. No other fault
     /// happens meanwhile, so every queue must have a leader within seconds.
     private func maintain() {
-        guard simulation.truceUntil <= simulation.now else { return }
+        guard simulation.faultsPausedUntil <= simulation.now else { return }
         // Faults that have already begun end within six seconds.
-        simulation.truceUntil = simulation.now + .seconds(13)
+        simulation.faultsPausedUntil = simulation.now + .seconds(13)
         let severed = simulation.anyNode
-        if !simulation.random.oneIn(3) { sever(severed, someOthers(than: severed), for: .seconds(12)) }
+        if !simulation.random.oneIn(3) { partitionDataLinks(severed, someOthers(than: severed), for: .seconds(12)) }
         simulation.scheduler.after(.seconds(7)) { [self] in
             // A voter with an unverified log cannot help to elect a leader, and no health check reports that.
             guard simulation.hasFaults, simulation.canSpare([]), isCalm(since: simulation.now),
@@ -141,7 +141,7 @@ final class OperatorActions {
         simulation.processes.allSatisfy { one in
             simulation.isCalm(one, since: start)
                 && simulation.processes.allSatisfy { other in
-                    one === other || simulation.network.isSevered(one.node, other.node)
+                    one === other || simulation.network.hasPartitionedDataLinks(one.node, other.node)
                         || simulation.network.isCalm(one.node, other.node, since: start)
                 }
         }

@@ -92,7 +92,7 @@ extension PlantedBug {
         case .alarmedNodeChosen, .alarmsKeptOnMainLoop: OperatorChecks.placement
         case .leaderGuessed: LastingCuts.invariant
         case .closeConfirmedEarly: LoopScenarios.closeInvariant
-        case .allLettersRecalled: LetterScenarios.recallInvariant
+        case .allLettersRecalled: DeadLetterScenarios.recallInvariant
         case .floorNotSent: "dead letters arrive once"
         case .floorPassesBlocked: "no loss"
         case .keysCutAlike: ClientScenarios.keyInvariant
@@ -104,7 +104,7 @@ extension PlantedBug {
         case .partitionHidden: LastingCuts.invariant
         case .waitingNodeCounted, .announcementKept: StatusCheck.invariant
         case .deliverAheadIgnored: "FIFO"
-        case .streamNotDelayed: LetterScenarios.delayInvariant
+        case .streamNotDelayed: DeadLetterScenarios.delayInvariant
         case .queueMarkedByName: DeliveryLedger.invariant
         case .featureGateRemoved: Releases.invariant
         case .compactionBeforeStaging, .lateAnswerTrusted: SimulatedLogWriter.invariant

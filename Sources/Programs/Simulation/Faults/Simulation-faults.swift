@@ -177,7 +177,7 @@ extension Simulation {
         guard let mean else { return }
         scheduler.after(Interval(nanoseconds: random.next(below: 2 * mean.nanoseconds))) { [unowned self] in
             guard hasFaults else { return }
-            if now >= truceUntil { action() }
+            if now >= faultsPausedUntil { action() }
             chain(mean, action)
         }
     }

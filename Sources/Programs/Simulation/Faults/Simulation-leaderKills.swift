@@ -31,9 +31,9 @@ extension FaultPlan {
         diskLoss = nil
         disks = DiskFaults()
         misdirection = 0
-        leaderHunt = 0
+        newLeaderFaultOdds = 0
         rawLoss = 0
         clientLoss = 0
-        if !habits.isEmpty { habits[0].isExclusive = false }
+        if !profile.isEmpty { profile[0].isExclusive = false }
     }
 }

@@ -11,7 +11,7 @@ extension Simulation {
         guard checker.topology.isEnabled(.returningStores), now + .seconds(15) < end, voteless == nil, canSpare([])
         else { return }
         // No other fault may interfere.
-        truceUntil = now + .seconds(3)
+        faultsPausedUntil = now + .seconds(3)
         let first = anyNode
         guard size > 3, let second = pick(nodes.filter { $0 != first }),
             let process = pick(processes.filter { $0.node != first && $0.node != second && !ledByAll($0).isEmpty }),
@@ -51,7 +51,7 @@ extension Simulation {
 
     func loseAll(except survivors: [NodeID]) {
         guard hasFaults else { return }
-        truceUntil = now
+        faultsPausedUntil = now
         for node in nodes { crash(node, isMachine: true) }
         let lost = Set(nodes).subtracting(survivors)
         var stores: [(node: NodeID, contents: StoreContents)] = []

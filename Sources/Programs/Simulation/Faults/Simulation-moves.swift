@@ -5,8 +5,8 @@ import Topology
 
 extension Simulation {
     func beginMoves() {
-        chain(plan.dismissal) { [unowned self] in
-            if let process = process(anyNode) { dismissSomebody(at: process) }
+        chain(plan.memberRemoval) { [unowned self] in
+            if let process = process(anyNode) { removeAnyMember(at: process) }
         }
         chain(plan.move) { [unowned self] in
             if let process = process(anyNode) { moveQueue(by: process) }
@@ -19,37 +19,39 @@ extension Simulation {
 
     /// Removes a member, possibly the leader, from a group that the process leads; the group then adds it again. In
     /// runs with disk damage this is the damaged node, so that the intact replicas stay.
-    func dismissSomebody(at process: SimulatedProcess) {
+    func removeAnyMember(at process: SimulatedProcess) {
         process.loop(after: .zero) { [unowned self] in
             let member = plan.damage == nil ? anyNode : damagedNode
             let led = ledGroups(of: process).filter { members(of: $0).contains(member) }
             guard hasFaults, let group = pick(led), canSpare([member], in: group) else { return }
-            dismiss(member, from: group, at: process)
+            removeMember(member, from: group, at: process)
         }
     }
 
-    func dismiss(_ member: NodeID, from group: GroupID, at process: SimulatedProcess) {
+    func removeMember(_ member: NodeID, from group: GroupID, at process: SimulatedProcess) {
         trace.note(process.node, "dismisses", group.rawValue, UInt64(member.rawValue))
         // All simulated shards run on one thread.
         nonisolated(unsafe) unowned let simulation = self
         process.shard.workers.run(for: group) { shard in
             let before = shard.inspector.configurations(of: group).last
-            shard.inspector.dismiss(member, from: group)
+            shard.inspector.removeMember(member, from: group)
             let after = shard.inspector.configurations(of: group).last
-            if after != before { simulation.cluster.dismissals[group] = after }
+            if after != before { simulation.cluster.memberRemovals[group] = after }
         }
         process.setNeedsFlush()
     }
 
     /// Whether a dismissal is in force that leaves the process's node in a group, but has not reached that node. Its
     /// health checks then count on a voter that only the simulator would remove without adding a successor first.
-    func hasMissedDismissal(_ member: SimulatedProcess) -> Bool {
-        cluster.dismissals.contains { group, dismissal in
+    func hasMissedItsRemoval(_ member: SimulatedProcess) -> Bool {
+        cluster.memberRemovals.contains { group, memberRemoval in
             let isInForce = processes.contains {
-                $0.shard(of: group).inspector.configurations(of: group).last == dismissal
+                $0.shard(of: group).inspector.configurations(of: group).last == memberRemoval
             }
-            return isInForce && dismissal.descriptor.member(member.node) != nil
-                && member.shard(of: group).inspector.configurations(of: group).allSatisfy { $0.index < dismissal.index }
+            return isInForce && memberRemoval.descriptor.member(member.node) != nil
+                && member.shard(of: group).inspector.configurations(of: group).allSatisfy {
+                    $0.index < memberRemoval.index
+                }
         }
     }
 

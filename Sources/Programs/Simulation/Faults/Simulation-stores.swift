@@ -47,7 +47,7 @@ extension Simulation {
             if strays.copies[damagedNode] == nil { copyDisk(of: damagedNode) } else { putBack() }
         }
         chain(plan.disks.unwitnessedCopies) { [unowned self] in restoreWithoutWitness() }
-        chain(plan.misnaming) { [unowned self] in startUnderAnotherNumber(anyNode) }
+        chain(plan.wrongNodeID) { [unowned self] in startUnderAnotherNumber(anyNode) }
     }
 
     /// Whether the cluster tracks its nodes' data directories.
@@ -156,7 +156,7 @@ extension Simulation {
                 damagedNode = other
                 strays.owed = node
                 // Every vote is needed now, and a crash during a snapshot transfer would suspend one.
-                truceUntil = now + .seconds(4)
+                faultsPausedUntil = now + .seconds(4)
                 coverage.add(.secondLoss)
                 scheduler.after(some(.milliseconds(10), .seconds(2))) { [unowned self] in returnOwedDisk() }
             }
@@ -325,7 +325,7 @@ extension Simulation {
         crash(node, isMachine: false)
         let next = known.overtaken(using: &random)
         setVolume(of: node) { $0.leastIncarnation = next }
-        coverage.add(.outrun)
+        coverage.add(.staleIncarnation)
         restart(node)
     }
 

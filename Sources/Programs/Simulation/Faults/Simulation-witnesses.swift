@@ -20,7 +20,7 @@ extension Simulation {
         else { return }
         let order = nodes.shuffled(using: &random)
         let roles = Roles(witness: order[0], restored: order[1], absent: order[2])
-        truceUntil = end
+        faultsPausedUntil = end
         crash(roles.absent, isMachine: true)
         keptDown.insert(roles.absent)
         scheduler.after(some(.milliseconds(10), .seconds(1))) { [unowned self] in
@@ -47,7 +47,7 @@ extension Simulation {
             hasEvidence(roles.witness, against: copy, of: store), let absent = contents(of: disk(of: roles.absent)),
             let restored = contents(of: copy.volume.disk)
         else {
-            truceUntil = now
+            faultsPausedUntil = now
             return
         }
         trace.note(roles.restored, "restored without a witness", copy.mark.frame, 0)
@@ -74,7 +74,7 @@ extension Simulation {
         wait(for: .seconds(60), step: .milliseconds(20)) { [unowned self] in
             strays.stranded == nil && voteless == nil && processes.count == size
         } then: { [unowned self] _ in
-            truceUntil = now
+            faultsPausedUntil = now
         }
     }
 

@@ -4,7 +4,7 @@ import Primitives
 /// An MQTT client that follows the specification: it keeps its half of the session, and moves to any node when its
 /// connection is lost. It loses connections at random, before and after every kind of packet.
 final class MQTTApplication {
-    struct Habits {
+    struct WorkloadProfile {
         var name: String
         var isPersistent = true
         /// The QoS with which the client publishes to the topic of its own name.
@@ -35,7 +35,7 @@ final class MQTTApplication {
 
     private unowned let workload: MQTTWorkload
     private unowned let simulation: Simulation
-    let habits: Habits
+    let profile: WorkloadProfile
     private var random: SeededRandom
     private(set) var connection: SimulatedMQTTConnection?
     /// The connections that the client has left without closing them.
@@ -56,8 +56,8 @@ final class MQTTApplication {
     /// The QoS 2 deliveries without PUBREL.
     private var unreleased: Set<UInt16> = []
 
-    init(_ habits: Habits, _ workload: MQTTWorkload, _ simulation: Simulation, seed: UInt64) {
-        self.habits = habits
+    init(_ profile: WorkloadProfile, _ workload: MQTTWorkload, _ simulation: Simulation, seed: UInt64) {
+        self.profile = profile
         self.workload = workload
         self.simulation = simulation
         random = SeededRandom(seed: seed)
@@ -67,13 +67,13 @@ final class MQTTApplication {
 
     private func log(_ event: @autoclosure () -> String) {
         simulation.trace.log(
-            "MQTT \(habits.name) on \(connection.map { "\($0.process.node)" } ?? "no node") \(event())")
+            "MQTT \(profile.name) on \(connection.map { "\($0.process.node)" } ?? "no node") \(event())")
     }
 
     var unfinishedWork: String? {
-        guard connection?.isAccepted == true else { return "\(habits.name) is not connected" }
-        guard isSubscribed || habits.subscriptions.isEmpty else { return "\(habits.name) is not subscribed" }
-        return outgoing.isEmpty ? nil : "\(habits.name) has \(outgoing.count) unacknowledged messages"
+        guard connection?.isAccepted == true else { return "\(profile.name) is not connected" }
+        guard isSubscribed || profile.subscriptions.isEmpty else { return "\(profile.name) is not subscribed" }
+        return outgoing.isEmpty ? nil : "\(profile.name) has \(outgoing.count) unacknowledged messages"
     }
 
     func start() {
@@ -86,7 +86,7 @@ final class MQTTApplication {
                 for _ in 0...random.next(below: 3) { publish() }
                 subscribeToNews(on: connection)
                 if simulation.isDraining { subscribe() }
-                let isVisitor = habits.racesUpdates || habits.expires
+                let isVisitor = profile.racesUpdates || profile.expires
                 if isVisitor && isSubscribed && !simulation.isDraining && random.oneIn(8) { drop() }
             }
         }
@@ -101,13 +101,13 @@ final class MQTTApplication {
 
     private func connect() {
         let processes = simulation.processes
-        guard !processes.isEmpty, !habits.hasWill || workload.areSessionsSubscribed else { return }
+        guard !processes.isEmpty, !profile.hasWill || workload.areSessionsSubscribed else { return }
         guard simulation.now >= sleepsUntil else { return }
-        let neighbour = habits.racesUpdates ? workload.steadyConnection?.process : home.flatMap(simulation.process)
+        let neighbour = profile.racesUpdates ? workload.steadyConnection?.process : home.flatMap(simulation.process)
         let process = neighbour ?? processes[Int(random.next(below: UInt64(processes.count)))]
         process.loop(after: .zero) { [unowned self, unowned process] in
             // A session's version may change from one connection to the next.
-            let version = habits.expires ? .v5 : MQTTVersion.allCases[Int(random.next(below: 3))]
+            let version = profile.expires ? .v5 : MQTTVersion.allCases[Int(random.next(below: 3))]
             guard connection == nil, let socket = process.clients.openSocket(),
                 let new = SimulatedMQTTConnection(socket, version, seed: random.next())
             else { return }
@@ -115,15 +115,15 @@ final class MQTTApplication {
             attempt += 1
             new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try receive(packet, on: new) }
             new.onClose = { [unowned self] in drop() }
-            var request = Connect(version, clientID: habits.name)
+            var request = Connect(version, clientID: profile.name)
             // The other sessions are owed every message, even if the clocks jump by a year.
             request.sessionExpiry =
-                habits.expires ? SleepingDevice.expirySeconds : habits.isPersistent ? Connect.neverExpires : 0
-            request.cleanStart = !habits.isPersistent
+                profile.expires ? SleepingDevice.expirySeconds : profile.isPersistent ? Connect.neverExpires : 0
+            request.cleanStart = !profile.isPersistent
             request.receiveMaximum = random.oneIn(2) ? .max : UInt16(1 + random.next(below: 8))
-            if habits.hasWill {
-                request.will = Will(message("wills/\(habits.name)", attempt, .exactlyOnce))
-                checker.registeredWill(attempt, of: habits.name)
+            if profile.hasWill {
+                request.will = Will(message("wills/\(profile.name)", attempt, .exactlyOnce))
+                checker.registeredWill(attempt, of: profile.name)
             }
             new.send { $0.writeConnect(request) }
         }
@@ -131,13 +131,13 @@ final class MQTTApplication {
 
     /// Returns whether the connection has been lost at this step.
     private func loses(_ connection: SimulatedMQTTConnection, rarity: UInt64 = 1) -> Bool {
-        guard !simulation.isDraining, !habits.isSteady, random.oneIn(workload.stepsPerLoss * rarity) else {
+        guard !simulation.isDraining, !profile.isSteady, random.oneIn(workload.stepsPerLoss * rarity) else {
             return false
         }
         simulation.coverage.add(.mqttConnectionLost)
         let isOrderly = connection.isAccepted && random.oneIn(4)
         if isOrderly { connection.send { $0.writeDisconnect(.success, connection.version) } }
-        if habits.hasWill && isOrderly { checker.cancelledWill(attempt, of: habits.name) }
+        if profile.hasWill && isOrderly { checker.cancelledWill(attempt, of: profile.name) }
         drop(closes: isOrderly || random.oneIn(2))
         if random.oneIn(2) { connect() }
         return true
@@ -149,17 +149,17 @@ final class MQTTApplication {
         lost.giveUp(closes: closes)
         awaitsNews = false
         hasSentSubscribe = false
-        if habits.expires {
+        if profile.expires {
             isSubscribed = false
             sleepsUntil = simulation.now + .milliseconds(random.next(below: 1_500))
         }
         abandoned = abandoned.filter(\.socket.isConnected) + [lost]
-        if habits.hasWill && lost.isAccepted { checker.endedWithWill(attempt, of: habits.name) }
-        guard !habits.isPersistent else { return }
+        if profile.hasWill && lost.isAccepted { checker.endedWithWill(attempt, of: profile.name) }
+        guard !profile.isPersistent else { return }
         outgoing = []
         unreleased = []
         isSubscribed = false
-        checker.sessionEnded(habits.name)
+        checker.sessionEnded(profile.name)
     }
 
     func crashed(_ process: SimulatedProcess) {
@@ -171,7 +171,7 @@ final class MQTTApplication {
 
     /// Every node has to learn of each new subscription before the next message for it.
     private func subscribeToNews(on connection: SimulatedMQTTConnection) {
-        guard habits.followsNews, isSubscribed, connection.isAccepted, !awaitsNews, workload.news < 900,
+        guard profile.followsNews, isSubscribed, connection.isAccepted, !awaitsNews, workload.news < 900,
             !simulation.isDraining
         else { return }
         awaitsNews = true
@@ -191,15 +191,15 @@ final class MQTTApplication {
 
     /// Publishes one message, if it may now. It must be called on the loop of the connection's process.
     func publish() {
-        guard habits.publishes != nil, let connection, connection.isAccepted, outgoing.count < 20,
+        guard profile.publishes != nil, let connection, connection.isAccepted, outgoing.count < 20,
             !simulation.isDraining, workload.areSessionsSubscribed
         else { return }
         repeat { lastPacketID = lastPacketID % 32 + 1 } while outgoing.contains { $0.packetID == lastPacketID }
-        let own = habits.hasTopicPerConnection ? "\(habits.name)/\(attempt)" : habits.name
-        let topic = habits.followsNews ? "news/\(workload.news)" : own
-        let number = checker.published(on: topic, connection: habits.hasWill ? attempt : nil)
+        let own = profile.hasTopicPerConnection ? "\(profile.name)/\(attempt)" : profile.name
+        let topic = profile.followsNews ? "news/\(workload.news)" : own
+        let number = checker.published(on: topic, connection: profile.hasWill ? attempt : nil)
         let new = Outgoing(packetID: lastPacketID, topic: topic, number: number)
-        if habits.hasTopicPerConnection { workload.retainedValueIsChanging() }
+        if profile.hasTopicPerConnection { workload.retainedValueIsChanging() }
         outgoing.append(new)
         send(new, on: connection, isDuplicate: false)
         _ = loses(connection)
@@ -207,12 +207,12 @@ final class MQTTApplication {
 
     private func send(_ item: Outgoing, on connection: SimulatedMQTTConnection, isDuplicate: Bool) {
         guard !item.isReleased else { return acknowledge(.pubrel, item.packetID, on: connection) }
-        var header = PublishHeader(qos: habits.publishes ?? .atLeastOnce)
+        var header = PublishHeader(qos: profile.publishes ?? .atLeastOnce)
         header.packetID = item.packetID
         header.isDuplicate = isDuplicate
-        header.retain = habits.retains
+        header.retain = profile.retains
         log("publishes \(item.topic) \(item.number) as \(item.packetID)")
-        let content = message(item.topic, item.number, header.qos, retain: habits.retains)
+        let content = message(item.topic, item.number, header.qos, retain: profile.retains)
         connection.send { $0.writePublish(content, header, connection.version) }
     }
 
@@ -231,8 +231,8 @@ final class MQTTApplication {
             guard try Suback(packet, connection.version).codes.allSatisfy({ !$0.isError }) else { return drop() }
             if awaitsNews {
                 workload.news += 1
-            } else if !habits.expires || expiries == workload.model.commuterExpiry.expiries {
-                checker.subscribed(habits)
+            } else if !profile.expires || expiries == workload.model.commuterExpiry.expiries {
+                checker.subscribed(profile)
             }
             isSubscribed = true
             awaitsNews = false
@@ -253,18 +253,18 @@ final class MQTTApplication {
         guard answer.code == 0 else { return drop() }
         connection.isAccepted = true
         // MQTT 3.1 has no Session Present flag.
-        if connection.version != .v31 && !habits.expires {
-            checker.connected(habits, hadSession: hasSession, isPresent: answer.isSessionPresent)
+        if connection.version != .v31 && !profile.expires {
+            checker.connected(profile, hadSession: hasSession, isPresent: answer.isSessionPresent)
         }
-        hasSession = habits.isPersistent
+        hasSession = profile.isPersistent
         expiries = workload.model.commuterExpiry.expiries
-        if habits.expires && answer.isSessionPresent { checker.resumedExpiringSession() }
-        checker.expectClosed(abandoned.map(\.socket), of: habits.name)
+        if profile.expires && answer.isSessionPresent { checker.resumedExpiringSession() }
+        checker.expectClosed(abandoned.map(\.socket), of: profile.name)
         if !outgoing.isEmpty { simulation.coverage.add(.mqttResent) }
         for item in outgoing { send(item, on: connection, isDuplicate: true) }
-        if !habits.racesUpdates { subscribe() }
+        if !profile.racesUpdates { subscribe() }
         // A device announces itself at once, which races with the will of its previous connection.
-        if habits.hasWill { publish() }
+        if profile.hasWill { publish() }
     }
 
     func subscribeSoon() {
@@ -275,14 +275,14 @@ final class MQTTApplication {
     }
 
     private func subscribe() {
-        guard let connection, connection.isAccepted, !isSubscribed, !hasSentSubscribe, !habits.subscriptions.isEmpty
+        guard let connection, connection.isAccepted, !isSubscribed, !hasSentSubscribe, !profile.subscriptions.isEmpty
         else { return }
         hasSentSubscribe = true
-        checker.subscribing(habits)
-        let subscriptions = habits.subscriptions.map { filter, qos in
+        checker.subscribing(profile)
+        let subscriptions = profile.subscriptions.map { filter, qos in
             var options = SubscriptionOptions(qos: qos)
             // Before MQTT 5.0, the bits of this option are reserved.
-            if !habits.wantsRetained && connection.version == .v5 { options.retainHandling = .never }
+            if !profile.wantsRetained && connection.version == .v5 { options.retainHandling = .never }
             return MQTTSubscription(Bytes(filter), options)
         }
         connection.send { $0.writeSubscribe(.subscribe, 1_000, subscriptions, connection.version) }
@@ -290,11 +290,11 @@ final class MQTTApplication {
 
     private func answered(_ answer: Acknowledgement, _ connection: SimulatedMQTTConnection) {
         guard let index = outgoing.firstIndex(where: { $0.packetID == answer.packetID }) else {
-            return simulation.fail("MQTT packets", "\(habits.name) got an unexpected \(answer.type.name)")
+            return simulation.fail("MQTT packets", "\(profile.name) got an unexpected \(answer.type.name)")
         }
         log("gets \(answer.type.name) \(answer.reason.rawValue) for \(outgoing[index].number)")
         if answer.type != .pubcomp && !answer.reason.isError {
-            checker.acknowledged(outgoing[index].number, on: outgoing[index].topic, isRetained: habits.retains)
+            checker.acknowledged(outgoing[index].number, on: outgoing[index].topic, isRetained: profile.retains)
         }
         guard answer.type == .pubrec && !answer.reason.isError else {
             _ = outgoing.remove(at: index)
@@ -310,9 +310,9 @@ final class MQTTApplication {
             number: UInt64(String(decoding: packet.payload.prefix { $0 != 32 }, as: UTF8.self)) ?? 0, qos: packet.qos,
             packetID: packet.packetID, isDuplicate: packet.isDuplicate, isRetained: packet.retain)
         log("receives \(delivery.topic) \(delivery.number) as \(delivery.packetID)")
-        checker.arrived(delivery, at: habits)
+        checker.arrived(delivery, at: profile)
         if packet.qos != .exactlyOnce || unreleased.insert(packet.packetID).inserted {
-            checker.delivered(delivery, to: habits, isConnected: connection.socket.isConnected)
+            checker.delivered(delivery, to: profile, isConnected: connection.socket.isConnected)
         }
         guard packet.qos != .atMostOnce, !loses(connection) else { return }
         acknowledge(packet.qos == .atLeastOnce ? .puback : .pubrec, packet.packetID, on: connection)

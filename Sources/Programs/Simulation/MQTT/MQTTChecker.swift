@@ -88,8 +88,8 @@ final class MQTTChecker {
     }
 
     /// The members of a shared subscription count as one subscriber.
-    private func key(_ habits: MQTTApplication.Habits) -> String {
-        habits.subscriptions.first { $0.filter.hasPrefix("$share/") }?.filter ?? habits.name
+    private func key(_ profile: MQTTApplication.WorkloadProfile) -> String {
+        profile.subscriptions.first { $0.filter.hasPrefix("$share/") }?.filter ?? profile.name
     }
 
     private func wants(_ subscriber: Subscriber, _ topic: String) -> Bool {
@@ -108,9 +108,9 @@ final class MQTTChecker {
 
     // MARK: Sessions
 
-    func connected(_ habits: MQTTApplication.Habits, hadSession: Bool, isPresent: Bool) {
-        guard isPresent ? !habits.isPersistent : hadSession else { return }
-        fail("MQTT sessions", "\(habits.name) is told that its session is \(isPresent ? "present" : "gone")")
+    func connected(_ profile: MQTTApplication.WorkloadProfile, hadSession: Bool, isPresent: Bool) {
+        guard isPresent ? !profile.isPersistent : hadSession else { return }
+        fail("MQTT sessions", "\(profile.name) is told that its session is \(isPresent ? "present" : "gone")")
     }
 
     /// A client has a new connection, so the broker must close its earlier ones.
@@ -122,28 +122,28 @@ final class MQTTChecker {
         }
     }
 
-    func subscribing(_ habits: MQTTApplication.Habits) {
-        guard !habits.isPersistent else { return }
-        subscribers[habits.name] = Subscriber(
-            filters: habits.subscriptions.map(\.filter), hasSubscribedCalmly: isCalm, retained: lastRetained)
+    func subscribing(_ profile: MQTTApplication.WorkloadProfile) {
+        guard !profile.isPersistent else { return }
+        subscribers[profile.name] = Subscriber(
+            filters: profile.subscriptions.map(\.filter), hasSubscribedCalmly: isCalm, retained: lastRetained)
     }
 
-    func subscribed(_ habits: MQTTApplication.Habits) {
-        guard !habits.isPersistent else {
+    func subscribed(_ profile: MQTTApplication.WorkloadProfile) {
+        guard !profile.isPersistent else {
             // A topic below `news/` is used only after its SUBACK packet.
-            let filters = habits.followsNews ? ["news/#"] : habits.subscriptions.map(\.filter)
-            var subscriber = subscribers.removeValue(forKey: key(habits)) ?? Subscriber()
+            let filters = profile.followsNews ? ["news/#"] : profile.subscriptions.map(\.filter)
+            var subscriber = subscribers.removeValue(forKey: key(profile)) ?? Subscriber()
             subscriber.filters = filters
             subscriber.isPersistent = true
-            subscriber.owedFrom = min(subscriber.owedFrom, habits.expires ? published : 0)
-            subscribers[key(habits)] = subscriber
+            subscriber.owedFrom = min(subscriber.owedFrom, profile.expires ? published : 0)
+            subscribers[key(profile)] = subscriber
             return
         }
-        guard var subscriber = subscribers[habits.name] else { return }
+        guard var subscriber = subscribers[profile.name] else { return }
         subscriber.owedFrom = published
         if !isCalm { subscriber.hasSubscribedCalmly = false }
         subscriber.retained = subscriber.retained.filter { wants(subscriber, $0.key) }
-        subscribers[habits.name] = subscriber
+        subscribers[profile.name] = subscriber
     }
 
     func sessionEnded(_ name: String) { subscribers[name] = nil }
@@ -189,26 +189,27 @@ final class MQTTChecker {
     }
 
     /// A PUBLISH packet has arrived, which the client may recognize as a repetition.
-    func arrived(_ delivery: Delivery, at habits: MQTTApplication.Habits) {
-        guard habits.isPersistent, key(habits) == habits.name, delivery.qos == .exactlyOnce else { return }
+    func arrived(_ delivery: Delivery, at profile: MQTTApplication.WorkloadProfile) {
+        guard profile.isPersistent, key(profile) == profile.name, delivery.qos == .exactlyOnce else { return }
         let message = Message(topic: delivery.topic, number: delivery.number)
-        let earlier = subscribers[habits.name, default: Subscriber()].packetIDs.updateValue(
+        let earlier = subscribers[profile.name, default: Subscriber()].packetIDs.updateValue(
             delivery.packetID, forKey: message)
         guard let earlier, delivery.isDuplicate, earlier != delivery.packetID else { return }
         fail(
-            "MQTT packet identifiers", "\(habits.name) got \(message) as \(earlier), and again as \(delivery.packetID)")
+            "MQTT packet identifiers", "\(profile.name) got \(message) as \(earlier), and again as \(delivery.packetID)"
+        )
     }
 
     /// - Parameter isConnected: false if the broker has closed the connection behind this message.
-    func delivered(_ delivery: Delivery, to habits: MQTTApplication.Habits, isConnected: Bool) {
-        let name = key(habits)
+    func delivered(_ delivery: Delivery, to profile: MQTTApplication.WorkloadProfile, isConnected: Bool) {
+        let name = key(profile)
         let message = Message(topic: delivery.topic, number: delivery.number)
         var subscriber = subscribers.removeValue(forKey: name) ?? Subscriber()
         defer { subscribers[name] = subscriber }
         simulation.coverage.add(delivery.topic.hasPrefix("wills/") ? .mqttWill : .mqttDelivery)
         let least = subscriber.retained.removeValue(forKey: message.topic) ?? 0
         subscriber.values[message.topic] = max(subscriber.values[message.topic] ?? 0, message.number)
-        if habits.racesUpdates { followRetained(message, isRetained: delivery.isRetained, name, &subscriber) }
+        if profile.racesUpdates { followRetained(message, isRetained: delivery.isRetained, name, &subscriber) }
         guard !delivery.isRetained else {
             simulation.coverage.add(.mqttRetained)
             if message.number < least { fail("MQTT retained messages", "\(name) got \(message) instead of \(least)") }

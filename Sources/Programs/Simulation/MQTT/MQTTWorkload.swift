@@ -4,7 +4,7 @@ import Topology
 
 /// The MQTT clients of a run with `SimulationOptions.hasMQTT`.
 final class MQTTWorkload {
-    private typealias Habits = MQTTApplication.Habits
+    private typealias WorkloadProfile = MQTTApplication.WorkloadProfile
 
     /// The client whose session expires if it stays away for too long.
     static let commuter = "commuter"
@@ -12,32 +12,33 @@ final class MQTTWorkload {
     private static let panel = "panel"
 
     private static let clients = [
-        Habits(name: "data/exact", publishes: .exactlyOnce),
-        Habits(name: "data/state", publishes: .exactlyOnce, retains: true),
-        Habits(name: "data/plain", publishes: .atLeastOnce),
-        Habits(name: "data/clean", isPersistent: false, publishes: .atLeastOnce, hasWill: true),
-        Habits(name: "archive", subscriptions: [("data/#", .exactlyOnce), ("data/+", .atLeastOnce)]),
-        Habits(
+        WorkloadProfile(name: "data/exact", publishes: .exactlyOnce),
+        WorkloadProfile(name: "data/state", publishes: .exactlyOnce, retains: true),
+        WorkloadProfile(name: "data/plain", publishes: .atLeastOnce),
+        WorkloadProfile(name: "data/clean", isPersistent: false, publishes: .atLeastOnce, hasWill: true),
+        WorkloadProfile(name: "archive", subscriptions: [("data/#", .exactlyOnce), ("data/+", .atLeastOnce)]),
+        WorkloadProfile(
             name: "monitor",
             subscriptions: [("wills/#", .exactlyOnce), ("data/exact", .exactlyOnce), ("data/clean", .atLeastOnce)]),
-        Habits(name: "reporter", isPersistent: false, publishes: .atLeastOnce, followsNews: true),
-        Habits(name: "reader", subscriptions: [("news/0", .atLeastOnce)], followsNews: true),
-        Habits(name: "worker-1", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
-        Habits(name: "worker-2", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
-        Habits(
+        WorkloadProfile(name: "reporter", isPersistent: false, publishes: .atLeastOnce, followsNews: true),
+        WorkloadProfile(name: "reader", subscriptions: [("news/0", .atLeastOnce)], followsNews: true),
+        WorkloadProfile(name: "worker-1", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
+        WorkloadProfile(name: "worker-2", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
+        WorkloadProfile(
             name: "viewer-1", isPersistent: false, subscriptions: [("data/#", .exactlyOnce), ("news/#", .atLeastOnce)]),
-        Habits(
+        WorkloadProfile(
             name: "viewer-2", isPersistent: false,
             subscriptions: [("+/exact", .exactlyOnce), ("+/plain", .atLeastOnce)], wantsRetained: false, hasWill: true),
-        Habits(
+        WorkloadProfile(
             name: panel, isPersistent: false,
             subscriptions: [("data/#", .exactlyOnce), ("wills/#", .exactlyOnce), ("config/#", .atLeastOnce)],
             isSteady: true),
-        Habits(
+        WorkloadProfile(
             name: "config", isPersistent: false, publishes: .atLeastOnce, retains: true, isSteady: true,
             hasTopicPerConnection: true),
-        Habits(name: "fleet", isPersistent: false, subscriptions: [("config/#", .atLeastOnce)], racesUpdates: true),
-        Habits(name: commuter, subscriptions: [("data/plain", .atLeastOnce)], expires: true),
+        WorkloadProfile(
+            name: "fleet", isPersistent: false, subscriptions: [("config/#", .atLeastOnce)], racesUpdates: true),
+        WorkloadProfile(name: commuter, subscriptions: [("data/plain", .atLeastOnce)], expires: true),
     ]
 
     private unowned let simulation: Simulation
@@ -73,19 +74,19 @@ final class MQTTWorkload {
     /// Publishing begins once every persistent session is owed all messages.
     var areSessionsSubscribed: Bool {
         applications.allSatisfy {
-            $0.isSubscribed || !$0.habits.isPersistent || $0.habits.expires || $0.habits.subscriptions.isEmpty
+            $0.isSubscribed || !$0.profile.isPersistent || $0.profile.expires || $0.profile.subscriptions.isEmpty
         }
     }
 
     /// The connection of the subscriber that never leaves, once it has subscribed.
     var steadyConnection: SimulatedMQTTConnection? {
-        applications.first { $0.habits.name == MQTTWorkload.panel && $0.isSubscribed }?.connection
+        applications.first { $0.profile.name == MQTTWorkload.panel && $0.isSubscribed }?.connection
     }
 
     /// Moves the steady publisher of retained messages and the steady subscriber.
     func move(publisherTo publishing: NodeID, subscriberTo subscribing: NodeID) {
-        for application in applications where application.habits.isSteady {
-            application.move(to: application.habits.publishes == nil ? subscribing : publishing)
+        for application in applications where application.profile.isSteady {
+            application.move(to: application.profile.publishes == nil ? subscribing : publishing)
         }
     }
 
@@ -97,13 +98,13 @@ final class MQTTWorkload {
 
     /// Lets the clients that wait for it subscribe while a retained message is on its way.
     func retainedValueIsChanging() {
-        for application in applications where application.habits.racesUpdates { application.subscribeSoon() }
+        for application in applications where application.profile.racesUpdates { application.subscribeSoon() }
     }
 
     /// Publishes at once, on other nodes too, after a client has got its SUBACK packet.
     func publishSoon() {
         for application in applications {
-            guard application.habits.publishes != nil, let connection = application.connection else { continue }
+            guard application.profile.publishes != nil, let connection = application.connection else { continue }
             connection.process.loop(after: .zero) { if application.connection === connection { application.publish() } }
         }
     }

@@ -52,7 +52,7 @@ extension QueueModel {
     func mayRefuse(_ options: PublishOptions) -> Bool {
         guard rules.limits.grouping != 0, rules.limits.groupMaxLength != 0 else { return false }
         // Any group of a transaction may lack the room for all of its messages.
-        return options.isInShare
+        return options.isInTransaction
             || options.group != 0
                 && live.values.count { $0.group == options.group && !$0.hasEnded } >= rules.limits.groupMaxLength
     }

@@ -27,7 +27,7 @@ extension QueueModel {
     }
 
     private func isPaused(_ consumer: Consumer) -> Bool {
-        consumer.suspect.map { $0.until > time && consumer.held[$0.number] != nil } ?? false
+        consumer.poisonCandidate.map { $0.until > time && consumer.held[$0.number] != nil } ?? false
     }
 
     var attachedConsumers: [Consumer] {
@@ -66,9 +66,9 @@ extension QueueModel {
         if let limit = rules.deliveryLimit, Int(message.lossesUnderLimit) >= Int(limit) + 2 {
             fail("poison messages", "message \(message.stamp.message) outlived \(message.losses) consumers")
         }
-        if isSuspect(message), consumer.suspect.flatMap({ consumer.held[$0.number] }) == nil {
+        if isSuspect(message), consumer.poisonCandidate.flatMap({ consumer.held[$0.number] }) == nil {
             let end = time + QueueRules.isolationTime
-            consumers[id]?.suspect = (number, end)
+            consumers[id]?.poisonCandidate = (number, end)
         }
     }
 

@@ -266,7 +266,7 @@ extension QueueModel {
         }
     }
 
-    private mutating func check(_ message: Message, _ history: MessageHistory) {
+    private mutating func check(_ message: Message, _ history: DeliveryRecord) {
         let name = "message \(message.stamp.message)"
         if message.failures != history.deliveryCount {
             fail("delivery count", "\(name) failed \(message.failures) times, not \(history.deliveryCount)")

@@ -65,7 +65,7 @@ struct QueueModel {
         /// The number of dead letters that the consumer has reported as blocked.
         var blocked = 0
         /// The delivery number of the last suspected poison message, and the end of the pause that it caused.
-        var suspect: (number: UInt64, until: UInt64)?
+        var poisonCandidate: (number: UInt64, until: UInt64)?
 
         /// How many more messages the consumer may get now.
         var capacity: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
@@ -396,7 +396,7 @@ struct QueueModel {
             message.expiry = time + (options.delay ?? 0) + lifetime
         }
         // The messages of a transaction are refused as a whole, before their keys count.
-        if let job, !(isRefused && options.isInShare), !admit(&message, at: position, job, isRefused: isRefused) {
+        if let job, !(isRefused && options.isInTransaction), !admit(&message, at: position, job, isRefused: isRefused) {
             fates[stamp.message] = .some(.removed)
             return
         }

@@ -35,7 +35,7 @@ extension SimulatedProcess {
             return .twice(far.node)
         }
         guard let known = liveness.incarnation(of: far.node), known > far.shard.incarnation else { return nil }
-        return .outrun(far.identity, by: known)
+        return .staleIncarnation(far.identity, by: known)
     }
 
     /// Handles a peer's refusal of this process.
@@ -163,7 +163,7 @@ extension SimulatedProcess: PeerTransport {
     func liveness(of peer: NodeID) -> LivenessStatus { liveness.status(of: peer) }
     func silence(of peer: NodeID) -> Interval { liveness.silence(of: peer, now: now) }
     func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.witness.frames(of: store) }
-    func isRewound(_ process: PeerIdentity) -> Bool { heartbeats.witness.isRewound(process) }
+    func isRolledBack(_ process: PeerIdentity) -> Bool { heartbeats.witness.isRolledBack(process) }
 
     func lastHeartbeat(of peer: NodeID) -> Heartbeat? {
         var heartbeat = liveness.report(of: peer)

@@ -295,7 +295,7 @@ extension SimulatedProcess: NodeShell {
         loop(after: .microseconds(100)) { [unowned self] in
             switch ending {
             case .setAside: simulation.setAside(self)
-            case .outrun(let known): simulation.startAgain(self, after: known)
+            case .staleIncarnation(let known): simulation.startAgain(self, after: known)
             case .refused: simulation.giveUp(self)
             case .newerMetadata: simulation.fail(Releases.invariant, "\(node) has metadata of a newer release")
             }

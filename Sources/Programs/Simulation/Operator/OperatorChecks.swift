@@ -49,7 +49,7 @@ struct OperatorChecks {
         let reliable = reliableNodes(in: simulation)
         for queue in simulation.checker.topology.groups where !queue.isTransient {
             guard let members = simulation.checker.configurations[queue.group]?.last?.descriptor.members,
-                !simulation.abandoned.contains(queue.group), simulation.cluster.dismissals[queue.group] == nil
+                !simulation.abandoned.contains(queue.group), simulation.cluster.memberRemovals[queue.group] == nil
             else { continue }
             let voters = members.filter { member in
                 let own = simulation.process(member.node)?.shard(of: queue.group).inspector.configurations(

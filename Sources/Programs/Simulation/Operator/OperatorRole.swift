@@ -28,7 +28,7 @@ extension FaultPlan {
     /// Leaves the disks and the members to the operator. Crashes, pauses and partitions go on meanwhile.
     mutating func prepare(for role: OperatorRole, _ options: SimulationOptions) {
         (damage, misdirection, diskLoss, disks) = (nil, 0, nil, DiskFaults())
-        (move, dismissal, readmission, maintenance, misnaming) = (nil, nil, nil, nil, nil)
+        (move, memberRemoval, readmission, maintenance, wrongNodeID) = (nil, nil, nil, nil, nil)
         (layout.joiners, layout.longAbsence, shard.healing.after) = (0, nil, nil)
         guard role != .membership else {
             shard.verifiesEveryStart = options.seed % 5 == 0

@@ -50,7 +50,9 @@ final class RunbookOperator {
         let began = simulation.now
         var nextCommand = began
         while simulation.failure == nil, !isDone() {
-            if simulation.now - began > .seconds(3) { simulation.truceUntil = simulation.now + .milliseconds(100) }
+            if simulation.now - began > .seconds(3) {
+                simulation.faultsPausedUntil = simulation.now + .milliseconds(100)
+            }
             if simulation.now - began > .seconds(90) {
                 simulation.fail("liveness", "\(aim): \(simulation.leaderlessGroup ?? simulation.voteless ?? "")")
             }

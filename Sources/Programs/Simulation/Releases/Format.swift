@@ -105,7 +105,7 @@ struct Format: CustomStringConvertible {
         case .enqueue(let run):
             let options = run.options
             if run.floor(in: headers) != nil { return 14 }
-            if options.mustFit || options.isInShare { return 13 }
+            if options.mustFit || options.isInTransaction { return 13 }
             if options.isAdmitted || run.isGrouped || run.job(in: headers) != nil { return 12 }
             return options.isDeadLetter || options.isLinked ? 11 : options.isKept ? 10 : 1
         case .blocked, .reread, .return(_, _, .lost), .pause, .take, .cancelJob: return 12

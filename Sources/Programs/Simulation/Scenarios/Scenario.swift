@@ -108,8 +108,8 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .fastWorker: try WorkerScenarios(script: script).failLeadersOfFastWorkers()
         case .replacedWorker: try WorkerScenarios(script: script).replacePausedWorker()
         case .strictWorker: try WorkerScenarios(script: script).killWorkerWithoutLookahead()
-        case .blockedLetters: try LetterScenarios(script: script).deleteBlockedLetter()
-        case .delayedTargets: try LetterScenarios(script: script).delayForStreamAndSuccessor()
+        case .blockedLetters: try DeadLetterScenarios(script: script).deleteBlockedLetter()
+        case .delayedTargets: try DeadLetterScenarios(script: script).delayForStreamAndSuccessor()
         case .followerKeys: try ClientScenarios(script: script).fillFollowerWithKeys()
         case .silentSubscribers: try ClientScenarios(script: script).pauseManySubscribers()
         case .abandonedCommit: try ClientScenarios(script: script).leaveDuringCommit()
@@ -184,7 +184,7 @@ extension FaultPlan {
         prepareForScript()
         nodes = 3
         queues = 1
-        habits = []
+        profile = []
         policies = nil
         hasPair = false
         hasMoves = false

@@ -8,13 +8,13 @@ import Topology
 
 // The invariants of single messages that involve more than one queue's log.
 extension Checker {
-    private func jobHabits(of queue: QueueRecord) -> JobHabits? {
-        queue.name.hasPrefix("q") ? simulation.plan.habits(of: queue.name).jobs : nil
+    private func jobProfile(of queue: QueueRecord) -> JobProfile? {
+        queue.name.hasPrefix("q") ? simulation.plan.profile(of: queue.name).jobs : nil
     }
 
     /// A model that is rebuilt after the loss of a majority may belong to a queue that is no longer known.
     func prepareForJobs(_ model: inout QueueModel) {
-        if let queue = topology.queue(group: model.group), jobHabits(of: queue) == nil { return }
+        if let queue = topology.queue(group: model.group), jobProfile(of: queue) == nil { return }
         model.work.isUsed = true
         model.work.jobs.isUsed = true
     }
@@ -36,14 +36,14 @@ extension Checker {
 
     /// Checks that a publish carries the key and the rule that its publisher and its queue have asked for.
     private func checkHeader(_ header: JobHeader?, of stamp: MessageStamp, in group: GroupID) {
-        guard header?.action != .receipt, let queue = topology.queue(group: group), let habits = jobHabits(of: queue)
+        guard header?.action != .receipt, let queue = topology.queue(group: group), let profile = jobProfile(of: queue)
         else { return }
         let key = stamp.job.flatMap { JobKey(text: $0, of: queue, in: topology) }
         if let header, header.action == .move {
             if header.key != .absent && header.key != key { fail("job keys", "a move to \(queue.name) changed a key") }
             return
         }
-        let expected = key.map { JobHeader(key: $0, action: habits.action(for: stamp), cacheTTL: habits.cacheTTL) }
+        let expected = key.map { JobHeader(key: $0, action: profile.action(for: stamp), cacheTTL: profile.cacheTTL) }
         if header != expected || (header == nil) != (stamp.job == nil) {
             fail("job keys", "\(queue.name) got \(String(describing: header)) for \(stamp.jobHeaders)")
         }

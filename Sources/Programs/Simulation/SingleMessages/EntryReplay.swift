@@ -16,7 +16,7 @@ struct EntryReplay {
             var reader = CommandReader(headers)
             while let command = try? reader.next() {
                 guard reader.offset > offset else { continue }
-                guard case .enqueue(let run) = command, run.options.isInShare else { return }
+                guard case .enqueue(let run) = command, run.options.isInTransaction else { return }
                 end = reader.offset
             }
         }

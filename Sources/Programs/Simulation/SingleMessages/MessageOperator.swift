@@ -112,7 +112,7 @@ struct MessageOperator {
     }
 
     private func cancel(in queue: QueueRecord) {
-        let text = "k\(simulation.random.next(below: JobHabits.keyCount))"
+        let text = "k\(simulation.random.next(below: JobProfile.keyCount))"
         request(about: queue) { process, isAwaited in
             guard let key = JobKey(text: text, of: queue, in: process.broker.oldestTopology) else { return }
             MessageEditor(process.broker.loop, queue: queue.group).cancel(key, while: isAwaited) { _ in }
@@ -121,7 +121,7 @@ struct MessageOperator {
 
     private func act(on found: [BrowsedMessage], of queue: QueueRecord, in listed: MessageStatus) {
         // The model does not follow the recall of dead letters that are on their way to an exchange.
-        let forwardsLetters = simulation.plan.habits(of: queue.name).arguments["x-dead-letter-exchange"] != nil
+        let forwardsLetters = simulation.plan.profile(of: queue.name).arguments["x-dead-letter-exchange"] != nil
         guard simulation.hasFaults, listed != .parked || !forwardsLetters else { return }
         // Held messages have to be skipped, unless they return in time.
         let status = listed == .unacknowledged ? .ready : listed
@@ -189,7 +189,7 @@ struct MessageOperator {
             var mover = MessageMover(process.broker.loop, from: queue, in: status, order)
             mover.asksForNumbers = !usesReceipts
             mover.move(moving, while: isAwaited) { _ in }
-            if simulation.plan.leaderHunt > 0 && simulation.random.oneIn(16) { interrupt(process.node) }
+            if simulation.plan.newLeaderFaultOdds > 0 && simulation.random.oneIn(16) { interrupt(process.node) }
         }
     }
 
@@ -197,7 +197,7 @@ struct MessageOperator {
     private func interrupt(_ node: NodeID) {
         let commit = simulation.plan.sync + (simulation.plan.latency + simulation.plan.jitter) * 3
         simulation.scheduler.after(Interval(nanoseconds: simulation.random.next(below: 4 * commit.nanoseconds))) {
-            if simulation.hasFaults && simulation.now >= simulation.truceUntil { simulation.hit(node) }
+            if simulation.hasFaults && simulation.now >= simulation.faultsPausedUntil { simulation.hit(node) }
         }
     }
 }

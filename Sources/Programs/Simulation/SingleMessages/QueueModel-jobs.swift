@@ -16,7 +16,7 @@ extension QueueModel {
             return JobStep(header: header, hasMatched: false)
         }
         // The replay of a part of a transaction may make less room than the whole, so the model decides where it can.
-        if run.options.isInShare, let isFound = findsKey(of: header) {
+        if run.options.isInTransaction, let isFound = findsKey(of: header) {
             return JobStep(header: header, hasMatched: isFound)
         }
         return JobStep(header: header, hasMatched: replay.removals(through: offset).keyMatches > known)

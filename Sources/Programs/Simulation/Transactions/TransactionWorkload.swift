@@ -73,7 +73,7 @@ final class TransactionWorkload {
 
     private func declare(_ names: [String], on channel: SimulatedChannel) {
         for name in names {
-            var arguments = QueueHabits.plain.arguments
+            var arguments = QueueProfile.plain.arguments
             if name == Self.jobs { arguments["x-consumer-timeout"] = .int64(Int64(Self.consumerTimeout)) }
             if name == Self.targets[0] {
                 arguments["x-max-length"] = 8

@@ -33,7 +33,7 @@ struct KeyRecords {
 extension Checker {
     private func grouping(of queue: GroupID) -> Grouping? {
         topology.queue(group: queue).map {
-            $0.name.hasPrefix("q") ? simulation.plan.habits(of: $0.name).grouping : .never
+            $0.name.hasPrefix("q") ? simulation.plan.profile(of: $0.name).grouping : .never
         }
     }
 

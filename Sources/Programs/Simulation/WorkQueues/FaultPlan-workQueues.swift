@@ -10,41 +10,41 @@ extension FaultPlan {
         var random = SeededRandom(seed: options.seed ^ 0x6209_5EED)
         let groupings: [Grouping] = [.byArgument, .byPolicy, random.pick(.never, .byArgument)]
         queues = groupings.count
-        habits = groupings.map { QueueHabits.workQueue($0, &random) }
+        profile = groupings.map { QueueProfile.workQueue($0, &random) }
         // A mover's copies have no keys.
         hasMoves = false
         guard options.plant?.workQueueBug != nil else { return }
-        habits = groupings.map { _ in .exposing(options.plant) }
+        profile = groupings.map { _ in .exposing(options.plant) }
     }
 }
 
-extension QueueHabits {
-    static func workQueue(_ grouping: Grouping, _ random: inout SeededRandom) -> QueueHabits {
-        var habits = QueueHabits(&random)
-        habits.grouping = grouping
+extension QueueProfile {
+    static func workQueue(_ grouping: Grouping, _ random: inout SeededRandom) -> QueueProfile {
+        var profile = QueueProfile(&random)
+        profile.grouping = grouping
         if random.oneIn(3) {
             // Failed messages are parked.
-            habits.arguments["x-dead-letter-exchange"] = nil
-            habits.arguments["x-delivery-limit"] = .int64(random.pick(0, 1))
+            profile.arguments["x-dead-letter-exchange"] = nil
+            profile.arguments["x-delivery-limit"] = .int64(random.pick(0, 1))
         }
-        guard grouping != .byPolicy else { return habits }
-        if grouping == .byArgument { habits.arguments["x-group-by"] = "header:key" }
+        guard grouping != .byPolicy else { return profile }
+        if grouping == .byArgument { profile.arguments["x-group-by"] = "header:key" }
         for (name, value) in limits(isGrouped: grouping == .byArgument, &random) {
-            habits.arguments["x-" + name] = .int64(value)
+            profile.arguments["x-" + name] = .int64(value)
         }
-        return habits
+        return profile
     }
 
     /// A queue with only the rules that a planted bug breaks.
-    fileprivate static func exposing(_ bug: PlantedBug?) -> QueueHabits {
-        var habits = QueueHabits.plain
-        if bug == .redeliveriesAreFree { habits.arguments["x-delivery-rate"] = .int64(8) }
-        guard bug == .retryFreesSlot else { return habits }
-        habits.grouping = .byArgument
-        habits.arguments["x-group-by"] = "header:key"
-        habits.arguments["x-delayed-retry-type"] = "all"
-        habits.arguments["x-delayed-retry-min"] = .int64(500)
-        return habits
+    fileprivate static func exposing(_ bug: PlantedBug?) -> QueueProfile {
+        var profile = QueueProfile.plain
+        if bug == .redeliveriesAreFree { profile.arguments["x-delivery-rate"] = .int64(8) }
+        guard bug == .retryFreesSlot else { return profile }
+        profile.grouping = .byArgument
+        profile.arguments["x-group-by"] = "header:key"
+        profile.arguments["x-delayed-retry-type"] = "all"
+        profile.arguments["x-delayed-retry-min"] = .int64(500)
+        return profile
     }
 
     /// Draws delivery limits, by their names in a policy.

@@ -44,21 +44,21 @@ struct WorkQueueOperator {
             if isGroupParked { unpark(.purgeDeadLetters) }
             return
         }
-        let habits = simulation.plan.habits(of: name)
+        let profile = simulation.plan.profile(of: name)
         switch simulation.random.next(below: 20) {
         case 0..<10 where isStopped: pause(until: .zero)
         case 0: pause(until: QueueMachine.indefinitely)
         case 1: pause(until: WallTime(milliseconds: model.time + simulation.random.next(below: Self.longestTimedPause)))
-        case 10..<13 where simulation.plant == nil: changePolicy(of: name, habits.grouping, process)
+        case 10..<13 where simulation.plant == nil: changePolicy(of: name, profile.grouping, process)
         case 13..<15: take(from: name, process)
-        case 15... where model.machine.messagesDead > 0 && habits.arguments["x-dead-letter-exchange"] == nil:
+        case 15... where model.machine.messagesDead > 0 && profile.arguments["x-dead-letter-exchange"] == nil:
             unpark(simulation.random.pick(.purgeDeadLetters, .reviveDeadLetters))
         default: break
         }
     }
 
     private func changePolicy(of name: String, _ grouping: Grouping, _ process: SimulatedProcess) {
-        var fields: [(String, TopologyValue)] = QueueHabits.limits(isGrouped: grouping != .never, &simulation.random)
+        var fields: [(String, TopologyValue)] = QueueProfile.limits(isGrouped: grouping != .never, &simulation.random)
             .map { ($0.name, .int($0.value)) }
         if grouping == .byPolicy {
             fields.append(("group-by", .string(simulation.random.pick("header:key", "header:tenant"))))

@@ -79,7 +79,7 @@ final class BindingRounds {
     private func isolateNode(otherThan binder: NodeID) -> NodeID? {
         let isPlanted = simulation.plant == .boundBeforeFence || simulation.plant == .staleRouteConfirmed
         guard isPlanted || simulation.plant == nil && simulation.size == 5 && round % 8 == 3,
-            simulation.hasFaults, simulation.isUndisturbed, simulation.now >= simulation.truceUntil,
+            simulation.hasFaults, simulation.isUndisturbed, simulation.now >= simulation.faultsPausedUntil,
             simulation.processes.allSatisfy({ $0.broker.oldestTopology.isEnabled(.fencedDeletions) }),
             let node = simulation.pick(simulation.nodes.filter { $0 != binder })
         else { return nil }

@@ -115,7 +115,7 @@ final class MetadataRounds {
         simulation.coverage.add(.metadataRound)
         // Isolating the requesting node keeps it from learning the outcome for a while.
         let node = change.request.node
-        if simulation.hasFaults && simulation.now >= simulation.truceUntil && simulation.random.oneIn(4) {
+        if simulation.hasFaults && simulation.now >= simulation.faultsPausedUntil && simulation.random.oneIn(4) {
             simulation.isolate(node, isOneWay: simulation.random.oneIn(2))
         }
     }

@@ -52,7 +52,7 @@ final class PolicyRounds {
         isSet = nil
         let policy = PolicyRecord(
             kind: .user, vhost: "/", name: "letters", pattern: "^\(PolicyRounds.queue)$", scope: .queues,
-            definition: ["dead-letter-exchange": .string(QueueHabits.letters)])
+            definition: ["dead-letter-exchange": .string(QueueProfile.letters)])
         let command: TopologyCommand = next ? .putPolicy(policy) : .deletePolicy(.user, vhost: "/", name: "letters")
         process.broker.propose(command) { [self] result in
             changingSince = nil

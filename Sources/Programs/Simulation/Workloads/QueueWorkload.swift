@@ -7,7 +7,7 @@ final class QueueWorkload: CustomStringConvertible {
     private unowned let pool: ClientPool
     private let client: any SimulatedClient
     let queue: QueueRecord
-    private let habits: QueueHabits
+    private let profile: QueueProfile
     private let publisher: UInt64
     private var simulation: Simulation { pool.simulation }
 
@@ -24,7 +24,7 @@ final class QueueWorkload: CustomStringConvertible {
         self.pool = pool
         self.client = client
         self.queue = queue
-        habits = pool.simulation.plan.habits(of: queue.name)
+        profile = pool.simulation.plan.profile(of: queue.name)
         publisher = pool.simulation.checker.newPublisher(of: queue.group)
         client.onEvent = { [unowned self] in handle($0) }
     }
@@ -57,7 +57,7 @@ final class QueueWorkload: CustomStringConvertible {
     /// Whether a `QueueMover` consumes from the queue.
     private var isSource: Bool { simulation.plan.isMoved(queue.name) }
     /// Whether the queue has a single active consumer, which rules out gets.
-    private var isServedAlone: Bool { habits.arguments["x-single-active-consumer"] == .bool(true) }
+    private var isServedAlone: Bool { profile.arguments["x-single-active-consumer"] == .bool(true) }
     private var attached: [SimulatedConsumer] { consumers.filter { !$0.isCancelled } }
 
     private func publish() {
@@ -77,7 +77,7 @@ final class QueueWorkload: CustomStringConvertible {
     }
 
     func publishOne() {
-        let options = habits.publishers.options(&pool.random)
+        let options = profile.publishers.options(&pool.random)
         let second = queue.name == "q1" && pool.isPairBound && pool.random.oneIn(4) && hasRoom("q2")
         let others = second ? [simulation.checker.topology.queue("q2", vhost: "/")?.group].compactMap(\.self) : []
         let stamp = simulation.checker.newMessage(publisher, options, andTo: others)
@@ -88,7 +88,7 @@ final class QueueWorkload: CustomStringConvertible {
             simulation.checker.orderByKey(stamp)
         }
         if simulation.options.hasSingleMessages { message.headers += stamp.jobHeaders }
-        message.isNumbered = habits.publishers.hasNumbers
+        message.isNumbered = profile.publishers.hasNumbers
         let limit = pool.random.oneIn(8) ? simulation.plan.largestPadding : 64
         message.size += Int(pool.random.next(below: limit))
         message.isMandatory = pool.random.oneIn(4)
@@ -100,7 +100,7 @@ final class QueueWorkload: CustomStringConvertible {
         let consumer = SimulatedConsumer("c\(lastConsumer)", prefetch: Int(1 + pool.random.next(below: 20)))
         consumer.isAutoAck = pool.random.oneIn(10)
         consumer.hasPriority = pool.random.oneIn(8)
-        consumer.isExclusive = habits.isExclusive
+        consumer.isExclusive = profile.isExclusive
         consumers.append(consumer)
         client.subscribe(consumer, to: queue.name)
     }
@@ -155,10 +155,10 @@ final class QueueWorkload: CustomStringConvertible {
         case .requeued(let tags): forgetDeliveries(tags, areRequeued: true)
         case .cancelled(let tag):
             consumers.first { $0.tag == tag }?.isCancelled = true
-            if habits.isExclusive { return }
+            if profile.isExclusive { return }
             simulation.checker.expectGone(queue.group, "a consumer of \(queue.name) was cancelled")
         case .closed(let reason, let text):
-            if reason != .unavailable && reason != .messageRefused && !(habits.isExclusive && reason == .accessRefused)
+            if reason != .unavailable && reason != .messageRefused && !(profile.isExclusive && reason == .accessRefused)
             {
                 simulation.checker.expectGone(queue.group, "a channel was closed: \(text)")
             }

@@ -27,7 +27,9 @@ final class ReconnectingClient {
         guard simulation.plant?.needsSTOMP ?? seed.isMultiple(of: 4), !simulation.plan.load.isSteady else { return [] }
         var random = SeededRandom(seed: seed ^ 0xC11E_5EED)
         // The other queues admit only particular consumers.
-        let queues = (1...plan.queues).map { "q\($0)" }.filter { !plan.isMoved($0) && !plan.habits(of: $0).isExclusive }
+        let queues = (1...plan.queues).map { "q\($0)" }.filter {
+            !plan.isMoved($0) && !plan.profile(of: $0).isExclusive
+        }
         guard !queues.isEmpty else { return [] }
         return (0..<3).map { index in
             let queue = queues[Int(random.next(below: UInt64(queues.count)))]

@@ -44,7 +44,7 @@ final class ReplacedQueues {
     }
 
     private func partition(_ name: String) {
-        guard simulation.hasFaults, simulation.now >= max(nextRound, simulation.truceUntil),
+        guard simulation.hasFaults, simulation.now >= max(nextRound, simulation.faultsPausedUntil),
             let old = simulation.checker.topology.queue(name, vhost: "/")
         else { return }
         let minority = Array(old.members.prefix(2))

@@ -40,7 +40,7 @@ enum RetryCycle {
     }
 
     private static func declare(_ name: String, target: String, lifetime: Int64?, _ channel: SimulatedChannel) {
-        var arguments = QueueHabits.plain.arguments
+        var arguments = QueueProfile.plain.arguments
         arguments["x-max-length"] = .int64(limit)
         arguments["x-overflow"] = .string("reject-publish")
         arguments["x-dead-letter-exchange"] = .string("")

@@ -14,7 +14,7 @@ final class VirtualCluster {
     /// The node whose disk is too full, as an operator's runs have it now and then.
     var alarmed: NodeID?
     /// The configuration with which the simulator has most recently removed a healthy member from each group.
-    var dismissals: [GroupID: GroupConfiguration] = [:]
+    var memberRemovals: [GroupID: GroupConfiguration] = [:]
 
     init(_ simulation: Simulation) {
         let layout = simulation.plan.layout

@@ -74,7 +74,7 @@ struct ClientMetrics {
     }
 
     /// The node's counters include closed channels, so that an alert sees the messages of brief ones.
-    static func addTotals(of node: NodeFigures, to metrics: inout Exposition) {
+    static func addTotals(of node: NodeMetricValues, to metrics: inout Exposition) {
         for series in publishes + deliveries {
             let sum = node.protocols.reduce(0) { $0 + series.value($1.traffic) }
             metrics.family(series.kind, "rabbitmq_" + series.name, series.help, sum)

@@ -49,7 +49,7 @@ struct DetailedMetrics {
 
     private func isWanted(_ vhost: String) -> Bool { vhosts.isEmpty || vhosts.contains(vhost) }
 
-    func collect(_ node: NodeFigures) async throws -> Exposition {
+    func collect(_ node: NodeMetricValues) async throws -> Exposition {
         var metrics = Exposition()
         metrics.identity(node, endpoint: "detailed")
         addNode(node, to: &metrics)
@@ -61,7 +61,7 @@ struct DetailedMetrics {
         return metrics
     }
 
-    private func addNode(_ node: NodeFigures, to metrics: inout Exposition) {
+    private func addNode(_ node: NodeMetricValues, to metrics: inout Exposition) {
         let prefix = DetailedMetrics.prefix
         if families.contains("node_persister_metrics") { metrics.logWrites(node, prefix: prefix) }
         let names = families.flatMap { DetailedMetrics.nodeFamilies[$0] ?? [] }
@@ -108,7 +108,7 @@ struct DetailedMetrics {
         let hasSegments = !families.isDisjoint(with: ["queue_metrics", "stream_metrics"])
         let hasWorkQueues = families.contains("work_queue_metrics")
         guard !asked.isEmpty || hasSegments || hasWorkQueues else { return }
-        let found = try await view.queueFigures(
+        let found = try await view.queueMetricValues(
             families.contains("queue_metrics") ? .summed : .leftOut, isWanted: isSelected)
         if hasSegments {
             try await StreamMetrics(view, found).addSegments(to: &metrics, prefix: DetailedMetrics.prefix)

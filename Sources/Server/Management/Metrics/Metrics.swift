@@ -52,8 +52,10 @@ struct Metrics {
         }
     }
 
-    private func node() async throws -> NodeFigures {
-        try await view.read(at: { [NodeFigures.Part($0)] }) { NodeFigures($0, $1, faults: view.faults.list($0)) }
+    private func node() async throws -> NodeMetricValues {
+        try await view.read(at: { [NodeMetricValues.Part($0)] }) {
+            NodeMetricValues($0, $1, faults: view.faults.list($0))
+        }
     }
 
     private static func answer(_ metrics: Exposition) -> Response {
@@ -63,7 +65,7 @@ struct Metrics {
     }
 
     /// The metrics that `/metrics` and `/metrics/per-object` share.
-    private static func general(_ node: NodeFigures, _ queues: QueueTotals, endpoint: String) -> Exposition {
+    private static func general(_ node: NodeMetricValues, _ queues: QueueTotals, endpoint: String) -> Exposition {
         var metrics = Exposition()
         metrics.identity(node, endpoint: endpoint)
         metrics.process(node, DescriptorCount())
@@ -113,7 +115,7 @@ struct Metrics {
     }
 
     private func perObject(endpoint: String) async throws -> Response {
-        let queues = try await view.queueFigures()
+        let queues = try await view.queueMetricValues()
         var totals = QueueTotals()
         totals.add(queues)
         let node = try await node()

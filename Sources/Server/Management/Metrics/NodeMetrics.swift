@@ -7,7 +7,7 @@ import Topology
 
 /// Node-level metrics. They have RabbitMQ's names where the meaning is the same, and `warren_*` names otherwise.
 extension Exposition {
-    mutating func identity(_ node: NodeFigures, endpoint: String) {
+    mutating func identity(_ node: NodeMetricValues, endpoint: String) {
         family(
             .gauge, "rabbitmq_identity_info", "RabbitMQ node & cluster identity info",
             [
@@ -32,7 +32,7 @@ extension Exposition {
             ])
     }
 
-    mutating func process(_ node: NodeFigures, _ descriptors: DescriptorCount) {
+    mutating func process(_ node: NodeMetricValues, _ descriptors: DescriptorCount) {
         family(.gauge, "rabbitmq_erlang_uptime_seconds", "Node uptime", Double(node.uptime.nanoseconds) / 1e9)
         if let resources = node.resources {
             if let used = resources.reading.memoryUsed {
@@ -80,10 +80,10 @@ extension Exposition {
         }
     }
 
-    mutating func traffic(_ node: NodeFigures) {
+    mutating func traffic(_ node: NodeMetricValues) {
         // Dead letters have no protocol. Those that match no queue are reported under AMQP 0-9-1.
         let deadLetters = node.deadLetters.unroutableDeadLetters
-        let published: [(String, String, (ProtocolFigures) -> UInt64)] = [
+        let published: [(String, String, (ProtocolMetricValues) -> UInt64)] = [
             ("received", "received from clients", \.traffic.received),
             ("received_confirm", "received from publishers using publisher confirms", \.traffic.receivedToConfirm),
             ("confirmed", "confirmed to publishers", \.traffic.confirmed),
@@ -141,7 +141,7 @@ extension Exposition {
             node.protocols.compactMap { figures in figures.messageSizes.map { (figures.labels, $0) } })
     }
 
-    mutating func logWrites(_ node: NodeFigures, prefix: String) {
+    mutating func logWrites(_ node: NodeMetricValues, prefix: String) {
         family(.counter, prefix + "io_write_bytes_total", "Bytes written to the log", Double(node.writtenBytes))
         family(.counter, prefix + "io_sync_ops_total", "Syncs of the log", Double(node.syncs.counts.reduce(0, +)))
         family(
@@ -150,7 +150,7 @@ extension Exposition {
     }
 
     /// Writes the counters of messages that were removed without an ack, under RabbitMQ's names where they exist.
-    mutating func removals(_ node: NodeFigures) {
+    mutating func removals(_ node: NodeMetricValues) {
         let deaths: [(DeathReason, String, String)] = [
             (.expired, "expired", "their TTL expired"), (.rejected, "rejected", "a consumer rejected them"),
             (.maxlen, "maxlen", "their queue exceeded its length limit"),
@@ -204,7 +204,7 @@ extension Exposition {
     }
 
     /// Writes the metrics of latency, the log, the clock and the peer links.
-    mutating func times(_ node: NodeFigures) {
+    mutating func times(_ node: NodeMetricValues) {
         let seconds = 1e9
         if let confirms = node.confirms {
             histogram(

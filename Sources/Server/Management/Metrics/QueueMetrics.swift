@@ -8,16 +8,16 @@ struct QueueMetric {
     let name: String
     let help: String
     let isLeaderOnly: Bool
-    let value: @Sendable (QueueFigures) -> Double
+    let value: @Sendable (QueueMetricValues) -> Double
 
     private static func leaders(
-        _ kind: Exposition.Kind, _ name: String, _ help: String, _ value: @escaping @Sendable (QueueFigures) -> Int
+        _ kind: Exposition.Kind, _ name: String, _ help: String, _ value: @escaping @Sendable (QueueMetricValues) -> Int
     ) -> QueueMetric {
         QueueMetric(kind: kind, name: name, help: help, isLeaderOnly: true) { Double(value($0)) }
     }
 
     private static func members(
-        _ name: String, _ help: String, _ value: @escaping @Sendable (QueueFigures) -> UInt64
+        _ name: String, _ help: String, _ value: @escaping @Sendable (QueueMetricValues) -> UInt64
     ) -> QueueMetric {
         QueueMetric(kind: .gauge, name: name, help: help, isLeaderOnly: false) { Double(value($0)) }
     }
@@ -138,7 +138,7 @@ struct QueueMetric {
 
 extension Exposition {
     /// A sample for each queue.
-    mutating func queues(_ metrics: [QueueMetric], of queues: [QueueFigures], prefix: String) {
+    mutating func queues(_ metrics: [QueueMetric], of queues: [QueueMetricValues], prefix: String) {
         for metric in metrics {
             family(
                 metric.kind, prefix + metric.name, metric.help,
@@ -149,7 +149,7 @@ extension Exposition {
     }
 
     /// Samples for each queue that is paused or has message groups, delivery limits, job keys or parked messages.
-    mutating func workQueues(among all: [QueueFigures]) {
+    mutating func workQueues(among all: [QueueMetricValues]) {
         queues(QueueMetric.work, of: all.filter { $0.delivery != nil || $0.jobKeys > 0 }, prefix: "warren_")
         queues(QueueMetric.parked, of: all.filter { $0.delivery != nil || $0.parked > 0 }, prefix: "warren_")
     }

@@ -11,7 +11,7 @@ struct QueueTotals {
             values = metrics.map { _ in 0 }
         }
 
-        fileprivate mutating func add(_ queue: QueueFigures) {
+        fileprivate mutating func add(_ queue: QueueMetricValues) {
             var index = 0
             // Unlike `for`, this is also fast in an unoptimized build.
             while index < metrics.count {
@@ -38,7 +38,7 @@ struct QueueTotals {
     /// In seconds.
     private(set) var slowestCommit = 0.0
     /// The streams, and the queues that keep a history.
-    private(set) var streams: [QueueFigures] = []
+    private(set) var streams: [QueueMetricValues] = []
 
     func writeCapacity(to exposition: inout Exposition) {
         for metric in QueueMetric.capacity {
@@ -46,7 +46,7 @@ struct QueueTotals {
         }
     }
 
-    mutating func add(_ queues: [QueueFigures]) {
+    mutating func add(_ queues: [QueueMetricValues]) {
         for queue in queues {
             messages.add(queue)
             work.add(queue)

@@ -21,7 +21,8 @@ struct StreamMetrics: Sendable {
     /// - Parameters:
     ///   - queues: the replicas to report.
     ///   - isWanted: selects streams by virtual host and name.
-    init(_ view: NodeView, _ queues: [QueueFigures], isWanted: (String, String) -> Bool = { _, _ in true }) async throws
+    init(_ view: NodeView, _ queues: [QueueMetricValues], isWanted: (String, String) -> Bool = { _, _ in true })
+        async throws
     {
         for queue in queues {
             guard let summary = queue.stream else { continue }

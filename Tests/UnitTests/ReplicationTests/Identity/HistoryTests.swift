@@ -152,7 +152,7 @@ import Topology
         nodes.stalled = [three]
         nodes.heal(three)
         let process = try #require(nodes.identities[two])
-        nodes[1].rollbacks.rewound(process)
+        nodes[1].rollbacks.noteRollback(process)
         #expect(
             nodes[1].rollbacks.verdict(on: process, found: StoreMark(incarnation: Incarnation(0), frame: 0)) == .isOlder
         )

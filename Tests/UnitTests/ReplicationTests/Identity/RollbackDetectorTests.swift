@@ -24,7 +24,9 @@ import Topology
     @Test func anEarlierProcessIsOutrunByALaterOne() {
         let toys = ToyNodes.registered()
         toys[1].rollbacks.heard(process(3), frame: 50)
-        #expect(toys[1].rollbacks.verdict(on: process(2), found: mark(frame: 50)) == .isOutrun(by: Incarnation(3)))
+        #expect(
+            toys[1].rollbacks.verdict(on: process(2), found: mark(frame: 50))
+                == .staleIncarnation(by: Incarnation(3)))
     }
 
     @Test func anAcceptedDirectoryIsNoLongerSuspected() {

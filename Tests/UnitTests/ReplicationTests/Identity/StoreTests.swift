@@ -79,7 +79,7 @@ import Topology
         let process = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
         let found = StoreMark(incarnation: Incarnation(0), frame: 0)
         #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .welcome)
-        for _ in 1...2 { nodes[1].rollbacks.rewound(process) }
+        for _ in 1...2 { nodes[1].rollbacks.noteRollback(process) }
         nodes.settle()
         #expect(nodes.events[NodeID(1)]?.count { if case .wentBack = $0 { true } else { false } } == 1)
         #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isReplaceable)
@@ -92,7 +92,7 @@ import Topology
         let next = PeerIdentity(node: NodeID(2), store: later.store, incarnation: Incarnation(8))
         nodes[1].rollbacks.heard(later, frame: 50)
         let found = StoreMark(incarnation: Incarnation(1), frame: 40)
-        #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .isOutrun(by: Incarnation(9)))
+        #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .staleIncarnation(by: Incarnation(9)))
     }
 
     /// A start without a majority has no metadata, and must not forget for the next one.

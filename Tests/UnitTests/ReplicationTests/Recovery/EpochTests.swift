@@ -194,7 +194,7 @@ import Topology
         nodes.advance(milliseconds: 100)
         let peer = try #require(nodes.identities[two])
         let refusal = PeerAdmission(nodes[1]).refusal(
-            of: peer, found: nil, level: ClusterFeature.zones.level, heard: [], isRewound: false)
+            of: peer, found: nil, level: ClusterFeature.zones.level, heard: [], isRolledBack: false)
         #expect(refusal?.code == .retired)
     }
 }

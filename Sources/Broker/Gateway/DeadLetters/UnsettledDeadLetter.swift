@@ -2,12 +2,12 @@ import Messages
 import Primitives
 import QuorumQueue
 
-struct UnsettledLetter {
+struct UnsettledDeadLetter {
     /// A letter below this size is copied, because as a slice it would keep its whole log entry in memory.
     private static let copiedSize = 512 << 10
 
     let message: Bytes
-    let history: MessageHistory
+    let history: DeliveryRecord
     /// The number that its queue gave it, which is the same for every forwarder; nil in older queues.
     let identity: UInt64?
     /// The number of outstanding answers from target queues, plus one while the letter is being routed.
@@ -22,12 +22,12 @@ struct UnsettledLetter {
     /// Whether it counts against the byte limits of its source and of the node.
     var usesWindow = true
     /// The result of its last routing, and the generation of the topology at that time.
-    var routed: RoutedLetter?
+    var routed: RoutedDeadLetter?
     var routedIn: UInt64 = 0
 
-    init(_ message: Bytes, _ history: MessageHistory, identity: UInt64?) {
+    init(_ message: Bytes, _ history: DeliveryRecord, identity: UInt64?) {
         self.message =
-            message.count < UnsettledLetter.copiedSize ? message.withUnsafeBytes { Bytes(copying: $0) } : message
+            message.count < UnsettledDeadLetter.copiedSize ? message.withUnsafeBytes { Bytes(copying: $0) } : message
         self.history = history
         self.identity = identity
     }
@@ -53,7 +53,7 @@ struct LetterRoute {
 }
 
 /// A dead letter in the form in which it is published.
-struct RoutedLetter {
+struct RoutedDeadLetter {
     let head: Bytes
     let addressEnd: Int
     /// The length of the body, which is a suffix of the original stored message.

@@ -1,9 +1,9 @@
 import Primitives
 
-/// Announces the messages of a transaction that follow in the same batch with `PublishOptions.isInShare`, so that the
-/// queue admits or refuses them as a whole. Requires state machine version 7.
-public struct TransactionShare: Hashable, Sendable {
-    /// A large share has several batches. The raw value is part of the log format.
+/// Announces the messages of a transaction that follow in the same batch with `PublishOptions.isInTransaction`, so that
+/// the queue admits or refuses them as a whole. Requires state machine version 7.
+public struct TransactionPart: Hashable, Sendable {
+    /// A large transaction has several batches. The raw value is part of the log format.
     public enum Part: UInt8, Hashable, Sendable {
         case first = 0
         /// It is refused if the previous part was.
@@ -46,10 +46,10 @@ public struct TransactionShare: Hashable, Sendable {
 
 extension Session {
     /// Whether the last share was refused. A result that the client has received is older than the current batch.
-    fileprivate var hasRefusedShare: Bool {
+    fileprivate var hasRefusedTransaction: Bool {
         for recorded in outcomes.reversed() {
             if case .rejected = recorded.outcome { return true }
-            if recorded.outcome == TransactionShare.admitted { return false }
+            if recorded.outcome == TransactionPart.admitted { return false }
         }
         return false
     }
@@ -58,23 +58,23 @@ extension Session {
 extension QueueMachine {
     @inline(never)
     mutating func judge(
-        _ share: TransactionShare, from session: Int, _ entry: Entry, into effects: inout [QueueEffect]
+        _ share: TransactionPart, from session: Int, _ entry: Entry, into effects: inout [QueueEffect]
     ) -> Outcome {
-        guard share.part == .first || share.part == .next && !sessions[session].hasRefusedShare else {
+        guard share.part == .first || share.part == .next && !sessions[session].hasRefusedTransaction else {
             return .rejected(.full)
         }
-        if demand(of: share, in: entry).fits(in: self, delivering: 0) { return TransactionShare.admitted }
+        if demand(of: share, in: entry).fits(in: self, delivering: 0) { return TransactionPart.admitted }
         makeRoom(into: &effects)
         let fits = demand(of: share, in: entry).fits(in: self, delivering: spareCredit)
-        return fits ? TransactionShare.admitted : .rejected(.full)
+        return fits ? TransactionPart.admitted : .rejected(.full)
     }
 
-    private mutating func demand(of share: TransactionShare, in entry: Entry) -> ShareDemand {
-        var demand = ShareDemand(
+    private mutating func demand(of share: TransactionPart, in entry: Entry) -> TransactionDemand {
+        var demand = TransactionDemand(
             count: Int(share.laterMessages), bytes: Int(share.laterBytes), countsPlain: share.part == .first)
         entry.headers.withUnsafeBytes { headers in
             var reader = CommandReader(headers, from: share.next)
-            while case .enqueue(let run)? = try? reader.next(), run.options.isInShare {
+            while case .enqueue(let run)? = try? reader.next(), run.options.isInTransaction {
                 demand.add(run, headers, &self)
             }
         }
@@ -96,8 +96,8 @@ extension QueueMachine {
         into effects: inout [QueueEffect]
     ) -> Bool {
         var run = shared
-        run.options.isInShare = false
-        guard sessions[index].hasRefusedShare else {
+        run.options.isInTransaction = false
+        guard sessions[index].hasRefusedTransaction else {
             run.options.admit()
             return enqueue(run, first, count: count, of: entry, in: context, at: index, into: &effects)
         }

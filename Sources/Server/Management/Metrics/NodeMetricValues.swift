@@ -11,7 +11,7 @@ import Replication
 import Topology
 
 /// A node's statistics for one scrape, summed over its event loops.
-struct NodeFigures: Sendable {
+struct NodeMetricValues: Sendable {
     var name: String
     var cluster: String
     /// An ID that is stable for the cluster's lifetime.
@@ -20,7 +20,7 @@ struct NodeFigures: Sendable {
     var resources: NodeResources?
     var clients = ClientTotals()
     var churn = Churn()
-    var protocols: [ProtocolFigures] = []
+    var protocols: [ProtocolMetricValues] = []
     var deadLetters = MessageTraffic()
     var ignoredDelays: UInt64 = 0
     var confirms: BucketHistogram?
@@ -99,7 +99,7 @@ struct NodeFigures: Sendable {
         peers = replication.peerStatus.map { (Nodes.name(of: $0.endpoint.node, in: topology), $0) }
         protocols = broker.reportedProtocols { key in
             parts.contains { $0.clients[key].connections > 0 || $0.traffic[key] != MessageTraffic() }
-        }.map { ProtocolFigures($0, parts) }
+        }.map { ProtocolMetricValues($0, parts) }
         for part in parts {
             clients = part.clients.values.reduce(clients, +)
             churn += part.churn
@@ -111,13 +111,13 @@ struct NodeFigures: Sendable {
 }
 
 /// A node's clients and messages of one protocol.
-struct ProtocolFigures: Sendable {
+struct ProtocolMetricValues: Sendable {
     let clientProtocol: ClientProtocol
     var clients = ClientTotals()
     var traffic = MessageTraffic()
     var messageSizes: BucketHistogram?
 
-    init(_ clientProtocol: ClientProtocol, _ parts: [NodeFigures.Part]) {
+    init(_ clientProtocol: ClientProtocol, _ parts: [NodeMetricValues.Part]) {
         self.clientProtocol = clientProtocol
         for part in parts {
             clients = clients + part.clients[clientProtocol]

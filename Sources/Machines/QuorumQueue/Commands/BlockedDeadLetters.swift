@@ -2,7 +2,7 @@ import Primitives
 
 /// Dead-lettered messages that the broker's forwarding consumer holds but cannot publish to their target at present.
 /// They do not count against that consumer's prefetch limit.
-public struct BlockedLetters: Hashable, Sendable {
+public struct BlockedDeadLetters: Hashable, Sendable {
     public var count: Int
     /// The total body size of the dead letters that cannot be forwarded.
     public var bytes: Int
@@ -24,7 +24,7 @@ public struct BlockedLetters: Hashable, Sendable {
     }
 }
 
-extension BlockedLetters {
+extension BlockedDeadLetters {
     private static let marker: UInt8 = 0x42
 
     func encode(into writer: inout ByteWriter) {
@@ -39,8 +39,8 @@ extension BlockedLetters {
         self.init(count: try reader.readTotal(), bytes: try reader.readTotal())
         let flags = try reader.read(UInt8.self)
         guard flags < 4 else { throw .invalid("flags") }
-        if flags & 1 != 0 { queue = try BlockedLetters.readName(&reader) }
-        if flags & 2 != 0 { routingKey = try BlockedLetters.readName(&reader) }
+        if flags & 1 != 0 { queue = try BlockedDeadLetters.readName(&reader) }
+        if flags & 2 != 0 { routingKey = try BlockedDeadLetters.readName(&reader) }
     }
 
     private static func readName(_ reader: inout ByteReader) throws(DecodingFailure) -> String {
@@ -53,13 +53,13 @@ extension BlockedLetters {
     /// Writes the snapshot section about dead letters that cannot be forwarded, if there are any.
     func encodeSection(into writer: inout ByteWriter) {
         guard count > 0 else { return }
-        writer.write(BlockedLetters.marker)
+        writer.write(BlockedDeadLetters.marker)
         encode(into: &writer)
     }
 
     mutating func restoreSection(_ reader: inout ByteReader) throws(DecodingFailure) {
-        guard reader.skipMarker(BlockedLetters.marker) else { return }
-        self = try BlockedLetters(decoding: &reader)
+        guard reader.skipMarker(BlockedDeadLetters.marker) else { return }
+        self = try BlockedDeadLetters(decoding: &reader)
         guard count > 0 else { throw .invalid("blocked letters") }
     }
 }

@@ -5,22 +5,26 @@ import Primitives
 ///
 /// The floor only rises, unless the queue loses the end of its log. Floors are therefore ordered by their epoch and
 /// time, and a target follows the newest even if its number is lower.
-public struct LetterFloor: Hashable, Sendable {
+public struct DeadLetterFloor: Hashable, Sendable {
     /// Counts the forced recoveries.
     let epoch: UInt64
     /// In milliseconds.
     let time: UInt64
     let number: UInt64
 
-    func isNewer(than other: LetterFloor) -> Bool { (epoch, time, number) > (other.epoch, other.time, other.number) }
+    func isNewer(than other: DeadLetterFloor) -> Bool {
+        (epoch, time, number) > (other.epoch, other.time, other.number)
+    }
 }
 
-extension LetterFloor {
+extension DeadLetterFloor {
     /// Takes time in proportion to the unsettled letters. The parameter is `inout` only to avoid a copy.
     package init(of queue: inout QueueMachine) {
-        var lowest = queue.letterNumbers.next
+        var lowest = queue.deadLetterNumbers.next
         func include(_ run: MessageRun) {
-            if run.state.letterOffset != 0 { lowest = min(lowest, run.first.rawValue &+ run.state.letterOffset) }
+            if run.state.deadLetterOffset != 0 {
+                lowest = min(lowest, run.first.rawValue &+ run.state.deadLetterOffset)
+            }
         }
         if !queue.planted(.floorPassesBlockedLetters) {
             for consumer in queue.consumers where consumer.options.takesDeadLetters {
@@ -33,7 +37,7 @@ extension LetterFloor {
             include(reservation.message.run)
             if reservation.number != 0 { lowest = min(lowest, reservation.number) }
         }
-        self.init(epoch: queue.letterNumbers.epoch, time: queue.time.milliseconds, number: lowest)
+        self.init(epoch: queue.deadLetterNumbers.epoch, time: queue.time.milliseconds, number: lowest)
     }
 
     func encode(into writer: inout ByteWriter) { for value in [epoch, time, number] { writer.writeVarint(value) } }

@@ -1,7 +1,7 @@
 import Primitives
 
 /// By how much a transaction's messages would make a queue grow, after its duplicates, replacements and cancellations.
-struct ShareDemand {
+struct TransactionDemand {
     private struct Message {
         var isReady: Bool
         var length: Int
@@ -39,7 +39,7 @@ struct ShareDemand {
     }
 
     private mutating func add(_ new: Message, _ job: JobHeader, _ machine: inout QueueMachine) {
-        let old = jobs[job.key] ?? ShareDemand.waiting(job.key, in: &machine)
+        let old = jobs[job.key] ?? TransactionDemand.waiting(job.key, in: &machine)
         let isRemembered = machine.backlog.jobs[job.key]?.until ?? 0 > machine.time.milliseconds
         if (job.action == .drop || job.action == .dropWithoutTaking) && (old != nil || isRemembered) { return }
         if job.action == .replace { freeKeys = Int(job.cacheSize) - machine.backlog.jobs.waitingCount }

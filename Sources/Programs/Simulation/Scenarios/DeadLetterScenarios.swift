@@ -5,7 +5,7 @@ import QuorumQueue
 import Topology
 
 /// Scenarios in which the broker passes messages on by itself: dead letters, and the copies of delayed messages.
-struct LetterScenarios {
+struct DeadLetterScenarios {
     static let recallInvariant = "only chosen letters are recalled"
     static let delayInvariant = "delays"
     /// Each order leaves a gap in the numbers that its targets get, and these are more than they keep without a floor.

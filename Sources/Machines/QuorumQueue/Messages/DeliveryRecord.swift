@@ -1,7 +1,7 @@
 public import Primitives
 
 /// The record of a message's earlier deliveries.
-public struct MessageHistory: Hashable, Sendable {
+public struct DeliveryRecord: Hashable, Sendable {
     /// The number of failed deliveries.
     public var deliveryCount: UInt32
     /// The number of times that the message was requeued, with or without a failure.
@@ -28,7 +28,7 @@ public struct MessageHistory: Hashable, Sendable {
     }
 }
 
-extension MessageHistory {
+extension DeliveryRecord {
     /// Writes flags (u8: 1 redelivered, 2 counts, 128 losses; bits 2 to 6 hold the dead-letter reason), then the
     /// flagged fields: the losses as a u8, and both counts as varints.
     public func encode(into writer: inout ByteWriter) {

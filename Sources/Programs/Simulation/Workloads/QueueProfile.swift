@@ -3,16 +3,16 @@ import Primitives
 import QuorumQueue
 
 /// What a queue is declared with, and what its publishers ask of it: drawn for each queue of a seed.
-struct QueueHabits {
+struct QueueProfile {
     var arguments: FieldTable
-    var publishers = PublisherHabits()
+    var publishers = PublisherProfile()
     /// Whether the queue's consumers are exclusive.
     var isExclusive = false
     var grouping = Grouping.never
-    var jobs: JobHabits?
+    var jobs: JobProfile?
 
     /// No delivery limit, so every message must be consumed eventually, however many consumers die with it.
-    static let plain = QueueHabits(arguments: ["x-delivery-limit": .int64(-1)])
+    static let plain = QueueProfile(arguments: ["x-delivery-limit": .int64(-1)])
     /// The exchange and the queue that dead letters go to.
     static let letters = "letters"
 
@@ -30,7 +30,7 @@ struct QueueHabits {
     private init(arguments: FieldTable) { self.arguments = arguments }
 
     init(_ random: inout SeededRandom) {
-        self = QueueHabits.plain
+        self = QueueProfile.plain
         if random.oneIn(4) { return }
         var fields: [(String, FieldValue)] = []
         func number(_ name: String, oneIn chance: UInt64, upTo bits: UInt64) {
@@ -38,7 +38,7 @@ struct QueueHabits {
                 fields.append((name, .int64(Int64(1 + random.next(below: 2 << random.next(below: bits))))))
             }
         }
-        if !random.oneIn(3) { fields.append(("x-dead-letter-exchange", .string(QueueHabits.letters))) }
+        if !random.oneIn(3) { fields.append(("x-dead-letter-exchange", .string(QueueProfile.letters))) }
         switch random.next(below: 3) {
         case 0: fields.append(("x-queue-type", .string("quorum")))
         case 1:
@@ -61,14 +61,14 @@ struct QueueHabits {
             number("x-delayed-retry-max", oneIn: 2, upTo: 10)
         }
         arguments = FieldTable(fields.map { FieldTable.Field($0.0, $0.1) })
-        publishers = PublisherHabits(&random)
+        publishers = PublisherProfile(&random)
         isExclusive = arguments["x-single-active-consumer"] == nil && random.oneIn(6)
         // A message that is refused twice is a dead letter twice.
         if arguments["x-overflow"] == .string("reject-publish-dlx") { publishers.hasNumbers = false }
     }
 }
 
-struct PublisherHabits {
+struct PublisherProfile {
     var hasPriorities = false
     var hasExpirations = false
     var hasDelays = false

@@ -2,7 +2,7 @@ import Primitives
 import QuorumQueue
 import Testing
 
-@Suite struct LetterNumberTests {
+@Suite struct DeadLetterNumberTests {
     private let forward = Command.attach(consumer: 2, ConsumerOptions(takesDeadLetters: true))
 
     private func source() throws -> LimitedQueue {
@@ -11,7 +11,7 @@ import Testing
 
     private func numbers(_ queue: LimitedQueue) -> [UInt64] {
         queue.deliveries.flatMap { delivery in
-            delivery.ordinals.map { Position(index: delivery.index, ordinal: $0).rawValue &+ delivery.letterOffset }
+            delivery.ordinals.map { Position(index: delivery.index, ordinal: $0).rawValue &+ delivery.deadLetterOffset }
         }
     }
 
@@ -58,7 +58,7 @@ import Testing
         #expect(queue.machine.messagesReady == 3_000 && size < 2_000)
     }
 
-    private func floor(of queue: inout LimitedQueue) throws -> LetterFloor {
+    private func floor(of queue: inout LimitedQueue) throws -> DeadLetterFloor {
         try queue.send(.readFloor)
         guard case .floor(let floor)? = queue.outcomes.first else { throw DecodingFailure.invalid("no floor") }
         return floor
@@ -139,7 +139,7 @@ import Testing
         var queue = try source()
         try queue.send(forward)
         try queue.publish("a", "b", "c")
-        try queue.send(.blocked(consumer: 2, BlockedLetters(count: 3, bytes: 9, queue: "q", routingKey: nil)))
+        try queue.send(.blocked(consumer: 2, BlockedDeadLetters(count: 3, bytes: 9, queue: "q", routingKey: nil)))
         #expect(try queue.edit(.delete, .parked, "b") == 1)
         #expect(queue.list(.parked) == ["a", "c"] && queue.deliveries.isEmpty)
         let forwarder = ConsumerID(session: session(1), number: 2)

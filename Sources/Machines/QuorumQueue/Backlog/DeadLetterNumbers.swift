@@ -1,7 +1,7 @@
 import Primitives
 
 /// Numbers a queue's dead letters and moved messages as they leave, so that their targets recognize a repetition.
-struct LetterNumbers: Sendable {
+struct DeadLetterNumbers: Sendable {
     /// 0 until `skip` is first called.
     var next: UInt64 = 0
     /// The epoch of the last forced recovery, and the queue's first entry in it.
@@ -20,7 +20,7 @@ struct LetterNumbers: Sendable {
     }
 
     mutating func assign(to letters: inout MessageRun) {
-        letters.state.letterOffset = next &- letters.first.rawValue
+        letters.state.deadLetterOffset = next &- letters.first.rawValue
         next &+= UInt64(letters.count)
     }
 
@@ -38,13 +38,13 @@ struct LetterNumbers: Sendable {
 
     func encodeSection(into writer: inout ByteWriter) {
         guard epoch != 0 else { return }
-        writer.write(LetterNumbers.marker)
+        writer.write(DeadLetterNumbers.marker)
         writer.writeVarint(epoch)
         writer.writeVarint(epochStart.rawValue)
     }
 
     mutating func restoreSection(_ reader: inout ByteReader) throws(DecodingFailure) {
-        guard reader.skipMarker(LetterNumbers.marker) else { return }
+        guard reader.skipMarker(DeadLetterNumbers.marker) else { return }
         epoch = try reader.readVarint()
         epochStart = LogIndex(try reader.readVarint())
         guard epoch != 0 else { throw .invalid("epoch") }

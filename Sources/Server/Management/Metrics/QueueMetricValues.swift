@@ -6,7 +6,7 @@ import Replication
 import Topology
 
 /// What a node's replica of a queue knows, for metrics.
-struct QueueFigures: Sendable {
+struct QueueMetricValues: Sendable {
     let name: String
     let vhost: String
     let isTransient: Bool
@@ -36,10 +36,10 @@ extension NodeView {
     /// The statistics of the queues that have a replica on this node.
     ///
     /// - Parameter isWanted: selects queues by virtual host and name.
-    func queueFigures(
-        _ sizes: QueueFigures.MessageSizes = .summed, isWanted: (String, String) -> Bool = { _, _ in true }
-    ) async throws -> [QueueFigures] {
-        var all: [QueueFigures] = []
+    func queueMetricValues(
+        _ sizes: QueueMetricValues.MessageSizes = .summed, isWanted: (String, String) -> Bool = { _, _ in true }
+    ) async throws -> [QueueMetricValues] {
+        var all: [QueueMetricValues] = []
         try await forEachQueueBatch { all += try await figures(of: $0.filter { isWanted($0.vhost, $0.name) }, sizes) }
         return all
     }
@@ -50,12 +50,14 @@ extension NodeView {
         return totals
     }
 
-    private func figures(of queues: [QueueRecord], _ sizes: QueueFigures.MessageSizes) async throws -> [QueueFigures] {
-        try await inSlices(queues) { queue, broker -> QueueFigures? in
+    private func figures(of queues: [QueueRecord], _ sizes: QueueMetricValues.MessageSizes) async throws
+        -> [QueueMetricValues]
+    {
+        try await inSlices(queues) { queue, broker -> QueueMetricValues? in
             broker.withShard(of: queue.group) { shard in
                 guard let status = shard.queues.status(of: queue.group) else { return nil }
                 let isLeader = status.leader == shard.node
-                return QueueFigures(
+                return QueueMetricValues(
                     name: queue.name, vhost: queue.vhost, isTransient: queue.isTransient,
                     isLeader: isLeader, status: status,
                     details: isLeader && sizes == .summed

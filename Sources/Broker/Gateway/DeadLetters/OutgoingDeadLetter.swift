@@ -5,7 +5,7 @@ import QuorumQueue
 import Topology
 
 /// A dead letter, or a message of the delay queue that is due, converted and routed by the present topology.
-struct OutgoingLetter {
+struct OutgoingDeadLetter {
     enum Obstacle: Error {
         /// The queue no longer has a dead-letter exchange.
         case noExchange
@@ -16,21 +16,21 @@ struct OutgoingLetter {
 
     let keys: [Bytes]
     private(set) var route = LetterRoute()
-    let routed: RoutedLetter
+    let routed: RoutedDeadLetter
     private(set) var usesDefaultExchange = false
     /// Whether the letter stays in its queue while it has no target.
     private(set) var needsTarget = false
     private(set) var trace: String?
 
-    init(_ letter: UnsettledLetter, of queue: QueueRecord, on broker: GatewayLoop) throws(Obstacle) {
+    init(_ letter: UnsettledDeadLetter, of queue: QueueRecord, on broker: GatewayLoop) throws(Obstacle) {
         self = try letter.message.withUnsafeBytes { buffer throws(Obstacle) in
             guard let envelope = try? MessageView(buffer) else { throw .unreadable }
-            if queue.isDelayQueue { return try OutgoingLetter(due: envelope, in: queue.vhost, broker) }
-            return try OutgoingLetter(dead: envelope, letter.history, in: queue, broker)
+            if queue.isDelayQueue { return try OutgoingDeadLetter(due: envelope, in: queue.vhost, broker) }
+            return try OutgoingDeadLetter(dead: envelope, letter.history, in: queue, broker)
         }
     }
 
-    private init(dead envelope: MessageView, _ history: MessageHistory, in queue: QueueRecord, _ broker: GatewayLoop)
+    private init(dead envelope: MessageView, _ history: DeliveryRecord, in queue: QueueRecord, _ broker: GatewayLoop)
         throws(Obstacle)
     {
         let topology = broker.node.topology
@@ -60,7 +60,7 @@ struct OutgoingLetter {
         }
         letter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
         self.keys = keys
-        routed = RoutedLetter(
+        routed = RoutedDeadLetter(
             head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
             bodyLength: envelope.body.count, priority: letter.properties.priority, histories: routing?.histories ?? [])
         if let routing { route = LetterRoute(routing, of: letter, in: topology) }
@@ -87,7 +87,7 @@ struct OutgoingLetter {
         }
         if broker.planted(.dropsDueMessages) { route.queues = [] }
         let head = DelayedRoute.head(of: envelope, scan, with: nil)
-        routed = RoutedLetter(
+        routed = RoutedDeadLetter(
             head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
             bodyLength: envelope.body.count, priority: properties.priority, histories: [],
             expiration: try? scan.expirationMilliseconds(in: envelope.properties), publishingID: delayed.publishingID,
