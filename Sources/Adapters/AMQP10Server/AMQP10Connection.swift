@@ -19,7 +19,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     package static let clientProtocol = ClientProtocol.amqp10
     package var protocolName: String { "AMQP 1-0" }
 
-    package let gateway: GatewayConnection
+    package let gatewayConnection: GatewayConnection
     let writer: FrameWriter
     let input: SerialInput
     var partialMessages = PartialMessages()
@@ -38,12 +38,12 @@ package final class AMQP10Connection: ProtocolAdapter {
     /// The sessions that have confirms to write.
     var confirming: [Session] = []
 
-    package init(_ gateway: GatewayConnection) {
-        self.gateway = gateway
-        writer = FrameWriter(gateway)
-        input = SerialInput(gateway)
-        handshake = Handshake(gateway, writer)
-        gateway.limitsPublishersByCredit = true
+    package init(_ gatewayConnection: GatewayConnection) {
+        self.gatewayConnection = gatewayConnection
+        writer = FrameWriter(gatewayConnection)
+        input = SerialInput(gatewayConnection)
+        handshake = Handshake(gatewayConnection, writer)
+        gatewayConnection.limitsPublishersByCredit = true
     }
 
     private var sessionsInOrder: [Session] { sessions.values.sorted { $0.number < $1.number } }
@@ -63,7 +63,7 @@ package final class AMQP10Connection: ProtocolAdapter {
 
     package func resume() {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
-        if gateway.output.hasLostSocket && input.isDrained { leave() }
+        if gatewayConnection.output.hasLostSocket && input.isDrained { leave() }
     }
 
     private func parse(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int) {
@@ -128,7 +128,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         case .close: finish()
         case .prepare(let vhost, let request):
             input.pause()
-            gateway.prepareToOpen(vhost) { [self] in
+            gatewayConnection.prepareToOpen(vhost) { [self] in
                 input.unpause()
                 do throws(AMQP10Error) { perform(try handshake.open(vhost, request)) } catch { fail(error) }
                 resume()
@@ -141,7 +141,11 @@ package final class AMQP10Connection: ProtocolAdapter {
                 perform(handshake.loggedIn(refusal))
                 resume()
             }
-            if let credentials { gateway.logIn(credentials, done) } else { gateway.logInByCertificate(done) }
+            if let credentials {
+                gatewayConnection.logIn(credentials, done)
+            } else {
+                gatewayConnection.logInByCertificate(done)
+            }
         }
     }
 
@@ -175,11 +179,12 @@ package final class AMQP10Connection: ProtocolAdapter {
             throw AMQP10Error(.illegalState, "channel \(channel) already has a session")
         }
         if let ended = unansweredEnds[channel] { answerEnd(of: ended) }
-        let answer = Session.answer(begin, on: channel, gateway.broker.configuration.amqp10)
+        let answer = Session.answer(begin, on: channel, gatewayConnection.gateway.configuration.amqp10)
         writer.send(.begin(answer), on: channel)
         do throws(Refusal) {
             sessions[channel] = Session(
-                try gateway.openChannel(number: channel), begin, handleLimit: answer.handleMaximum, connection: self)
+                try gatewayConnection.openChannel(number: channel), begin, handleLimit: answer.handleMaximum,
+                connection: self)
         } catch {
             endSession(on: channel, AMQP10Error(.resourceLimitExceeded, error.text))
         }
@@ -192,7 +197,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         // The client may have sent its `end` already, and will then send no other.
         if error != nil && session?.hasDeferredEnd != true { endingChannels.insert(channel) }
         session?.end(isOrderly: error == nil, keepsConnection: true)
-        if let error { gateway.log("session \(channel) ended: \(error.text)", level: .warning) }
+        if let error { gatewayConnection.log("session \(channel) ended: \(error.text)", level: .warning) }
         if let session, error == nil {
             unansweredEnds[channel] = session
             session.channel.closing.whenDone { [self] in answerEnd(of: session) }
@@ -227,7 +232,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         while let session = confirming.popLast() { session.publishing.processConfirms() }
     }
 
-    package func writeHeartbeat() { gateway.output.bytes.write(AMQP10Frame.heartbeat) }
+    package func writeHeartbeat() { gatewayConnection.output.bytes.write(AMQP10Frame.heartbeat) }
 
     package func alarmChanged(to reason: String?) {
         for session in sessionsInOrder { session.alarmChanged() }
@@ -237,18 +242,18 @@ package final class AMQP10Connection: ProtocolAdapter {
         snapshot.channels = sessions.count
         snapshot.frameMax = UInt32(handshake.frameLimit)
         snapshot.channelMax = handshake.channelLimit
-        snapshot.heartbeat = gateway.broker.configuration.heartbeatSeconds
+        snapshot.heartbeat = gatewayConnection.gateway.configuration.heartbeatSeconds
     }
 
     package func tick(now: Instant) -> Bool {
-        let timeout = gateway.broker.configuration.closeTimeout
+        let timeout = gatewayConnection.gateway.configuration.closeTimeout
         switch state {
         case .handshake, .closed: return false
         case .open: break
         case .leaving(let since):
             // Publishes that are held back get more time: while the client is there, or while they make progress.
             let publishers = sessions.values.map(\.channel.publisher).filter(\.isWaiting)
-            let mayWait = !publishers.isEmpty && !gateway.output.hasLostSocket
+            let mayWait = !publishers.isEmpty && !gatewayConnection.output.hasLostSocket
             if !mayWait && now - publishers.reduce(since, { max($0, $1.lastProgress) }) > timeout { confirmClose() }
         case .closing(let since): if now - since > timeout { answerClose() }
         }
@@ -280,10 +285,10 @@ package final class AMQP10Connection: ProtocolAdapter {
     // MARK: Ending
 
     private func closeByClient(_ error: AMQP10Error?) {
-        gateway.log("connection closed by its client\(error.map { ": " + $0.text.prefix(300) } ?? "")")
-        state = .leaving(since: gateway.broker.now)
-        gateway.deadlines.heartbeatAfter = nil
-        gateway.deadlines.silenceLimit = nil
+        gatewayConnection.log("connection closed by its client\(error.map { ": " + $0.text.prefix(300) } ?? "")")
+        state = .leaving(since: gatewayConnection.gateway.now)
+        gatewayConnection.deadlines.heartbeatAfter = nil
+        gatewayConnection.deadlines.silenceLimit = nil
         hasClosedInOrder = true
         leave()
     }
@@ -291,20 +296,22 @@ package final class AMQP10Connection: ProtocolAdapter {
     /// Goes on with the end of the connection, unless a session is still executing what the client has sent.
     private func leave() {
         if case .open = state {
-            gateway.log("client unexpectedly closed its socket", level: .warning)
-            state = .leaving(since: gateway.broker.now)
+            gatewayConnection.log("client unexpectedly closed its socket", level: .warning)
+            state = .leaving(since: gatewayConnection.gateway.now)
         }
         guard case .leaving = state else { return }
-        let isBusy = sessions.values.contains { $0.isBusy && !($0.onlyCommits && gateway.output.hasLostSocket) }
-        if isBusy { gateway.markDirty() } else { confirmClose() }
+        let isBusy = sessions.values.contains {
+            $0.isBusy && !($0.onlyCommits && gatewayConnection.output.hasLostSocket)
+        }
+        if isBusy { gatewayConnection.markDirty() } else { confirmClose() }
     }
 
     /// Once the client has the answer, its deliveries are requeued and it may declare its exclusive queues again.
     private func confirmClose() {
-        state = .closing(since: gateway.broker.now)
+        state = .closing(since: gatewayConnection.gateway.now)
         endSessions(isOrderly: hasClosedInOrder)
-        guard !gateway.output.hasLostSocket else { return finish() }
-        gateway.close { [self] in answerClose() }
+        guard !gatewayConnection.output.hasLostSocket else { return finish() }
+        gatewayConnection.close { [self] in answerClose() }
     }
 
     private func answerClose() {
@@ -316,7 +323,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     /// Logs an error, sends it to the client and closes the connection.
     func fail(_ error: AMQP10Error, isOrderly: Bool = false) {
         if case .closed = state { return }
-        gateway.log("connection closed: \(error.text)", level: .warning)
+        gatewayConnection.log("connection closed: \(error.text)", level: .warning)
         close(error, isOrderly: isOrderly)
     }
 
@@ -342,8 +349,8 @@ package final class AMQP10Connection: ProtocolAdapter {
     private func finish() {
         state = .closed
         input.close()
-        guard !gateway.output.hasLostSocket else { return gateway.disconnected() }
-        gateway.close()
-        gateway.output.finish(afterClient: true)
+        guard !gatewayConnection.output.hasLostSocket else { return gatewayConnection.disconnected() }
+        gatewayConnection.close()
+        gatewayConnection.output.finish(afterClient: true)
     }
 }

@@ -7,7 +7,7 @@ final class FrameWriter {
     /// The largest scratch buffer that is kept from one message to the next.
     private static let keptSize = 256 << 10
 
-    private let gateway: GatewayConnection
+    private let gatewayConnection: GatewayConnection
     let output: ConnectionOutput
     /// The largest frame that the client accepts.
     var frameLimit = AMQP10Frame.minimumMaximumSize
@@ -16,29 +16,29 @@ final class FrameWriter {
     /// Whether `scratch` has been used since the last tick.
     private var isScratchInUse = false
 
-    init(_ gateway: GatewayConnection) {
-        self.gateway = gateway
-        output = gateway.output
+    init(_ gatewayConnection: GatewayConnection) {
+        self.gatewayConnection = gatewayConnection
+        output = gatewayConnection.output
     }
 
     func send(_ header: AMQP10ProtocolHeader) {
         output.bytes.write(header.bytes)
         // Over a WebSocket, a protocol header is a message of its own.
         output.endPart()
-        gateway.markDirty()
+        gatewayConnection.markDirty()
     }
 
     func send(_ frame: SASLFrame) {
         output.bytes.write(AMQP10Frame.sasl(frame))
         output.endPart()
-        gateway.markDirty()
+        gatewayConnection.markDirty()
     }
 
     func send(_ performative: Performative, on channel: UInt16) {
         let start = output.bytes.count
         output.bytes.write(AMQP10Frame.performative(performative, channel: channel))
         output.noteReply(from: start)
-        gateway.markDirty()
+        gatewayConnection.markDirty()
     }
 
     /// Whether the client accepts a frame with this performative.

@@ -37,7 +37,7 @@ struct Handshake {
     /// The shortest idle timeout that half-second ticks can serve, in milliseconds.
     private static let shortestIdleTimeout: UInt32 = 1_000
 
-    private let gateway: GatewayConnection
+    private let gatewayConnection: GatewayConnection
     private let writer: FrameWriter
     private var state = State.firstHeader
     /// The largest frame that the server accepts now.
@@ -45,12 +45,12 @@ struct Handshake {
     /// The highest channel number.
     private(set) var channelLimit: UInt16 = 0
 
-    init(_ gateway: GatewayConnection, _ writer: FrameWriter) {
-        self.gateway = gateway
+    init(_ gatewayConnection: GatewayConnection, _ writer: FrameWriter) {
+        self.gatewayConnection = gatewayConnection
         self.writer = writer
     }
 
-    private var configuration: BrokerConfiguration { gateway.broker.configuration }
+    private var configuration: BrokerConfiguration { gatewayConnection.gateway.configuration }
 
     var expectsHeader: Bool {
         switch state {
@@ -63,7 +63,7 @@ struct Handshake {
 
     private var mechanisms: [String] {
         let usable = configuration.logins.mechanisms.sorted().filter {
-            $0 != .external || gateway.endpoints.isEncrypted
+            $0 != .external || gatewayConnection.endpoints.isEncrypted
         }
         return usable.map(\.rawValue) + (anonymousCredentials == nil ? [] : [Handshake.anonymous])
     }
@@ -81,20 +81,20 @@ struct Handshake {
             writer.send(.mechanisms(mechanisms))
             state = .saslInit
         case (.firstHeader, .amqp?):
-            guard anonymousCredentials != nil || gateway.isAuthenticatedByTransport else {
-                gateway.log(
+            guard anonymousCredentials != nil || gatewayConnection.isAuthenticatedByTransport else {
+                gatewayConnection.log(
                     "connection refused: the client skipped SASL, and anonymous logins are off", level: .warning)
                 writer.send(.sasl)
                 return .close
             }
             state = .loggingIn(usesSASL: false)
-            gateway.mechanism = Handshake.anonymous
+            gatewayConnection.mechanism = Handshake.anonymous
             return .logIn(anonymousCredentials)
         case (.secondHeader, .amqp?):
             writer.send(.amqp)
             state = .open
         default:
-            gateway.logForeignProtocol(expected: "an AMQP 1.0 protocol header", bytes)
+            gatewayConnection.logForeignProtocol(expected: "an AMQP 1.0 protocol header", bytes)
             if case .firstHeader = state { writer.send(.sasl) } else { writer.send(.amqp) }
             return .close
         }
@@ -120,7 +120,7 @@ struct Handshake {
             return refuse("unsupported authentication mechanism '\(mechanism.prefix(40))'")
         }
         state = .loggingIn(usesSASL: true)
-        gateway.mechanism = mechanism
+        gatewayConnection.mechanism = mechanism
         guard let known = AuthenticationMechanism(rawValue: mechanism) else { return .logIn(anonymousCredentials) }
         guard known != .external else { return .logIn(nil) }
         guard let response else {
@@ -134,7 +134,7 @@ struct Handshake {
     }
 
     private func refuse(_ reason: String) -> Action {
-        gateway.log("login refused: \(reason)", level: .warning)
+        gatewayConnection.log("login refused: \(reason)", level: .warning)
         writer.send(.outcome(.authenticationFailed))
         return .close
     }
@@ -162,16 +162,16 @@ struct Handshake {
         guard request.idleTimeout == 0 || request.idleTimeout >= Handshake.shortestIdleTimeout else {
             throw AMQP10Error(.notAllowed, "idle-time-out must be at least \(Handshake.shortestIdleTimeout) ms")
         }
-        guard gateway.broker.node.topology.isEnabled(.amqp10) else {
+        guard gatewayConnection.gateway.node.topology.isEnabled(.amqp10) else {
             throw AMQP10Error(.notImplemented, "upgrade all nodes first: AMQP 1.0 needs every node to support it")
         }
-        gateway.clientProperties = FieldTable(amqp10: request.extensions.properties)
-        gateway.clientProperties["container_id"] = .string(request.containerID)
-        do { try gateway.open(vhost) } catch {
+        gatewayConnection.clientProperties = FieldTable(amqp10: request.extensions.properties)
+        gatewayConnection.clientProperties["container_id"] = .string(request.containerID)
+        do { try gatewayConnection.open(vhost) } catch {
             // RabbitMQ's Python client, which sends no properties, takes a `close` here for a lost connection and
             // reconnects without end. It reports an error only if the socket is closed, as RabbitMQ does it.
             guard request.extensions.properties.isEmpty else { throw AMQP10Error(error) }
-            gateway.log("connection refused: \(error.text)", level: .warning)
+            gatewayConnection.log("connection refused: \(error.text)", level: .warning)
             return .close
         }
 
@@ -181,7 +181,7 @@ struct Handshake {
         channelLimit = min(request.channelMaximum, configuration.amqp10.sessionsPerConnection - 1)
         // Ticks are half a second apart, and a frame must be out before half of the client's timeout has passed.
         if request.idleTimeout > 0 {
-            gateway.deadlines.heartbeatAfter = .milliseconds(UInt64(request.idleTimeout / 2 - 250))
+            gatewayConnection.deadlines.heartbeatAfter = .milliseconds(UInt64(request.idleTimeout / 2 - 250))
         }
         var answer = ownOpen
         answer.maximumFrameSize = ownLimit
@@ -189,7 +189,7 @@ struct Handshake {
         if configuration.heartbeatSeconds > 0 {
             // The specification has a peer announce half of its real limit.
             answer.idleTimeout = UInt32(configuration.heartbeatSeconds) * 500
-            gateway.deadlines.silenceLimit = .seconds(UInt64(configuration.heartbeatSeconds))
+            gatewayConnection.deadlines.silenceLimit = .seconds(UInt64(configuration.heartbeatSeconds))
         }
         writer.send(.open(answer), on: 0)
         state = .done
@@ -197,8 +197,8 @@ struct Handshake {
     }
 
     private var ownOpen: Performative.Open {
-        let node = gateway.broker.node
-        let topology = gateway.broker.node.topology
+        let node = gatewayConnection.gateway.node
+        let topology = gatewayConnection.gateway.node.topology
         let cluster = topology.announcedName(configured: configuration.clusterName)
         var open = Performative.Open(containerID: cluster)
         open.extensions.offered = ["LINK_PAIR_V1_0", "ANONYMOUS-RELAY", "DELAYED_DELIVERY", "SHARED-SUBS"]

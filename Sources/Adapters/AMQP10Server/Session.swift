@@ -35,7 +35,7 @@ final class Session: AdapterChannel {
     /// When the pending publish or commit began; nil if there is none.
     private var pausedSince: Instant?
     private var deferred = Ring<(frame: Bytes, age: MetadataAge)>()
-    private var deferredBytes = 0 { didSet { connection.gateway.heldInput.add(deferredBytes - oldValue) } }
+    private var deferredBytes = 0 { didSet { connection.gatewayConnection.heldInput.add(deferredBytes - oldValue) } }
     private var isReplaying = false
     /// Whether the client's `end` is among the deferred frames.
     private(set) var hasDeferredEnd = false
@@ -61,7 +61,7 @@ final class Session: AdapterChannel {
         channel.adapter = self
     }
 
-    var broker: GatewayLoop { connection.gateway.broker }
+    var gateway: GatewayLoop { connection.gatewayConnection.gateway }
     private var linksInOrder: [AMQP10Link] { links.values.sorted { $0.handle < $1.handle } }
 
     // MARK: Frames from the client
@@ -77,7 +77,7 @@ final class Session: AdapterChannel {
         guard pausedSince != nil else { return execute(frame, size: raw.count) }
         if case .performative(.end, _) = frame { hasDeferredEnd = true }
         if let id = frame.transactionID { transactions.join(id) }
-        deferred.append((Bytes(copying: raw), broker.metadataAge))
+        deferred.append((Bytes(copying: raw), gateway.metadataAge))
         deferredBytes += raw.count
     }
 
@@ -151,8 +151,8 @@ final class Session: AdapterChannel {
 
     /// Keeps further frames back until `unpause`.
     func pause() {
-        pausedSince = broker.now
-        connection.gateway.markDirty()
+        pausedSince = gateway.now
+        connection.gatewayConnection.markDirty()
     }
 
     /// Continues with the frames that were kept back.
@@ -217,7 +217,7 @@ final class Session: AdapterChannel {
 
     func confirmsAreDue() {
         connection.confirming.append(self)
-        connection.gateway.markDirty()
+        connection.gatewayConnection.markDirty()
     }
 
     func receiveReply(_ reply: MessageView) {

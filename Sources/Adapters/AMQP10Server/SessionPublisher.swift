@@ -66,7 +66,7 @@ final class SessionPublisher {
                 message, to: target.exchange, key: target.key, properties: properties, format: .amqp10,
                 age: session.frameAge)
         }
-        if session.broker.planted(.acceptsEarly) {
+        if session.gateway.planted(.acceptsEarly) {
             link.answer(delivery, count: 1, .accepted)
         } else {
             track(number, delivery, isForTopic: target.isTopic, on: link)

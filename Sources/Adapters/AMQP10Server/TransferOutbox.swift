@@ -47,7 +47,9 @@ final class TransferOutbox {
         precondition(writer.output.interruptedBytes >= 0, "an interrupted message was released twice")
         if isCrowded && !wasCrowded { connection.updateOutboxes() }
         // Other sessions must not begin to send in the middle of this one's work.
-        if wasCrowded && !isCrowded { connection.gateway.broker.node.schedule(after: .zero, connection.updateOutboxes) }
+        if wasCrowded && !isCrowded {
+            connection.gatewayConnection.gateway.node.schedule(after: .zero, connection.updateOutboxes)
+        }
     }
 
     /// Takes the client's window from a `flow`. `resume` must follow.
@@ -83,7 +85,9 @@ final class TransferOutbox {
         if offset < message.count {
             offset = sendFurtherFrames(&body, from: offset, on: link)
             if offset < message.count {
-                rest = Rest(link: link, message: body.share(in: connection.gateway.broker.clientBudget), offset: offset)
+                rest = Rest(
+                    link: link, message: body.share(in: connection.gatewayConnection.gateway.clientBudget),
+                    offset: offset)
             }
         }
         if window.remaining == 0 { gate.close() }

@@ -18,7 +18,9 @@ extension ClientChannel: Subscriber {
     }
 
     func basicConsume(_ consume: BasicConsume) throws(AMQPError) {
-        if gateway.access.plain(queue: consume.queue) == ReplyAddress.queue { return try consumeReplies(consume) }
+        if gatewayChannel.access.plain(queue: consume.queue) == ReplyAddress.queue {
+            return try consumeReplies(consume)
+        }
         let name = try expand(consume.queue, method: BasicConsume.id)
         var options = SubscriptionOptions(
             tag: consume.consumerTag, acknowledgement: consume.noAck ? .automatic : .individual)
@@ -109,7 +111,7 @@ extension ClientChannel: Subscriber {
         }
         if replyTag == Bytes(cancel.consumerTag) {
             replyTag = nil
-            gateway.replyNames = []
+            gatewayChannel.replyNames = []
         } else if let subscription = subscriptions[cancel.consumerTag] {
             let token = begin(BasicCancel.id)
             return subscriptions.cancel(subscription) { [self] in finish(token) { () throws(AMQPError) in reply() } }

@@ -17,7 +17,8 @@ extension ClientChannel {
     private func write(_ got: FetchedMessage, noAck: Bool) {
         let tag = subscriptions.track(got, isAutoAck: noAck)
         got.withEnvelope { envelope in
-            gateway.noteDelivery(envelope, from: got.queue.name, tag: noAck ? nil : tag, redelivered: got.redelivered)
+            gatewayChannel.noteDelivery(
+                envelope, from: got.queue.name, tag: noAck ? nil : tag, redelivered: got.redelivered)
             let start = output.bytes.count
             defer { output.noteReply(from: start) }
             output.bytes.writeGetOk(

@@ -6,7 +6,7 @@ import Primitives
 // Passes the frames of a publish to the channel's publisher, and writes its confirms and returns.
 extension ClientChannel {
     func confirmSelect(_ select: ConfirmSelect) throws(AMQPError) {
-        guard gateway.transaction == nil else {
+        guard gatewayChannel.transaction == nil else {
             throw AMQPError(.preconditionFailed, "cannot switch from tx to confirm mode", method: ConfirmSelect.id)
         }
         publisher.mode = .confirming
@@ -93,7 +93,7 @@ extension ClientChannel {
         let start = output.bytes.count
         head.withParts { exchange, key, properties in
             output.bytes.writeReturn(channel: number, .noRoute, exchange: exchange, routingKey: key)
-            PropertyTrimmer.returned(properties, maxSize: gateway.connection.propertiesLimit).withUnsafeBytes {
+            PropertyTrimmer.returned(properties, maxSize: gatewayChannel.connection.propertiesLimit).withUnsafeBytes {
                 output.bytes.writeContent(
                     channel: number, properties: $0, body: body, frameMax: connection.tuning.frameMax)
             }
@@ -108,7 +108,7 @@ extension ClientChannel {
     }
 
     func writeConfirms() {
-        guard !hasEnded && gateway.transaction == nil else { return }
+        guard !hasEnded && gatewayChannel.transaction == nil else { return }
         publisher.takeConfirms { answer in
             guard !answer.isCoveredByNext else { return }
             if answer.isAck {

@@ -6,7 +6,7 @@ import Topology
 extension ClientChannel {
     /// The name, or that of the queue declared last on this channel when it is empty.
     func expand(_ name: String, method: MethodID) throws(AMQPError) -> String {
-        guard gateway.access.plain(queue: name).isEmpty else { return name }
+        guard gatewayChannel.access.plain(queue: name).isEmpty else { return name }
         guard !recentQueue.isEmpty else { throw AMQPError(.notFound, "no previously declared queue", method: method) }
         return recentQueue
     }
@@ -23,7 +23,7 @@ extension ClientChannel {
             recentQueue = queue.record.name
             guard !declare.noWait else { return }
             // The reply repeats the name exactly as requested, because some libraries wait for that name.
-            let name = gateway.access.plain(queue: declare.queue) == recentQueue ? declare.queue : recentQueue
+            let name = gatewayChannel.access.plain(queue: declare.queue) == recentQueue ? declare.queue : recentQueue
             send(
                 .queueDeclareOk(
                     QueueDeclareOk(

@@ -19,9 +19,9 @@ extension ClientChannel {
         }
         guard consume.noAck else { throw refuse("reply consumer cannot acknowledge") }
         guard replyTag == nil else { throw refuse("reply consumer already set") }
-        let tag = consume.consumerTag.isEmpty ? broker.uniqueName("amq.ctag-") : consume.consumerTag
+        let tag = consume.consumerTag.isEmpty ? gateway.uniqueName("amq.ctag-") : consume.consumerTag
         replyTag = Bytes(tag)
-        gateway.openReplyAddress()
+        gatewayChannel.openReplyAddress()
         if !consume.noWait { send(.basicConsumeOk(BasicConsumeOk(consumerTag: tag))) }
     }
 
@@ -29,10 +29,11 @@ extension ClientChannel {
 
     private func writeReply(_ reply: MessageView) {
         guard let replyTag, output.waitingBytes < ClientChannel.replyBacklog else { return }
-        guard let properties = reply.properties(DeliveryRecord(), maxSize: gateway.connection.propertiesLimit) else {
+        guard let properties = reply.properties(DeliveryRecord(), maxSize: gatewayChannel.connection.propertiesLimit)
+        else {
             return logLostReply(reply)
         }
-        gateway.earlierTraffic[.classic].toAutoAckConsumers &+= 1
+        gatewayChannel.earlierTraffic[.classic].toAutoAckConsumers &+= 1
         let deliveryTag = subscriptions.skipTag()
         replyTag.withUnsafeBytes { consumerTag in
             properties.withUnsafeBytes { properties in
@@ -48,7 +49,7 @@ extension ClientChannel {
 
     /// A direct reply has no queue, so it cannot be kept for another consumer.
     private func logLostReply(_ reply: MessageView) {
-        broker.logger.warning(
+        gateway.logger.warning(
             "dropped a direct reply: its headers exceed the requester's frame_max",
             metadata: [
                 "connection": "\(connection.endpoints.name)", "properties": "\(reply.properties.count) bytes",
@@ -68,6 +69,6 @@ extension ClientChannel {
                 self.send(.queueDeclareOk(QueueDeclareOk(queue: name, messageCount: 0, consumerCount: 1)))
             }
         }
-        if name == ReplyAddress.queue { answer(true) } else { broker.findRequester(name, answer) }
+        if name == ReplyAddress.queue { answer(true) } else { gateway.findRequester(name, answer) }
     }
 }

@@ -6,12 +6,12 @@ extension ClientChannel {
         guard publisher.mode != .confirming else {
             throw AMQPError(.preconditionFailed, "cannot switch from confirm to tx mode", method: TxSelect.id)
         }
-        gateway.beginTransactions()
+        gatewayChannel.beginTransactions()
         send(.txSelectOk(TxSelectOk()))
     }
 
     private func openTransaction(_ method: MethodID) throws(AMQPError) -> Transaction {
-        guard let transaction = gateway.transaction else {
+        guard let transaction = gatewayChannel.transaction else {
             throw AMQPError(.preconditionFailed, "channel is not transactional", method: method)
         }
         return transaction

@@ -16,12 +16,12 @@ final class ClientChannel {
     }
 
     let number: UInt16
-    let gateway: GatewayChannel
+    let gatewayChannel: GatewayChannel
     let publisher: Publisher
     let subscriptions: SubscriptionTable
     let connection: ClientConnection
     let output: ConnectionOutput
-    let broker: GatewayLoop
+    let gateway: GatewayLoop
 
     /// The broker has sent `channel.close`, and discards frames until the client replies.
     private(set) var isClosing = false
@@ -50,7 +50,7 @@ final class ClientChannel {
     private var operationSince = Instant.zero
     private var operationMethod = MethodID(rawValue: 0)
     private var deferred = Ring<DeferredFrame>()
-    private var deferredBytes = 0 { didSet { gateway.connection.heldInput.add(deferredBytes - oldValue) } }
+    private var deferredBytes = 0 { didSet { gatewayChannel.connection.heldInput.add(deferredBytes - oldValue) } }
     private var isReplaying = false
     /// When the frame that is being replayed arrived.
     private(set) var replayedAge: MetadataAge?
@@ -58,18 +58,18 @@ final class ClientChannel {
     /// after `delete-ok`, because py-amqp fails a call that is answered with `basic.cancel`.
     var deferredCancels: [String]?
 
-    init(_ gateway: GatewayChannel, connection: ClientConnection) {
-        number = gateway.number
-        self.gateway = gateway
-        publisher = gateway.publisher
-        subscriptions = gateway.subscriptions
+    init(_ gatewayChannel: GatewayChannel, connection: ClientConnection) {
+        number = gatewayChannel.number
+        self.gatewayChannel = gatewayChannel
+        publisher = gatewayChannel.publisher
+        subscriptions = gatewayChannel.subscriptions
         self.connection = connection
         output = connection.output
-        broker = connection.broker
-        gateway.adapter = self
+        gateway = connection.gateway
+        gatewayChannel.adapter = self
     }
 
-    var vhost: String { gateway.access.vhost }
+    var vhost: String { gatewayChannel.access.vhost }
 
     // MARK: Frames
 
@@ -88,7 +88,7 @@ final class ClientChannel {
             return
         }
         deferred.append(
-            DeferredFrame(type: type, payload: Bytes(copying: payload), age: broker.metadataAge))
+            DeferredFrame(type: type, payload: Bytes(copying: payload), age: gateway.metadataAge))
         deferredBytes += payload.count + FrameFormat.overhead
         if type == .method && MethodID.peek(payload) == ChannelClose.id { publisher.noteLeaving() }
     }
@@ -185,7 +185,7 @@ final class ClientChannel {
         precondition(operation == 0)
         lastOperation += 1
         operation = lastOperation
-        operationSince = broker.now
+        operationSince = gateway.now
         operationMethod = method
         return operation
     }
@@ -194,7 +194,7 @@ final class ClientChannel {
     var isBusy: Bool { (operation != 0 || !deferred.isEmpty) && !isClosing && !hasEnded }
 
     /// Whether only a commit is pending, which the gateway completes without the client, and perhaps a close.
-    var onlyCommits: Bool { gateway.isCommitting && deferred.count == (isClosedByClient ? 1 : 0) }
+    var onlyCommits: Bool { gatewayChannel.isCommitting && deferred.count == (isClosedByClient ? 1 : 0) }
 
     func isCurrent(_ token: UInt64) -> Bool { operation == token && !hasEnded }
 
@@ -244,7 +244,7 @@ final class ClientChannel {
         reply: @escaping (Value) -> Void
     ) {
         let token = begin(method)
-        start(Operations(on: gateway, age: replayedAge) { [self] in isCurrent(token) }) { [self] result in
+        start(Operations(on: gatewayChannel, age: replayedAge) { [self] in isCurrent(token) }) { [self] result in
             finish(token) { () throws(AMQPError) in
                 reply(try asking(for: method) { () throws(Refusal) in try result.get() })
             }
@@ -260,7 +260,7 @@ final class ClientChannel {
 
     func fail(_ error: AMQPError) {
         guard !isClosing && !hasEnded else { return }
-        broker.logger.info(
+        gateway.logger.info(
             "channel closed: \(error.replyText)",
             metadata: ["connection": "\(connection.endpoints.name)", "channel": "\(number)"])
         // Confirms of messages that are already stored must precede the close.
@@ -289,14 +289,14 @@ final class ClientChannel {
         content.reset()
         body = ByteWriter()
         dropDeferred()
-        gateway.end(isOrderly: isOrderly)
+        gatewayChannel.end(isOrderly: isOrderly)
     }
 
     /// Fails the channel if its pending operation has taken too long.
     ///
     /// - Returns: whether an operation is still pending.
     func tick(now: Instant) -> Bool {
-        if operation != 0, let refusal = gateway.stall(since: operationSince, now: now) {
+        if operation != 0, let refusal = gatewayChannel.stall(since: operationSince, now: now) {
             fail(AMQPError(refusal, method: operationMethod))
         }
         return isBusy

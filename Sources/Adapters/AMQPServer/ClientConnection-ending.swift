@@ -8,9 +8,12 @@ extension ClientConnection {
     package func fail(_ error: AMQPError, isOrderly: Bool = false) {
         guard stage != .closed, stage != .closing, stage != .leaving else { return }
         guard !output.hasLostSocket else { return release() }
-        broker.logger.warning(
+        gateway.logger.warning(
             "connection closed: \(error.replyText)",
-            metadata: ["connection": "\(endpoints.name)", "code": "\(error.code.rawValue)", "user": "\(gateway.user)"])
+            metadata: [
+                "connection": "\(endpoints.name)", "code": "\(error.code.rawValue)",
+                "user": "\(gatewayConnection.user)",
+            ])
         guard stage == .open || (stage == .handshake && handshake.mayExplain) else { return finish() }
         sendFinal(.connectionClose(error.connectionClose), isOrderly: isOrderly)
     }
@@ -20,23 +23,23 @@ extension ClientConnection {
     func leave() {
         if openChannels.contains(where: { $0.isBusy && !($0.onlyCommits && output.hasLostSocket) }) {
             for channel in openChannels { channel.publisher.noteLeaving() }
-            gateway.deadlines.heartbeatAfter = nil
-            gateway.deadlines.silenceLimit = nil
+            gatewayConnection.deadlines.heartbeatAfter = nil
+            gatewayConnection.deadlines.silenceLimit = nil
             guard let leavingSince else {
-                leavingSince = broker.now
+                leavingSince = gateway.now
                 return
             }
             // Blocked publishes get more time while the client is connected, or while they make progress.
             if hasWaitingPublisher && !output.hasLostSocket {
-                self.leavingSince = broker.now
+                self.leavingSince = gateway.now
                 return
             }
             let since = openChannels.reduce(leavingSince) { max($0, $1.publisher.lastProgress) }
-            guard broker.now - since > broker.configuration.closeTimeout else { return }
+            guard gateway.now - since > gateway.configuration.closeTimeout else { return }
         }
         guard !output.hasLostSocket else { return release() }
-        gateway.log("connection closed by its client")
-        closingSince = broker.now
+        gatewayConnection.log("connection closed by its client")
+        closingSince = gateway.now
         tearDown(to: .leaving, isOrderly: true) { [self] in if stage == .leaving { confirmClose() } }
     }
 
@@ -47,19 +50,19 @@ extension ClientConnection {
     /// Sends the last method, and waits for the client to reply or close its socket. The timeout runs from the first
     /// call, so closing again does not extend it.
     private func sendFinal(_ method: Method, isOrderly: Bool) {
-        if stage != .closing { closingSince = broker.now }
+        if stage != .closing { closingSince = gateway.now }
         tearDown(to: .closing, isOrderly: isOrderly)
         send(method, channel: 0)
         // The remaining input must be read even during an alarm.
-        gateway.alarmCleared()
+        gatewayConnection.alarmCleared()
     }
 
     package func shutDown(_ reason: String) { fail(AMQPError(.connectionForced, reason), isOrderly: true) }
 
     package func socketClosed() {
-        if stage == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
+        if stage == .open { gatewayConnection.log("client unexpectedly closed its socket", level: .warning) }
         // Otherwise commits and messages that were read would be dropped.
-        let mayCommit = openChannels.contains { $0.isBusy && $0.gateway.transaction != nil }
+        let mayCommit = openChannels.contains { $0.isBusy && $0.gatewayChannel.transaction != nil }
         if stage == .open && (hasWaitingPublisher || mayCommit) { leave() } else { release() }
     }
 
@@ -68,7 +71,7 @@ extension ClientConnection {
     /// Releases the resources of a connection whose socket is gone.
     private func release() {
         tearDown(to: .closed)
-        gateway.disconnected()
+        gatewayConnection.disconnected()
     }
 
     /// Closes the socket once the output is written.

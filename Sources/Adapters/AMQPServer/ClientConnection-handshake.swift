@@ -8,29 +8,29 @@ extension ClientConnection {
     func handleHandshake(_ method: Method) throws(AMQPError) {
         if case .connectionClose = method { return confirmClose() }
         switch try handshake.receive(method) {
-        case .authenticate(let credentials): logIn { gateway.logIn(credentials, $0) }
-        case .authenticateByCertificate: logIn(gateway.logInByCertificate)
+        case .authenticate(let credentials): logIn { gatewayConnection.logIn(credentials, $0) }
+        case .authenticateByCertificate: logIn(gatewayConnection.logInByCertificate)
         case .tuned(let tuned):
             tuning = tuned
             parser.maximumFrameSize = tuned.frameMax
             guard tuned.heartbeat > 0 else { return }
-            gateway.deadlines.heartbeatAfter = .milliseconds(UInt64(tuned.heartbeat) * 500)
-            gateway.deadlines.silenceLimit = .seconds(UInt64(tuned.heartbeat) * 2)
-        case .open(let vhost): gateway.prepareToOpen(vhost) { [self] in open(vhost) }
+            gatewayConnection.deadlines.heartbeatAfter = .milliseconds(UInt64(tuned.heartbeat) * 500)
+            gatewayConnection.deadlines.silenceLimit = .seconds(UInt64(tuned.heartbeat) * 2)
+        case .open(let vhost): gatewayConnection.prepareToOpen(vhost) { [self] in open(vhost) }
         }
     }
 
     private func open(_ vhost: String) {
-        do { try gateway.open(vhost) } catch { return fail(AMQPError(error, method: ConnectionOpen.id)) }
+        do { try gatewayConnection.open(vhost) } catch { return fail(AMQPError(error, method: ConnectionOpen.id)) }
         stage = .open
-        let servesLink = capabilities.links && broker.node.topology.isEnabled(.links)
+        let servesLink = capabilities.links && gateway.node.topology.isEnabled(.links)
         send(.connectionOpenOk(ConnectionOpenOk(knownHosts: servesLink ? LinkFrame.capability : "")), channel: 0)
-        if gateway.isInMinority { gateway.announceMinority() }
+        if gatewayConnection.isInMinority { gatewayConnection.announceMinority() }
     }
 
     private func logIn(_ attempt: (@escaping (Refusal?) -> Void) -> Void) {
-        gateway.mechanism = handshake.mechanism
-        gateway.clientProperties = handshake.clientProperties
+        gatewayConnection.mechanism = handshake.mechanism
+        gatewayConnection.clientProperties = handshake.clientProperties
         attempt { [self] refusal in
             guard let refusal else { return send(.connectionTune(handshake.authenticated()), channel: 0) }
             if refusal.isUnavailable { return fail(AMQPError(.internalError, refusal.text, scope: .connection)) }
@@ -43,7 +43,7 @@ extension ClientConnection {
     }
 
     func updateSecret(_ update: ConnectionUpdateSecret) {
-        gateway.renewCredentials(secret: update.newSecret.toArray()) { [self] refusal in
+        gatewayConnection.renewCredentials(secret: update.newSecret.toArray()) { [self] refusal in
             if let refusal { return fail(AMQPError(refusal, method: ConnectionUpdateSecret.id)) }
             send(.connectionUpdateSecretOk(ConnectionUpdateSecretOk()), channel: 0)
         }

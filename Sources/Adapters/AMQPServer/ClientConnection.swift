@@ -22,10 +22,10 @@ package final class ClientConnection: ProtocolAdapter {
     package static let clientProtocol = ClientProtocol.amqp091
     package var protocolName: String { "AMQP 0-9-1" }
 
-    package let gateway: GatewayConnection
-    let broker: GatewayLoop
+    package let gatewayConnection: GatewayConnection
+    let gateway: GatewayLoop
     let output: ConnectionOutput
-    var endpoints: ConnectionEndpoints { gateway.endpoints }
+    var endpoints: ConnectionEndpoints { gatewayConnection.endpoints }
 
     package internal(set) var stage = Stage.header
     var handshake: Handshake
@@ -36,7 +36,7 @@ package final class ClientConnection: ProtocolAdapter {
     /// When the client closed the connection or its socket while channels had pending work.
     var leavingSince: Instant?
 
-    var tuning: ConnectionTuning { didSet { gateway.propertiesLimit = tuning.propertiesLimit } }
+    var tuning: ConnectionTuning { didSet { gatewayConnection.propertiesLimit = tuning.propertiesLimit } }
     var capabilities: ClientCapabilities { handshake.capabilities }
 
     private var channels = ChannelTable()
@@ -46,15 +46,15 @@ package final class ClientConnection: ProtocolAdapter {
     /// Channels with confirms to write.
     var confirming: [ClientChannel] = []
 
-    package init(_ gateway: GatewayConnection) {
-        self.gateway = gateway
-        broker = gateway.broker
-        output = gateway.output
+    package init(_ gatewayConnection: GatewayConnection) {
+        self.gatewayConnection = gatewayConnection
+        gateway = gatewayConnection.gateway
+        output = gatewayConnection.output
         tuning = ConnectionTuning(
-            frameMax: broker.configuration.frameMax, channelMax: broker.configuration.channelMax,
-            heartbeat: broker.configuration.heartbeatSeconds)
-        let mechanisms = broker.configuration.logins.mechanisms.sorted().filter {
-            $0 != .external || gateway.endpoints.isEncrypted
+            frameMax: gateway.configuration.frameMax, channelMax: gateway.configuration.channelMax,
+            heartbeat: gateway.configuration.heartbeatSeconds)
+        let mechanisms = gateway.configuration.logins.mechanisms.sorted().filter {
+            $0 != .external || gatewayConnection.endpoints.isEncrypted
         }
         handshake = Handshake(offer: tuning, mechanisms: mechanisms)
     }
@@ -81,12 +81,12 @@ package final class ClientConnection: ProtocolAdapter {
             case .accepted:
                 offset = ProtocolHeader.octets.count
                 stage = .handshake
-                let configuration = broker.configuration
+                let configuration = gateway.configuration
                 parser.maximumFrameSize = max(parser.maximumFrameSize, configuration.logins.frameSize)
                 let start = handshake.start(
                     configuration: configuration,
-                    cluster: broker.node.topology.announcedName(configured: configuration.clusterName),
-                    federationName: broker.node.topology.federationName(configured: configuration.clusterName))
+                    cluster: gateway.node.topology.announcedName(configured: configuration.clusterName),
+                    federationName: gateway.node.topology.federationName(configured: configuration.clusterName))
                 send(.connectionStart(start), channel: 0)
             }
         }
@@ -111,7 +111,7 @@ package final class ClientConnection: ProtocolAdapter {
     }
 
     private func refuseProtocol(_ buffer: UnsafeRawBufferPointer) {
-        gateway.logForeignProtocol(expected: "an AMQP 0-9-1 protocol header", buffer)
+        gatewayConnection.logForeignProtocol(expected: "an AMQP 0-9-1 protocol header", buffer)
         output.bytes.write(ProtocolHeader.octets)
         finish()
     }
@@ -183,7 +183,9 @@ package final class ClientConnection: ProtocolAdapter {
                 "number of channels opened (\(channels.count)) has reached the negotiated channel_max "
                     + "(\(tuning.channelMax))", method: ChannelOpen.id)
         }
-        let opened = try asking(for: ChannelOpen.id) { () throws(Refusal) in try gateway.openChannel(number: number) }
+        let opened = try asking(for: ChannelOpen.id) { () throws(Refusal) in
+            try gatewayConnection.openChannel(number: number)
+        }
         channels[number] = ClientChannel(opened, connection: self)
         send(.channelOpenOk(ChannelOpenOk()), channel: number)
     }
@@ -198,7 +200,7 @@ package final class ClientConnection: ProtocolAdapter {
     func confirmClose(of channel: ClientChannel) {
         forget(channel)
         closingChannels[channel.number] = channel
-        channel.gateway.closing.whenDone { [self] in sendCloseOk(of: channel) }
+        channel.gatewayChannel.closing.whenDone { [self] in sendCloseOk(of: channel) }
     }
 
     private func sendCloseOk(of channel: ClientChannel) {
@@ -221,7 +223,7 @@ package final class ClientConnection: ProtocolAdapter {
 
     @inline(__always)
     func markDirty() {
-        if !gateway.isDirty { gateway.markDirty() }
+        if !gatewayConnection.isDirty { gatewayConnection.markDirty() }
     }
 
     // MARK: Calls from the gateway
@@ -267,7 +269,7 @@ package final class ClientConnection: ProtocolAdapter {
         channels.removeAll()
         confirming.removeAll()
         stage = next
-        gateway.close(done: done)
+        gatewayConnection.close(done: done)
     }
 
     // MARK: Time
@@ -275,8 +277,8 @@ package final class ClientConnection: ProtocolAdapter {
     package func tick(now: Instant) -> Bool {
         switch stage {
         case .header, .handshake, .closed: return false
-        case .leaving: if now - closingSince > broker.configuration.closeTimeout { confirmClose() }
-        case .closing: if now - closingSince > broker.configuration.closeTimeout { finish() }
+        case .leaving: if now - closingSince > gateway.configuration.closeTimeout { confirmClose() }
+        case .closing: if now - closingSince > gateway.configuration.closeTimeout { finish() }
         case .open:
             var isBusy = false
             channels.forEach { if $0.tick(now: now) { isBusy = true } }

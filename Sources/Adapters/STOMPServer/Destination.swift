@@ -63,7 +63,7 @@ enum Destination {
     }
 
     /// Returns the queue that a frame's headers ask for, or nil if the destination declares none.
-    func queueRequest(_ frame: STOMPFrame, _ broker: GatewayLoop) throws(STOMPFailure) -> QueueRequest? {
+    func queueRequest(_ frame: STOMPFrame, _ gateway: GatewayLoop) throws(STOMPFailure) -> QueueRequest? {
         if case .existingQueue = self { return nil }
         let arguments = try Destination.queueArguments(frame)
         let autoDelete = try frame.flag("auto-delete")
@@ -77,7 +77,8 @@ enum Destination {
         let isDurable = try frame.isDurable
         let name = try ownQueueName(frame, isDurable: isDurable)
         return QueueRequest(
-            name ?? broker.uniqueName("stomp-subscription-"), durable: isDurable, exclusive: exclusive ?? (name == nil),
+            name ?? gateway.uniqueName("stomp-subscription-"), durable: isDurable,
+            exclusive: exclusive ?? (name == nil),
             autoDelete: autoDelete ?? true, arguments: arguments)
     }
 

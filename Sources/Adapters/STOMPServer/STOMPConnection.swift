@@ -16,7 +16,7 @@ package final class STOMPConnection: ProtocolAdapter {
 
     package static let clientProtocol = ClientProtocol.stomp
 
-    package let gateway: GatewayConnection
+    package let gatewayConnection: GatewayConnection
     let output: ConnectionOutput
     let options: STOMPOptions
     private let input: SerialInput
@@ -27,12 +27,12 @@ package final class STOMPConnection: ProtocolAdapter {
     /// The negotiated interval of the client's heart-beats, in milliseconds.
     private var heartbeat: UInt64 = 0
 
-    package init(_ gateway: GatewayConnection) {
-        self.gateway = gateway
-        output = gateway.output
-        options = gateway.broker.configuration.stomp
-        input = SerialInput(gateway)
-        gateway.deadlines.handshake = options.loginTimeout
+    package init(_ gatewayConnection: GatewayConnection) {
+        self.gatewayConnection = gatewayConnection
+        output = gatewayConnection.output
+        options = gatewayConnection.gateway.configuration.stomp
+        input = SerialInput(gatewayConnection)
+        gatewayConnection.deadlines.handshake = options.loginTimeout
         parser.limits.headLength = options.maxFrameSizeBeforeLogin
         parser.limits.bodyLength = options.maxFrameSizeBeforeLogin
         // The first frame may then be a SEND of any size.
@@ -44,7 +44,7 @@ package final class STOMPConnection: ProtocolAdapter {
 
     private var openLimits: STOMPLimits {
         var limits = STOMPLimits()
-        limits.bodyLength = min(options.maxFrameSize, gateway.broker.configuration.maxMessageSize)
+        limits.bodyLength = min(options.maxFrameSize, gatewayConnection.gateway.configuration.maxMessageSize)
         return limits
     }
 
@@ -92,7 +92,7 @@ package final class STOMPConnection: ProtocolAdapter {
                     fail(STOMPFailure(error), receipt: parser.partialFrame?["receipt"].map { Bytes(copying: $0) })
                     break
                 }
-                gateway.logForeignProtocol(expected: "a STOMP frame", bytes[offset...])
+                gatewayConnection.logForeignProtocol(expected: "a STOMP frame", bytes[offset...])
                 close(with: STOMPFailure(error))
             }
         }
@@ -181,13 +181,13 @@ package final class STOMPConnection: ProtocolAdapter {
             [self] in
             heartbeat = expects
             // Ticks are half a second apart, and the heart-beat must be out before the interval ends.
-            gateway.deadlines.heartbeatAfter = sends == 0 ? nil : .milliseconds(sends / 2 - 250)
-            gateway.deadlines.silenceLimit = expects == 0 ? nil : .milliseconds(2 * max(expects, canSend))
+            gatewayConnection.deadlines.heartbeatAfter = sends == 0 ? nil : .milliseconds(sends / 2 - 250)
+            gatewayConnection.deadlines.silenceLimit = expects == 0 ? nil : .milliseconds(2 * max(expects, canSend))
             $0.sendsReceiptsBeforeCommit = sendsReceiptsBeforeCommit
             let session = $0.id
             write(.connected) {
                 if !options.hidesServer {
-                    $0.writeSTOMPHeader("server", gateway.broker.configuration.serverName, .v1_0)
+                    $0.writeSTOMPHeader("server", gatewayConnection.gateway.configuration.serverName, .v1_0)
                 }
                 $0.writeSTOMPHeader("session", session, .v1_0)
                 $0.writeSTOMPHeader("heart-beat", "\(sends),\(expects)", .v1_0)
@@ -202,14 +202,14 @@ package final class STOMPConnection: ProtocolAdapter {
     ) {
         let name = user ?? options.defaultUser
         let fallback = name == options.defaultUser ? Array(options.defaultPassword.utf8) : []
-        let http = user == nil && options.usesHTTPAuthorization ? gateway.httpCredentials : nil
+        let http = user == nil && options.usesHTTPAuthorization ? gatewayConnection.httpCredentials : nil
         let credentials = http ?? .password(user: name, password ?? fallback)
-        let usesCertificate = user == nil && options.logsInByCertificate && gateway.certificateSubject != nil
+        let usesCertificate = user == nil && options.logsInByCertificate && gatewayConnection.certificateSubject != nil
         let namesHost = frame["host"] != nil && vhost != "/"
         let open = { [self] in
             do throws(Refusal) {
-                try gateway.open(vhost)
-                let session = STOMPSession(try gateway.openChannel(), connection: self)
+                try gatewayConnection.open(vhost)
+                let session = STOMPSession(try gatewayConnection.openChannel(), connection: self)
                 state = .open(session)
                 input.channel = session.channel
                 parser.limits = openLimits
@@ -222,15 +222,19 @@ package final class STOMPConnection: ProtocolAdapter {
             }
         }
         let done = { [self] (refusal: Refusal?) in
-            guard let refusal else { return gateway.prepareToOpen(vhost, open) }
+            guard let refusal else { return gatewayConnection.prepareToOpen(vhost, open) }
             if refusal.isUnavailable { return close(with: STOMPFailure(refusal)) }
             let who = usesCertificate ? "the certificate's user" : "user '\(credentials.user)'"
             close(with: STOMPFailure("Bad CONNECT", "Access refused for \(who)"))
         }
-        gateway.mechanism = usesCertificate ? "EXTERNAL" : "PLAIN"
-        gateway.clientProperties = ["product": "STOMP client"]
+        gatewayConnection.mechanism = usesCertificate ? "EXTERNAL" : "PLAIN"
+        gatewayConnection.clientProperties = ["product": "STOMP client"]
         begin(frame)
-        if usesCertificate { gateway.logInByCertificate(done) } else { gateway.logIn(credentials, done) }
+        if usesCertificate {
+            gatewayConnection.logInByCertificate(done)
+        } else {
+            gatewayConnection.logIn(credentials, done)
+        }
     }
 
     // MARK: Output
@@ -242,7 +246,7 @@ package final class STOMPConnection: ProtocolAdapter {
         rest(&output.bytes)
         endFrame()
         output.noteReply(from: start)
-        gateway.markDirty()
+        gatewayConnection.markDirty()
     }
 
     /// RabbitMQ ends every frame with a line feed, and some clients rely on it.
@@ -278,7 +282,7 @@ package final class STOMPConnection: ProtocolAdapter {
     /// - Parameter receipt: the `receipt` header of the frame that caused the error, if it is not the pending one.
     func fail(_ failure: STOMPFailure, receipt: Bytes? = nil, isOrderly: Bool = false) {
         if case .closed = state { return }
-        gateway.log("connection closed: \(failure.message): \(failure.detail)", level: .warning)
+        gatewayConnection.log("connection closed: \(failure.message): \(failure.detail)", level: .warning)
         close(with: failure, receipt: receipt ?? pendingReceipt, isOrderly: isOrderly)
     }
 
@@ -288,7 +292,7 @@ package final class STOMPConnection: ProtocolAdapter {
         state = .closed
         input.close()
         if case .open(let session) = previous { session.end(isOrderly: isOrderly) }
-        guard !output.hasLostSocket else { return gateway.disconnected() }
+        guard !output.hasLostSocket else { return gatewayConnection.disconnected() }
         if case .closed = previous { return }
         if let failure {
             write(.error) { writer in
@@ -300,7 +304,7 @@ package final class STOMPConnection: ProtocolAdapter {
                 Bytes(failure.detail + "\n").withUnsafeBytes { writer.writeSTOMPBody($0) }
             }
         }
-        gateway.close()
+        gatewayConnection.close()
         output.finish(afterClient: true)
     }
 
@@ -324,7 +328,7 @@ package final class STOMPConnection: ProtocolAdapter {
     /// Many clients send and close without waiting for a receipt, so the frames that were read are still executed.
     package func socketClosed() {
         guard case .open = state else { return close() }
-        if !input.isPaused { gateway.log("client unexpectedly closed its socket", level: .warning) }
+        if !input.isPaused { gatewayConnection.log("client unexpectedly closed its socket", level: .warning) }
         resume()
     }
 }

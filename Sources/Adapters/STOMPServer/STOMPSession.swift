@@ -33,7 +33,7 @@ final class STOMPSession: AdapterChannel {
     init(_ channel: GatewayChannel, connection: STOMPConnection) {
         self.channel = channel
         self.connection = connection
-        id = connection.gateway.broker.uniqueName("session-")
+        id = connection.gatewayConnection.gateway.uniqueName("session-")
         publisher = channel.publisher
         publisher.mode = .confirming
         publisher.refusesForDeletedTransientQueues = false
@@ -95,7 +95,7 @@ final class STOMPSession: AdapterChannel {
         }
         if let continuation {
             connection.begin(frame)
-            if connection.gateway.mustAwaitAlarm, frame["receipt"] != nil {
+            if connection.gatewayConnection.mustAwaitAlarm, frame["receipt"] != nil {
                 connection.letAcknowledgementsPass(of: self)
             }
             continuation { [connection] in connection.finish($0, sendsReceipt: false) }
@@ -106,7 +106,7 @@ final class STOMPSession: AdapterChannel {
     /// Returns where a SEND is published, or nil if its queue is being declared first.
     private func target(of frame: STOMPFrame) throws(STOMPFailure) -> (exchange: String, key: String)? {
         let header = frame["destination"]
-        let generation = connection.gateway.broker.topologyGeneration
+        let generation = connection.gatewayConnection.gateway.topologyGeneration
         if let lastTarget, lastTarget.generation == generation, let header,
             lastTarget.header.withUnsafeBytes({ $0.elementsEqual(header) })
         {
@@ -115,7 +115,7 @@ final class STOMPSession: AdapterChannel {
         let destination = try Destination(frame, topicExchange: connection.options.topicExchange)
         if case .queue(let name) = destination,
             declaredQueues[Bytes(name)].map(channel.access.hasQueue) != true,
-            let request = try destination.queueRequest(frame, connection.gateway.broker)
+            let request = try destination.queueRequest(frame, connection.gatewayConnection.gateway)
         {
             connection.begin(frame)
             operations.declare(request) { [self] result in
@@ -137,7 +137,7 @@ final class STOMPSession: AdapterChannel {
         declaredQueues[Bytes(name)] = queue
     }
 
-    func confirmsAreDue() { connection.gateway.markDirty() }
+    func confirmsAreDue() { connection.gatewayConnection.markDirty() }
 
     /// Writes the receipts of confirmed publishes, in order, and fails the connection if a queue has refused one.
     func processConfirms() {
@@ -157,7 +157,7 @@ final class STOMPSession: AdapterChannel {
             }
             firstRefused = (answer.tags.lowerBound, reason.description)
         }
-        let isEarly = connection.gateway.broker.planted(.writesReceiptsEarly)
+        let isEarly = connection.gatewayConnection.gateway.planted(.writesReceiptsEarly)
         let limit = isEarly ? publisher.nextNumber : publisher.oldestUnconfirmed
         receipts.take(below: min(limit, firstRefused?.tag ?? .max), connection.writeReceipt)
         return firstRefused
@@ -222,7 +222,7 @@ final class STOMPSession: AdapterChannel {
     private func disconnect(_ frame: STOMPFrame) {
         connection.begin(frame)
         let close = { [connection] in
-            connection.gateway.log("connection closed by its client")
+            connection.gatewayConnection.log("connection closed by its client")
             connection.finish { connection.close(isOrderly: true) }
         }
         guard frame["receipt"] != nil else { return whenConfirmed(close) }

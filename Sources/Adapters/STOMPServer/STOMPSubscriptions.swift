@@ -68,7 +68,7 @@ final class STOMPSubscriptions {
         options.prefetch = UInt32(try frame.number("prefetch-count") as UInt16? ?? 0)
         options.arguments["x-priority"] = try frame.number("x-priority").map { .int32($0) }
         STOMPSubscriptions.addStreamArguments(of: frame, to: &options.arguments)
-        let request = try destination.queueRequest(frame, connection.gateway.broker)
+        let request = try destination.queueRequest(frame, connection.gatewayConnection.gateway)
         let operations = session.operations
         let writer = messageWriter(options, id: frame.string("id"))
         let consume = { [self, options] (queue: String) in
@@ -221,7 +221,7 @@ private final class MessageWriter: Subscriber {
             output.bytes.write(redelivered)
             HeaderMapping.write(delivery.properties, version, into: &output.bytes)
             // Over a WebSocket, a frame has to be one message.
-            if delivery.body.count < OutgoingBody.minSize || connection.gateway.endpoints.isWebSocket {
+            if delivery.body.count < OutgoingBody.minSize || connection.gatewayConnection.endpoints.isWebSocket {
                 output.bytes.writeSTOMPBody(delivery.body)
             } else {
                 var body = OutgoingBody(delivery.body)

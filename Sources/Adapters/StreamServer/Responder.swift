@@ -23,7 +23,7 @@ struct Responder {
             case .failure(let refusal):
                 // A response has no text, so the reason is only in the log.
                 let code = StreamCode(refusal)
-                session.connection.gateway.log(
+                session.connection.gatewayConnection.log(
                     "\(key) refused: \(refusal.text)", level: code == .streamDoesNotExist ? .debug : .info)
                 send(code)
             }

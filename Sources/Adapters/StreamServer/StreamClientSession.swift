@@ -27,8 +27,8 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
     init(_ channel: GatewayChannel, connection: StreamConnection) {
         self.channel = channel
         self.connection = connection
-        let broker = connection.gateway.broker
-        order = FrameOrder(byteLimit: broker.configuration.deferredLimit) { broker.now }
+        let gateway = connection.gatewayConnection.gateway
+        order = FrameOrder(byteLimit: gateway.configuration.deferredLimit) { gateway.now }
         streams = StreamChannel(channel, adapter: self)
         channel.adapter = self
     }
@@ -120,7 +120,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
             connection.turnEnded()
         }
         turn.giveUp = { finish(.failure($0)) }
-        connection.gateway.markDirty()
+        connection.gatewayConnection.markDirty()
         return finish
     }
 
@@ -157,7 +157,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
             order.add([.stream(stream)], size: size) { [self] turn in
                 let answer: Operations.Answer<Void> = keep(turn) { [connection] result in
                     guard case .failure(let refusal) = result else { return }
-                    connection.gateway.log("offset not stored: \(refusal.text)", level: .debug)
+                    connection.gatewayConnection.log("offset not stored: \(refusal.text)", level: .debug)
                 }
                 streams.storeOffset(offset, of: reference, in: stream, streams.operations { !turn.isOver }, answer)
             }
@@ -288,7 +288,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
     }
 
     func streamEnded(_ name: String, reason: String) {
-        connection.gateway.log("publishers and subscriptions of stream '\(name)' removed: \(reason)")
+        connection.gatewayConnection.log("publishers and subscriptions of stream '\(name)' removed: \(reason)")
         connection.send(.metadataUpdate(.streamNotAvailable, stream: name))
     }
 

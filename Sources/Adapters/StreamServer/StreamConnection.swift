@@ -8,7 +8,7 @@ import StreamProtocol
 package final class StreamConnection: ProtocolAdapter {
     package static let clientProtocol = ClientProtocol.stream
 
-    package let gateway: GatewayConnection
+    package let gatewayConnection: GatewayConnection
     let output: ConnectionOutput
     private let input: SerialInput
     /// Nil once the connection is closed.
@@ -24,11 +24,11 @@ package final class StreamConnection: ProtocolAdapter {
     /// The client's Close, which is answered after its earlier frames.
     private var pendingClose: UInt32?
 
-    package init(_ gateway: GatewayConnection) {
-        self.gateway = gateway
-        output = gateway.output
-        input = SerialInput(gateway)
-        let configuration = gateway.broker.configuration
+    package init(_ gatewayConnection: GatewayConnection) {
+        self.gatewayConnection = gatewayConnection
+        output = gatewayConnection.output
+        input = SerialInput(gatewayConnection)
+        let configuration = gatewayConnection.gateway.configuration
         frameLimit = Int(max(configuration.stream.initialFrameMax, configuration.logins.frameSize))
         handshake = StreamHandshake(self)
     }
@@ -37,8 +37,8 @@ package final class StreamConnection: ProtocolAdapter {
 
     /// The address under which this node serves the client's streams.
     var advertised: (host: String, port: Int) {
-        let options = gateway.broker.configuration.stream
-        let ends = gateway.endpoints
+        let options = gatewayConnection.gateway.configuration.stream
+        let ends = gatewayConnection.endpoints
         let address = ends.isEncrypted ? options.advertisedTLS : options.advertised
         // Local clients dial this name, and certificates contain it.
         let dialled = ends.host == "127.0.0.1" ? "localhost" : ends.host
@@ -104,7 +104,7 @@ package final class StreamConnection: ProtocolAdapter {
     private func mustSuspend(_ frame: StreamFrame, of session: StreamClientSession) -> Bool {
         let publisher: Publisher = session.channel.publisher
         guard frame.key == .publish else { return frame.key == .storeOffset && publisher.congestion.hasStalledQueue }
-        if publisher.mustSuspend || gateway.isInMinority { return true }
+        if publisher.mustSuspend || gatewayConnection.isInMinority { return true }
         // A Publish frame begins with the publisher's ID.
         return frame.content.first.map { session.streams.meetsAlarm(publisher: $0) } ?? false
     }
@@ -146,7 +146,7 @@ package final class StreamConnection: ProtocolAdapter {
     }
 
     private func answerClose(_ correlation: UInt32) {
-        gateway.log("connection closed by its client")
+        gatewayConnection.log("connection closed by its client")
         send(.response(StreamResponse(.close, correlation: correlation)))
         close(isOrderly: true)
     }
@@ -154,7 +154,7 @@ package final class StreamConnection: ProtocolAdapter {
     private func reject(_ bytes: Slice<UnsafeRawBufferPointer>, _ code: StreamCode, _ reason: String, _ detail: String)
     {
         guard !hasSeenFrame else { return fail(code, reason, detail: detail) }
-        gateway.logForeignProtocol(expected: "a stream protocol frame", bytes)
+        gatewayConnection.logForeignProtocol(expected: "a stream protocol frame", bytes)
         send(.close(correlation: 1, code, reason: reason))
         close()
     }
@@ -200,7 +200,7 @@ package final class StreamConnection: ProtocolAdapter {
         let start = output.bytes.count
         frame(&output.bytes)
         output.noteReply(from: start)
-        gateway.markDirty()
+        gatewayConnection.markDirty()
     }
 
     package func writeHeartbeat() { StreamServerFrame.heartbeat.encode(into: &output.bytes) }
@@ -220,7 +220,7 @@ package final class StreamConnection: ProtocolAdapter {
     /// Logs an error, sends it to the client and closes the connection.
     func fail(_ code: StreamCode, _ reason: String, detail: String? = nil) {
         guard handshake != nil else { return }
-        gateway.log("connection closed: \(reason)\(detail.map { ": " + $0 } ?? "")", level: .warning)
+        gatewayConnection.log("connection closed: \(reason)\(detail.map { ": " + $0 } ?? "")", level: .warning)
         send(.close(correlation: 1, code, reason: reason))
         close()
     }
@@ -231,15 +231,15 @@ package final class StreamConnection: ProtocolAdapter {
         input.close()
         session?.order.close()
         session.take()?.channel.end(isOrderly: isOrderly)
-        guard !output.hasLostSocket else { return gateway.disconnected() }
+        guard !output.hasLostSocket else { return gatewayConnection.disconnected() }
         guard wasOpen else { return }
-        gateway.close()
+        gatewayConnection.close()
         output.finish(afterClient: afterClient)
     }
 
     /// No Close frame is sent, because client libraries reconnect only when a socket closes unexpectedly.
     package func shutDown(_ reason: String) {
-        if handshake != nil { gateway.log("connection closed: \(reason)", level: .warning) }
+        if handshake != nil { gatewayConnection.log("connection closed: \(reason)", level: .warning) }
         close(isOrderly: true, afterClient: false)
     }
 
@@ -254,8 +254,8 @@ package final class StreamConnection: ProtocolAdapter {
     package func socketClosed() {
         guard session != nil else { return close() }
         // The client sends these messages again through another node.
-        if gateway.heldInput.isWaiting && gateway.isInMinority { return close() }
-        if !input.isPaused { gateway.log("client unexpectedly closed its socket", level: .warning) }
+        if gatewayConnection.heldInput.isWaiting && gatewayConnection.isInMinority { return close() }
+        if !input.isPaused { gatewayConnection.log("client unexpectedly closed its socket", level: .warning) }
         resume()
     }
 }

@@ -14,22 +14,22 @@ final class StreamHandshake {
     private static let frameOverhead = 64 << 10
 
     private let connection: StreamConnection
-    private let gateway: GatewayConnection
+    private let gatewayConnection: GatewayConnection
     private var step = Step.properties
     private var frameLimit = 0
     private(set) var heartbeatSeconds: UInt32 = 0
 
     init(_ connection: StreamConnection) {
         self.connection = connection
-        gateway = connection.gateway
+        gatewayConnection = connection.gatewayConnection
     }
 
-    private var configuration: BrokerConfiguration { gateway.broker.configuration }
+    private var configuration: BrokerConfiguration { gatewayConnection.gateway.configuration }
 
     private var mechanisms: [AuthenticationMechanism] {
         var offered = configuration.logins.mechanisms
         if configuration.stream.logsInByCertificate { offered.insert(.external) }
-        if !gateway.endpoints.isEncrypted { offered.remove(.external) }
+        if !gatewayConnection.endpoints.isEncrypted { offered.remove(.external) }
         return offered.sorted()
     }
 
@@ -37,7 +37,8 @@ final class StreamHandshake {
     func execute(_ frame: StreamClientFrame) -> Bool {
         switch (step, frame) {
         case (.properties, .request(let correlation, .peerProperties(let properties))):
-            gateway.clientProperties = FieldTable(properties.map { FieldTable.Field($0.key, .string($0.value)) })
+            gatewayConnection.clientProperties = FieldTable(
+                properties.map { FieldTable.Field($0.key, .string($0.value)) })
             step = .login
             respond(.peerProperties, correlation, .properties(serverProperties))
         case (.login, .request(let correlation, .saslHandshake)), (.done, .request(let correlation, .saslHandshake)):
@@ -49,7 +50,7 @@ final class StreamHandshake {
         case (.tune, .tune(let frameMax, let heartbeat)): tune(frameMax: frameMax, heartbeat: heartbeat)
         case (.open, .request(let correlation, .open(let vhost))):
             connection.begin()
-            gateway.prepareToOpen(vhost) { [self] in
+            gatewayConnection.prepareToOpen(vhost) { [self] in
                 open(correlation, vhost)
                 connection.finish()
             }
@@ -72,7 +73,7 @@ final class StreamHandshake {
     }
 
     private func refuse(_ key: StreamKey, _ correlation: UInt32, _ code: StreamCode, _ reason: String? = nil) {
-        if let reason { gateway.log("connection refused: \(reason)", level: .warning) }
+        if let reason { gatewayConnection.log("connection refused: \(reason)", level: .warning) }
         connection.send(.response(StreamResponse(key, correlation: correlation, code: code)))
         connection.close()
     }
@@ -88,7 +89,7 @@ final class StreamHandshake {
         guard let known = AuthenticationMechanism(rawValue: mechanism), mechanisms.contains(known) else {
             return refuse(.saslAuthenticate, correlation, .mechanismNotSupported, "unsupported SASL mechanism")
         }
-        gateway.mechanism = mechanism
+        gatewayConnection.mechanism = mechanism
         let done = { [self] (refusal: Refusal?) in
             if let refusal {
                 let code: StreamCode = refusal.isUnavailable ? .internalError : .authenticationFailure
@@ -100,27 +101,29 @@ final class StreamHandshake {
                 .tune(frameMax: configuration.stream.frameMax, heartbeat: configuration.stream.heartbeatSeconds))
         }
         connection.begin()
-        guard known != .external else { return gateway.logInByCertificate(done) }
+        guard known != .external else { return gatewayConnection.logInByCertificate(done) }
         guard let credentials = credentials(mechanism, data) else {
             return refuse(.saslAuthenticate, correlation, .saslError, "invalid \(mechanism) response")
         }
-        gateway.logIn(credentials, done)
+        gatewayConnection.logIn(credentials, done)
     }
 
     private func renew(_ correlation: UInt32, mechanism: String, _ data: Bytes) {
-        guard mechanism == gateway.mechanism else {
+        guard mechanism == gatewayConnection.mechanism else {
             return refuse(.saslAuthenticate, correlation, .cannotChangeMechanism, "the SASL mechanism has changed")
         }
         guard let renewed = credentials(mechanism, data), case .password(let user, let secret) = renewed else {
             return refuse(.saslAuthenticate, correlation, .saslError, "invalid \(mechanism) response")
         }
         // The user of a token is named only inside it, and the gateway compares that name.
-        let renewsToken = gateway.principal.expiry != nil || (renewed.isToken && gateway.principal.grants != .stored)
-        guard renewsToken || user.isEmpty || user == gateway.user else {
+        let renewsToken =
+            gatewayConnection.principal.expiry != nil
+            || (renewed.isToken && gatewayConnection.principal.grants != .stored)
+        guard renewsToken || user.isEmpty || user == gatewayConnection.user else {
             return refuse(.saslAuthenticate, correlation, .cannotChangeUser, "the user has changed")
         }
         connection.begin()
-        gateway.renewCredentials(secret: secret) { [self] refusal in
+        gatewayConnection.renewCredentials(secret: secret) { [self] refusal in
             if let refusal { return refuse(.saslAuthenticate, correlation, .authenticationFailure, refusal.text) }
             connection.finish(.response(StreamResponse(.saslAuthenticate, correlation: correlation)))
         }
@@ -135,14 +138,14 @@ final class StreamHandshake {
         step = .open
         heartbeatSeconds = heartbeat
         guard heartbeat > 0 else { return }
-        gateway.deadlines.heartbeatAfter = .milliseconds(500 * UInt64(heartbeat))
-        gateway.deadlines.silenceLimit = .milliseconds(2_000 * UInt64(heartbeat))
+        gatewayConnection.deadlines.heartbeatAfter = .milliseconds(500 * UInt64(heartbeat))
+        gatewayConnection.deadlines.silenceLimit = .milliseconds(2_000 * UInt64(heartbeat))
     }
 
     private func open(_ correlation: UInt32, _ vhost: String) {
         do throws(Refusal) {
-            try gateway.open(vhost)
-            connection.opened(try gateway.openChannel(), frameLimit: frameLimit)
+            try gatewayConnection.open(vhost)
+            connection.opened(try gatewayConnection.openChannel(), frameLimit: frameLimit)
         } catch {
             let code: StreamCode = error.isUnavailable ? .internalError : .virtualHostAccessFailure
             return refuse(.open, correlation, code, error.text)

@@ -7,10 +7,10 @@ struct SplitBackend: Authenticator {
 
     var name: String { "\(authentication.name)+\(authorization.name)" }
 
-    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
-        authentication.authenticate(request, on: broker) { result in
+    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
+        authentication.authenticate(request, on: gateway) { result in
             guard case .success(let proven) = result else { return answer(result) }
-            authorization.authorize(proven.name, request, on: broker) { result in
+            authorization.authorize(proven.name, request, on: gateway) { result in
                 switch result {
                 case .success(var principal):
                     // As in RabbitMQ, the user has the tags of both backends.
@@ -28,8 +28,8 @@ struct SplitBackend: Authenticator {
     }
 
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
-        authorization.authorize(user, request, on: broker, answer)
+        authorization.authorize(user, request, on: gateway, answer)
     }
 }

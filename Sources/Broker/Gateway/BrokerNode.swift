@@ -46,7 +46,7 @@ package protocol BrokerNode: AnyObject {
     /// `completion` receives false if that could not be confirmed in time.
     func confirmMetadata(_ completion: @escaping (Bool) -> Void)
     /// Sends bytes to another gateway on any node. Payloads arrive in order, but a peer link reset can lose them.
-    func sendToGateway(_ gateway: GatewayID, _ payload: Bytes)
+    func sendToGateway(_ gatewayID: GatewayID, _ payload: Bytes)
     /// Passes a gateway's frame to this node's replica of an MQTT store. Only the main event loop receives such frames.
     func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure)
     /// Whether the node is up as far as this one knows; true for itself.

@@ -101,7 +101,7 @@ struct RequesterQuery {
 extension GatewayLoop {
     /// Sends a reply envelope to the requester's channel. It is dropped silently if the channel no longer exists.
     func deliverReply(_ message: Bytes, to address: ReplyAddress) {
-        if address.gateway == gateway {
+        if address.gateway == id {
             channels[address.channel]?.receiveReply(message)
         } else {
             messaging.post(.directReply(.deliver(channel: address.channel, message: message)), to: address.gateway)
@@ -113,7 +113,7 @@ extension GatewayLoop {
         guard let address = ReplyAddress(name: name), isMember(address.node), node.isUp(address.node) else {
             return answer(false)
         }
-        guard address.gateway != gateway else { return answer(hasRequester(address.channel, name)) }
+        guard address.gateway != id else { return answer(hasRequester(address.channel, name)) }
         let request = nextSerial()
         messaging.requesterQueries[request] = RequesterQuery(node: address.node, answer: answer)
         messaging.post(.directReply(.find(request: request, channel: address.channel, name: name)), to: address.gateway)
@@ -151,7 +151,7 @@ extension GatewayLoop {
 extension GatewayChannel {
     /// Returns a new reply name. The channel accepts direct replies to it until it is removed from `replyNames`.
     @discardableResult package func openReplyAddress() -> String {
-        let name = ReplyAddress(node: broker.node.nodeID, channel: serial).name(secret: broker.node.newSecret())
+        let name = ReplyAddress(node: gateway.node.nodeID, channel: serial).name(secret: gateway.node.newSecret())
         replyNames.append(name)
         return name
     }

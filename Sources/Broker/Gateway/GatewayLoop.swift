@@ -12,9 +12,9 @@ package final class GatewayLoop {
     package let configuration: BrokerConfiguration
     package let logger: Logger
     /// The ID by which queues address this event loop.
-    package let gateway: GatewayID
+    package let id: GatewayID
     /// Whether this is the main event loop, which monitors the node's resources.
-    package var isMainLoop: Bool { gateway.loop == 0 }
+    package var isMainLoop: Bool { id.loop == 0 }
 
     /// The time of the last timer tick; see `receive` for the interval.
     package private(set) var now: Instant
@@ -27,7 +27,7 @@ package final class GatewayLoop {
     var allowsNonUTF8 = false
 
     package let alarms: Alarms
-    package var queueAlarms: QueueAlarms { QueueAlarms(broker: self) }
+    package var queueAlarms: QueueAlarms { QueueAlarms(gateway: self) }
     package var clientBudget: ClientBudget { alarms.clientBudget }
     var clientMemory: ClientMemory { connectionCount.memory }
     /// Whether this node's own memory alarm is raised.
@@ -77,7 +77,7 @@ package final class GatewayLoop {
         self.node = node
         self.configuration = configuration
         self.logger = logger
-        gateway = GatewayID(node: node.nodeID, loop: loop)
+        id = GatewayID(node: node.nodeID, loop: loop)
         alarms = Alarms(configuration, clientMemory: connectionCount.memory)
         largeBodies = LargeBodies(configuration.resourceLimits, loops: configuration.eventLoops)
         self.connectionCount = connectionCount
@@ -87,7 +87,7 @@ package final class GatewayLoop {
         identifiers = IdentifierSource(seed: seed)
         schedule = ConnectionSchedule(now: now)
         self.now = now
-        alarms.broker = self
+        alarms.gateway = self
     }
 
     // MARK: Events from the node
@@ -290,7 +290,7 @@ package final class GatewayLoop {
     func nextNumber() -> UInt64 { identifiers.nextNumber() }
 
     /// Returns a number that is unique on this node in this incarnation; see `GatewayID.init(of:on:)`.
-    func nextSerial() -> UInt64 { gateway.serial(nextNumber()) }
+    func nextSerial() -> UInt64 { id.serial(nextNumber()) }
 
     /// Returns a number from the event loop's seeded pseudorandom generator.
     package func randomNumber() -> UInt64 { identifiers.randomNumber() }
@@ -303,7 +303,7 @@ package final class GatewayLoop {
     /// Returns this event loop's handle for a queue, and creates it on first use.
     func handle(for group: GroupID) -> QueueHandle {
         if let known = queues[group] { return known }
-        let handle = QueueHandle(group: group, broker: self, generation: identifiers.nextClientGeneration())
+        let handle = QueueHandle(group: group, gateway: self, generation: identifiers.nextClientGeneration())
         queues[group] = handle
         node.wakeQueue(group)
         let (leader, term) = node.leader(of: group)

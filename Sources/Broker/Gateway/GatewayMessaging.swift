@@ -12,7 +12,7 @@ package final class GatewayMessaging {
     /// An outbox that reaches this many bytes is sent without waiting for the flush.
     private static let outboxLimit = 1 << 20
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     /// The messages to send at the next flush, by destination.
     private var outboxes: [GatewayID: Outbox] = [:]
     package let requests: NodeRequests
@@ -23,35 +23,35 @@ package final class GatewayMessaging {
     /// When each unreachable node was first reported down.
     package internal(set) var silentSince: [NodeID: Instant] = [:]
 
-    init(_ broker: GatewayLoop) {
-        self.broker = broker
-        requests = NodeRequests(broker)
+    init(_ gateway: GatewayLoop) {
+        self.gateway = gateway
+        requests = NodeRequests(gateway)
     }
 
-    private var node: any BrokerNode { broker.node }
+    private var node: any BrokerNode { gateway.node }
 
     /// Sends a message by the next flush. The message can be lost if the peer link is reset.
-    func post(_ message: GatewayMessage, to gateway: GatewayID) {
+    func post(_ message: GatewayMessage, to gatewayID: GatewayID) {
         let outbox: Outbox
-        if let known = outboxes[gateway] {
+        if let known = outboxes[gatewayID] {
             outbox = known
         } else {
             outbox = Outbox()
-            outboxes[gateway] = outbox
+            outboxes[gatewayID] = outbox
         }
         if outbox.writer.isEmpty { outbox.writer.write(GatewayMessage.version) }
         message.encode(into: &outbox.writer)
         if outbox.writer.count >= GatewayMessaging.outboxLimit {
-            node.sendToGateway(gateway, outbox.writer.take())
+            node.sendToGateway(gatewayID, outbox.writer.take())
         } else {
-            broker.askForFlush()
+            gateway.askForFlush()
         }
     }
 
     func flush() {
         guard outboxes.contains(where: { !$0.value.writer.isEmpty }) else { return }
-        for (gateway, outbox) in outboxes.sorted(by: { $0.key < $1.key }) where !outbox.writer.isEmpty {
-            node.sendToGateway(gateway, outbox.writer.take())
+        for (gatewayID, outbox) in outboxes.sorted(by: { $0.key < $1.key }) where !outbox.writer.isEmpty {
+            node.sendToGateway(gatewayID, outbox.writer.take())
         }
     }
 
@@ -62,7 +62,7 @@ package final class GatewayMessaging {
                 switch GatewayPayload(rawValue: try reader.read()) {
                 case .messages: while !reader.isAtEnd { handle(try GatewayMessage(decoding: &reader), from: sender) }
                 case .fromMachine, .bridge:
-                    broker.bridge?.handle(.gatewayMessage(payload, from: sender, loop: broker.gateway.loop))
+                    gateway.bridge?.handle(.gatewayMessage(payload, from: sender, loop: gateway.id.loop))
                 case .toMachine:
                     let group = GroupID(try reader.readVarint())
                     try node.sendToMQTTStore(group, payload[reader.offset..<payload.count], from: sender)
@@ -70,7 +70,7 @@ package final class GatewayMessaging {
                 }
             }
         } catch {
-            broker.logger.error("cannot decode a message from another node: \(error)", metadata: ["node": "\(sender)"])
+            gateway.logger.error("cannot decode a message from another node: \(error)", metadata: ["node": "\(sender)"])
         }
     }
 
@@ -78,12 +78,12 @@ package final class GatewayMessaging {
         switch message {
         // A report can arrive after its peer link was reset. Nothing would ever clear it, so it is ignored.
         case .resources where !node.isLinked(sender), .usage where !node.isLinked(sender): break
-        case .resources(let resources): broker.alarms.receive(resources, of: sender)
-        case .directReply(let message): broker.receive(message, from: sender)
-        case .usage(let counts): broker.usage.learn(counts, of: sender)
+        case .resources(let resources): gateway.alarms.receive(resources, of: sender)
+        case .directReply(let message): gateway.receive(message, from: sender)
+        case .usage(let counts): gateway.usage.learn(counts, of: sender)
         case .rpc(let rpc): requests.receive(rpc, from: sender)
         case .trace(let trace, let group): node.trace(trace, in: group)
-        case .keyCeiling(let count): node.forgetKeys(above: count, for: sender, logger: broker.logger)
+        case .keyCeiling(let count): node.forgetKeys(above: count, for: sender, logger: gateway.logger)
         }
     }
 

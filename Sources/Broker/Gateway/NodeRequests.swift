@@ -18,13 +18,13 @@ package final class NodeRequests {
         let answer: (Bytes?) -> Void
     }
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     /// The unanswered requests to other nodes, by request number.
     private var pending: [UInt64: Request] = [:]
     /// Handles a request from another node. It may call `answer` later, on the event loop.
     package var handler: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?
 
-    init(_ broker: GatewayLoop) { self.broker = broker }
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     /// Sends a request to the `handler` of another node.
     ///
@@ -32,10 +32,10 @@ package final class NodeRequests {
     ///   - limit: the timeout, which is checked about every 100 ms.
     ///   - answer: gets nil when the other node cannot be reached, runs an older release or does not answer in time.
     package func ask(_ other: NodeID, _ request: Bytes, within limit: Interval, _ answer: @escaping (Bytes?) -> Void) {
-        guard broker.node.topology.isEnabled(.nodeQuestions), broker.node.isUp(other) else { return answer(nil) }
-        let number = broker.nextNumber()
-        pending[number] = Request(node: other, deadline: broker.now + limit, answer: answer)
-        broker.messaging.post(.rpc(.request(number, request)), to: GatewayID(node: other, loop: 0))
+        guard gateway.node.topology.isEnabled(.nodeQuestions), gateway.node.isUp(other) else { return answer(nil) }
+        let number = gateway.nextNumber()
+        pending[number] = Request(node: other, deadline: gateway.now + limit, answer: answer)
+        gateway.messaging.post(.rpc(.request(number, request)), to: GatewayID(node: other, loop: 0))
     }
 
     func receive(_ rpc: NodeRPC, from sender: NodeID) {
@@ -43,9 +43,9 @@ package final class NodeRequests {
         case .request(let number, let text):
             // An answer that cannot be decoded spares the sender its timeout while this node is starting.
             let handler = handler ?? { _, answer in answer(Bytes()) }
-            handler(text) { [weak broker] answer in
+            handler(text) { [weak gateway] answer in
                 guard answer.count <= NodeRPC.limit else { return }
-                broker?.messaging.post(.rpc(.answer(number, answer)), to: GatewayID(node: sender, loop: 0))
+                gateway?.messaging.post(.rpc(.answer(number, answer)), to: GatewayID(node: sender, loop: 0))
             }
         case .answer(let number, let answer):
             guard pending[number]?.node == sender else { return }
@@ -57,7 +57,7 @@ package final class NodeRequests {
     func fail(sentTo lost: NodeID? = nil) {
         guard !pending.isEmpty else { return }
         for (number, request) in pending.sorted(by: { $0.key < $1.key })
-        where request.node == lost || request.deadline <= broker.now {
+        where request.node == lost || request.deadline <= gateway.now {
             pending[number] = nil
             request.answer(nil)
         }

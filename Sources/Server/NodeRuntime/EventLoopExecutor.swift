@@ -26,5 +26,5 @@ package struct EventLoopExecutor: LoopExecutor {
 struct LoopHandle: Sendable {
     let eventLoop: any EventLoop
     /// Returns the gateway, or nil while the node is being initialized. Must be called on `eventLoop`.
-    let broker: @Sendable () -> GatewayLoop?
+    let gateway: @Sendable () -> GatewayLoop?
 }

@@ -77,7 +77,7 @@ extension NodeBroker {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return brokers.main.bind(listener, to: address, on: replication.eventLoop, loops: loops) { channel in
             guard let (handle, outgoing) = loopHandles.first(where: { $0.handle.eventLoop === channel.eventLoop }),
-                let broker = handle.broker()
+                let gateway = handle.gateway()
             else { throw ChannelError.eof }
             // Some clients beyond the limit are accepted so that they can be told about it. A small limit may be due to
             // a lack of descriptors, so their number is proportional to it.
@@ -85,7 +85,7 @@ extension NodeBroker {
                 logger.warning("connection refused: connection limit reached")
                 throw ChannelError.eof
             }
-            try listener.addHandlers(to: channel, broker: broker, outgoing: outgoing.value, logger: logger)
+            try listener.addHandlers(to: channel, gateway: gateway, outgoing: outgoing.value, logger: logger)
             balancer.assigned(to: channel.eventLoop, until: channel.closeFuture)
         }.map { _ in
             // The node may have been drained while the address was being bound.
@@ -97,7 +97,7 @@ extension NodeBroker {
     package func mapLoops<Value: Sendable>(
         _ body: @escaping @Sendable (GatewayLoop) -> Value
     ) -> EventLoopFuture<[Value]> {
-        let results = loopHandles.map { handle in handle.eventLoop.submit { handle.broker().map { body($0) } } }
+        let results = loopHandles.map { handle in handle.eventLoop.submit { handle.gateway().map { body($0) } } }
         return EventLoopFuture.whenAllSucceed(results, on: replication.eventLoop).map { $0.compactMap { $0 } }
     }
 

@@ -78,7 +78,7 @@ package final class NodeBroker {
             others: others.map { EventLoopExecutor($0) }, logger: logger, seed: .random(in: .min ... .max), now: .now)
         wiring = NodeWiring(self, brokers: brokers, record: record, defaults: defaults)
         wiring.announcer.onAnnounced = { [unowned self] in noteReadiness() }
-        loopHandles = zip([main] + others, brokers.accessors).map { LoopHandle(eventLoop: $0, broker: $1) }
+        loopHandles = zip([main] + others, brokers.accessors).map { LoopHandle(eventLoop: $0, gateway: $1) }
     }
 
     /// Runs `body` with the shard that hosts a group. See `WorkerShards.withShard(of:_:)`.

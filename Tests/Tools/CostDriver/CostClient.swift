@@ -19,7 +19,7 @@ class CostClient: ConnectionTransport {
         self.node = node
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
-        connection = node.broker.accept(ClientConnection.self, transport: self, endpoints: endpoints)
+        connection = node.gateway.accept(ClientConnection.self, transport: self, endpoints: endpoints)
         try ProtocolHeader.octets.withUnsafeBytes { try send($0) }
         try ask(
             .connectionStartOk(

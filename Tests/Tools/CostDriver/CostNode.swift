@@ -19,7 +19,7 @@ final class CostNode {
     private unowned let cluster: CostCluster
     let shard: Shard
     let eventLoop = EmbeddedEventLoop()
-    private(set) var broker: GatewayLoop!
+    private(set) var gateway: GatewayLoop!
     private var log: NodeLog<FileDisk>
     private var reader: EntryReader<FileDisk>
     /// What became durable since the last turn.
@@ -59,7 +59,7 @@ final class CostNode {
             node: id, peers: nodes.filter { $0 != id }, recovered: recovered, configuration: limits,
             services: [QueueService.self],
             seed: random.next(), now: cluster.now)
-        broker = GatewayLoop(
+        gateway = GatewayLoop(
             node: self, configuration: configuration,
             logger: Logger(label: "cost", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: cluster.now)
@@ -73,7 +73,7 @@ final class CostNode {
             links[member.node] = Link()
             shard.peerLinkUp(identity, now: cluster.now)
             shard.nodeUp(member.node, identity.incarnation, now: cluster.now)
-            broker.receive(.nodeUp(member.node))
+            gateway.receive(.nodeUp(member.node))
         }
         needsFlush = true
     }
@@ -99,7 +99,7 @@ final class CostNode {
         if !durable.isEmpty { shard.logCompleted(durable.take(), now: cluster.now) }
         for _ in 0..<4 {
             needsFlush = false
-            broker.flush()
+            gateway.flush()
             try perform(shard.flush(now: cluster.now, wall: cluster.wall))
             if !needsFlush { break }
         }
@@ -114,7 +114,7 @@ final class CostNode {
     /// Lets time pass.
     func tick() {
         shard.tick(now: cluster.now)
-        broker.receive(.tick(cluster.now))
+        gateway.receive(.tick(cluster.now))
         announcer.announce(metadataLeader: shard.topologyLeader)
         needsFlush = true
     }
@@ -149,7 +149,7 @@ final class CostNode {
             }
         }
         output.forEachEvent(with: shard.queues.takeOutput()) { event in
-            broker.receive(event)
+            gateway.receive(event)
             guard case .topologyApplied(let applied) = event else { return }
             for one in applied where one.request.node == nodeID {
                 completions.removeValue(forKey: one.request.counter)?(.success(one.outcome))
@@ -214,8 +214,8 @@ extension CostNode: BrokerNode {
         needsFlush = true
     }
 
-    func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        shard.sendToGateway(of: gateway.node, loop: gateway.loop, payload)
+    func sendToGateway(_ gatewayID: GatewayID, _ payload: Bytes) {
+        shard.sendToGateway(of: gatewayID.node, loop: gatewayID.loop, payload)
         needsFlush = true
     }
 

@@ -34,7 +34,7 @@ final class GrowthClient: ConnectionTransport {
         self.channels = channels
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
-        connection = bench.node.broker.accept(ClientConnection.self, transport: self, endpoints: endpoints)
+        connection = bench.node.gateway.accept(ClientConnection.self, transport: self, endpoints: endpoints)
         outgoing.write(ProtocolHeader.octets)
         unanswered = 1
         let login = ConnectionStartOk(clientProperties: [:], mechanism: "PLAIN", response: Bytes("\0guest\0guest"))

@@ -39,7 +39,7 @@ private final class TransactionalReceiver: ConnectionTransport {
         self.bench = bench
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
-        connection = bench.node.broker.accept(AMQP10Connection.self, transport: self, endpoints: endpoints)
+        connection = bench.node.gateway.accept(AMQP10Connection.self, transport: self, endpoints: endpoints)
         outgoing.write(AMQP10ProtocolHeader.amqp.bytes)
         send(.open(.init(containerID: "growth")))
         send(.begin(.init(nextOutgoingID: 0, incomingWindow: 1 << 30, outgoingWindow: 1 << 30)))

@@ -162,7 +162,7 @@ import Topology
 
     /// A node measures, and what it has to tell arrives.
     private func observe(_ cluster: TestCluster, _ node: Int, _ reading: ResourceReading) {
-        cluster[node].broker.alarms.observe(reading)
+        cluster[node].gateway.alarms.observe(reading)
         cluster.run()
     }
 
@@ -180,10 +180,10 @@ import Topology
         #expect(client.hear() == [] && client.isReading)
         client.publish("a", key: "nowhere")
         #expect(reasons(client) == ["low on disk"] && client.isBlocked)
-        #expect(cluster[1].broker.connectionSnapshots().map(\.state) == ["blocked"])
+        #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["blocked"])
         observe(cluster, 1, AlarmTests.fine)
         #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
-        #expect(cluster[1].broker.connectionSnapshots().map(\.state) == ["running"])
+        #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["running"])
         observe(cluster, 1, ResourceReading(memoryUsed: 1_000, diskFree: 1))
         client.publish("a", key: "nowhere")
         #expect(reasons(client) == ["low on memory & disk"])
@@ -197,24 +197,24 @@ import Topology
             client.publish("a", key: "nowhere")
             #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         }
-        for node in 1...3 { #expect(cluster[node].broker.alarms.alarmedNodes == [NodeID(2)]) }
-        #expect(cluster[3].broker.alarms.resources(of: NodeID(2))?.reading == AlarmTests.low)
+        for node in 1...3 { #expect(cluster[node].gateway.alarms.alarmedNodes == [NodeID(2)]) }
+        #expect(cluster[3].gateway.alarms.resources(of: NodeID(2))?.reading == AlarmTests.low)
         observe(cluster, 2, AlarmTests.fine)
         for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
-        #expect(cluster[3].broker.alarms.alarmedNodes == [])
+        #expect(cluster[3].gateway.alarms.alarmedNodes == [])
     }
 
     @Test func aLogWithoutSpaceHoldsPublishersBackAtOnce() {
         let cluster = cluster(3)
         let clients = (1...3).map { client(cluster, node: $0) }
         observe(cluster, 2, AlarmTests.fine)
-        cluster[2].broker.receive(.logSpaceChanged(.short))
+        cluster[2].gateway.receive(.logSpaceChanged(.short))
         cluster.run()
         for client in clients {
             client.publish("a", key: "nowhere")
             #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         }
-        cluster[2].broker.receive(.logSpaceChanged(.sufficient))
+        cluster[2].gateway.receive(.logSpaceChanged(.sufficient))
         cluster.run()
         for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
     }
@@ -239,8 +239,8 @@ import Topology
         #expect(client.hear() == ["connection.blocked"])
         cluster.reset(1, 2)
         #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
-        #expect(cluster[1].broker.alarms.resources(of: NodeID(2)) == nil)
-        cluster[2].broker.receive(.nodeUp(NodeID(1)))
+        #expect(cluster[1].gateway.alarms.resources(of: NodeID(2)) == nil)
+        cluster[2].gateway.receive(.nodeUp(NodeID(1)))
         cluster.run()
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
@@ -250,29 +250,29 @@ import Topology
         let cluster = cluster(3)
         cluster.lose(2, at: 1)
         observe(cluster, 2, AlarmTests.low)
-        #expect(cluster[1].broker.alarms.alarmedNodes == [] && cluster[3].broker.alarms.alarmedNodes == [NodeID(2)])
+        #expect(cluster[1].gateway.alarms.alarmedNodes == [] && cluster[3].gateway.alarms.alarmedNodes == [NodeID(2)])
     }
 
     @Test func whatWasLostIsToldAgain() {
         let cluster = cluster(2)
         observe(cluster, 2, AlarmTests.low)
         cluster.reset(1, 2)
-        #expect(cluster[1].broker.alarms.alarmedNodes == [])
+        #expect(cluster[1].gateway.alarms.alarmedNodes == [])
         // Not with every measurement.
         observe(cluster, 2, AlarmTests.low)
-        #expect(cluster[1].broker.alarms.alarmedNodes == [])
+        #expect(cluster[1].gateway.alarms.alarmedNodes == [])
         cluster.tick(1_000)
         observe(cluster, 2, AlarmTests.low)
-        #expect(cluster[1].broker.alarms.alarmedNodes == [NodeID(2)])
+        #expect(cluster[1].gateway.alarms.alarmedNodes == [NodeID(2)])
     }
 
     @Test func whoeverIsHeardFirstIsAnswered() {
         let cluster = cluster(2)
         observe(cluster, 2, AlarmTests.low)
         cluster.reset(1, 2)
-        cluster[1].broker.receive(.nodeUp(NodeID(2)))
+        cluster[1].gateway.receive(.nodeUp(NodeID(2)))
         cluster.run()
-        #expect(cluster[1].broker.alarms.alarmedNodes == [NodeID(2)])
+        #expect(cluster[1].gateway.alarms.alarmedNodes == [NodeID(2)])
     }
 
     @Test func everythingButPublishingGoesOn() {
@@ -327,7 +327,7 @@ import Topology
         cluster.tick(120_000)
         observe(cluster, 1, AlarmTests.fine)
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
     @Test func aBlockedConnectionCanBeClosed() {
@@ -336,7 +336,7 @@ import Topology
         observe(cluster, 1, AlarmTests.low)
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
-        cluster[1].broker.shutDown()
+        cluster[1].gateway.shutDown()
         #expect(client.hear().first?.hasPrefix("connection.close 320") == true && client.isReading)
         client.send(.connectionCloseOk(ConnectionCloseOk()), channel: 0)
         #expect(client.isClosed)

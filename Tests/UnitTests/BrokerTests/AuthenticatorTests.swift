@@ -11,12 +11,13 @@ import Topology
         let name = "slow"
 
         func authorize(
-            _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+            _ user: String, _ request: LoginRequest, on gateway: GatewayLoop,
+            _ answer: @escaping GatewayLoop.LoginAnswer
         ) {
             answer(.failure(.unknownUser))
         }
 
-        func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer)
+        func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer)
         {
             guard case .password(let user, let bytes) = request.credentials else {
                 return answer(.failure(.unknownUser))
@@ -27,7 +28,7 @@ import Topology
             let principal = Principal(
                 name: user, tags: [], grants: .issued([permissions], topics: []),
                 expiry: WallTime(milliseconds: token == "expired" ? 1 : 1 << 50))
-            broker.node.schedule(after: .milliseconds(300)) {
+            gateway.node.schedule(after: .milliseconds(300)) {
                 answer(["reader", "none", "expired"].contains(token) ? .success(principal) : .failure(.wrongPassword))
             }
         }
@@ -83,7 +84,7 @@ import Topology
     @Test func aClientMayLeaveDuringItsLogin() {
         stompClient("ann", "reader").disconnect()
         cluster.tick(300)
-        #expect(cluster[1].broker.connectionSnapshots().map(\.client.user) == ["guest"])
+        #expect(cluster[1].gateway.connectionSnapshots().map(\.client.user) == ["guest"])
     }
 
     @Test func expiredCredentialsCloseTheConnection() {

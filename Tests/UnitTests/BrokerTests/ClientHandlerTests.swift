@@ -19,7 +19,7 @@ import Testing
         cluster = TestCluster(configuration: configuration)
         channel = EmbeddedChannel()
         try ListenerDescription(ListenAddress(host: "127.0.0.1", port: 5_672), ClientConnection.self).addHandlers(
-            to: channel, broker: cluster[1].broker, outgoing: WriteBuffer(), logger: Logger(label: "test"))
+            to: channel, gateway: cluster[1].gateway, outgoing: WriteBuffer(), logger: Logger(label: "test"))
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 5_672)).wait()
     }
 
@@ -73,7 +73,7 @@ import Testing
         #expect(try output() == ProtocolHeader.octets)
         channel.embeddedEventLoop.run()
         #expect(!channel.isActive)
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
     /// A socket whose other side does not read: nothing is ever written.
@@ -100,18 +100,18 @@ import Testing
         channel.embeddedEventLoop.advanceTime(by: .milliseconds(1))
         #expect(!channel.isActive)
         channel.embeddedEventLoop.run()
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
     @Test func forgetsAClientThatHangsUp() throws {
         try channel.writeInbound(ByteBuffer(bytes: conversation(publishes: 1, size: 10)))
         _ = try output()
-        #expect(cluster[1].broker.connectionSnapshots().map(\.state) == ["running"])
-        #expect(cluster[1].broker.channelSnapshots().map(\.traffic.received) == [1])
+        #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["running"])
+        #expect(cluster[1].gateway.channelSnapshots().map(\.traffic.received) == [1])
         try channel.close().wait()
         channel.embeddedEventLoop.run()
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
-        #expect(cluster[1].broker.channelSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.channelSnapshots().isEmpty)
     }
 
     /// A socket that was reset is closed by the very write that finds it out.
@@ -120,7 +120,7 @@ import Testing
         try channel.pipeline.syncOperations.addHandler(reset, position: .first)
         try channel.writeInbound(ByteBuffer(bytes: conversation(publishes: 1, size: 10)))
         _ = try output()
-        #expect(cluster[1].broker.connectionSnapshots().map(\.state) == ["running"])
+        #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["running"])
         reset.isReset = true
         var writer = ByteWriter()
         Method.basicGet(BasicGet(queue: "q")).encodeFrame(channel: 1, into: &writer)
@@ -130,7 +130,7 @@ import Testing
         channel.embeddedEventLoop.run()
         cluster.run()
         #expect(!channel.isActive)
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 }

@@ -32,7 +32,7 @@ import Testing
     }
 
     private func observe(memory: UInt64) {
-        cluster[1].broker.alarms.observe(ResourceReading(memoryUsed: memory, diskFree: nil))
+        cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: memory, diskFree: nil))
         cluster.run()
     }
 

@@ -172,7 +172,7 @@ import Topology
             client.sendBytes(bytes)
             client.disconnect()
         }
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
         #expect(TestClient.open(cluster).isReading)
     }
 
@@ -226,7 +226,7 @@ import Topology
     @Test func tellsClientsThatTheNodeStops() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
-        cluster[1].broker.shutDown()
+        cluster[1].gateway.shutDown()
         #expect(client.hear().first?.hasPrefix("connection.close 320 CONNECTION_FORCED") == true)
         cluster.tick(6_000)
         #expect(client.isClosed)

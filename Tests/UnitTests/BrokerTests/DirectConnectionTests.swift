@@ -7,7 +7,7 @@ import Topology
 @Suite struct DirectConnectionTests {
     private func connection(_ cluster: TestCluster) throws -> GatewayConnection {
         try #require(
-            cluster[1].broker.accept(
+            cluster[1].gateway.accept(
                 .http,
                 endpoints: ConnectionEndpoints(
                     peerHost: "10.0.0.9", peerPort: 1, host: "10.0.0.1", port: 2, isLoopback: false)))
@@ -19,11 +19,11 @@ import Topology
         #expect(throws: Refusal.notAllowed("the connection is not open")) { try connection.openChannel() }
         try connection.open("/", as: Principal(name: "guest", tags: []))
         #expect(
-            cluster[1].broker.connectionSnapshots().map { [$0.client.user, $0.client.vhost, $0.state] } == [
+            cluster[1].gateway.connectionSnapshots().map { [$0.client.user, $0.client.vhost, $0.state] } == [
                 ["guest", "/", "running"]
             ])
         connection.disconnected()
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
     @Test func keepsOthersOut() throws {

@@ -84,11 +84,11 @@ import Topology
         configuration.resourceLimits = ResourceLimits(memory: 1_000, diskFree: 1_000)
         let cluster = TestCluster(nodes: 2, loops: 2, configuration: configuration)
         let clients = [(1, 0), (1, 1), (2, 0), (2, 1)].map { TestClient.open(cluster, node: $0, loop: $1) }
-        cluster[2].broker.alarms.observe(ResourceReading(memoryUsed: 10, diskFree: 10))
+        cluster[2].gateway.alarms.observe(ResourceReading(memoryUsed: 10, diskFree: 10))
         cluster.run()
         for client in clients { client.publish("a", key: "nowhere") }
         #expect(clients.allSatisfy { $0.isBlocked })
-        cluster[2].broker.alarms.observe(ResourceReading(memoryUsed: 10, diskFree: 10_000))
+        cluster[2].gateway.alarms.observe(ResourceReading(memoryUsed: 10, diskFree: 10_000))
         cluster.run()
         #expect(clients.allSatisfy { !$0.isBlocked && $0.isReading })
         cluster.change(.deleteUser("guest"))
@@ -140,7 +140,7 @@ import Topology
 
     @Test func everyLoopKnowsOfALostDataLink() {
         let cluster = TestCluster(nodes: 2, loops: 2)
-        let node = cluster[1].broker(on: 1).node
+        let node = cluster[1].gateway(on: 1).node
         #expect(node.isUp(NodeID(2)) && node.isLinked(NodeID(2)))
         cluster.lose(2, at: 1)
         cluster.run()

@@ -8,7 +8,7 @@ import Topology
 final class FakeBridge: TopicBridge {
     let clientTotals = ClientTotals()
 
-    init(_ broker: GatewayLoop) {}
+    init(_ gateway: GatewayLoop) {}
 
     func isActive(in vhost: String) -> Bool { true }
 

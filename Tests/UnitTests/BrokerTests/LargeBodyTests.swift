@@ -204,10 +204,10 @@ import Testing
     @Test func anAlarmStopsALargeBodyAtItsBeginning() {
         let cluster = cluster()
         let client = start(cluster)
-        cluster[1].broker.alarms.observe(ResourceReading(memoryUsed: 2 << 20, diskFree: nil))
+        cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: 2 << 20, diskFree: nil))
         begin(client, size: 1 << 20)
         #expect(send(client, 200_000) == 100_000)
-        cluster[1].broker.alarms.observe(ResourceReading(memoryUsed: 0, diskFree: nil))
+        cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: 0, diskFree: nil))
         cluster.run()
         #expect(client.isReading)
     }

@@ -18,7 +18,7 @@ import Testing
             ListenAddress(host: "127.0.0.1", port: 1), ClientConnection.self, sharedWith: [STOMPConnection.self])
         listener.expectsProxyHeader = expectsProxyHeader
         try listener.addHandlers(
-            to: channel, broker: cluster[1].broker, outgoing: WriteBuffer(), logger: Logger(label: "test"))
+            to: channel, gateway: cluster[1].gateway, outgoing: WriteBuffer(), logger: Logger(label: "test"))
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         for byte in input where channel.isActive { try channel.writeInbound(ByteBuffer(bytes: [byte])) }
         cluster.run()

@@ -16,7 +16,7 @@ import Topology
     }
 
     private func operations(_ node: TestNode, within timeout: Interval = .seconds(8)) -> Operations {
-        Operations(Access(node.broker, Principal(name: "guest", tags: []), vhost: "/"), within: timeout)
+        Operations(Access(node.gateway, Principal(name: "guest", tags: []), vhost: "/"), within: timeout)
     }
 
     @Test func purgesFromAnyNode() throws {
@@ -110,7 +110,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.unconfirmedLetters == 1)
         var answers = 0
         operations(cluster[2], within: .seconds(1)).deleteQueue(queue.name, .ifUnused) { _ in answers += 1 }
-        cluster[3].broker.afterDeadLetters(queue) { answers += 10 }
+        cluster[3].gateway.afterDeadLetters(queue) { answers += 10 }
         cluster.tick(200)
         cluster.depose(queue.group)
         cluster.tick(12_000)
@@ -161,11 +161,11 @@ import Topology
 
     @Test func checksDeclarationsAsAClientsAre() throws {
         let cluster = TestCluster(nodes: 3, level: .first)
-        let broker = cluster[2].broker
+        let gateway = cluster[2].gateway
         func declare(
             _ name: String, durable: Bool = true, autoDelete: Bool = false, _ arguments: FieldTable = [:]
         ) throws(Refusal) -> QueueDeclaration {
-            try broker.declaration(
+            try gateway.declaration(
                 QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: "/",
                 user: "guest")
         }

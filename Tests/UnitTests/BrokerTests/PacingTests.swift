@@ -121,7 +121,7 @@ import Topology
         if isClean {
             #expect(client.hear().last == "connection.close-ok")
         } else {
-            #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+            #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
         }
     }
 
@@ -131,7 +131,7 @@ import Topology
         fanOut(PacingTests.mebibyte)
         client.disconnect()
         cluster.tick(7_000)
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
     @Test func aSessionThatIsLostWhileAMessageWaitsIsReplaced() {
@@ -160,14 +160,14 @@ import Topology
             }
         }
         #expect(writer.withUnsafeBytes { client.connection.receive($0) } == writer.count)
-        #expect(cluster[1].broker.channelSnapshots().allSatisfy { $0.traffic.received < 5_000 })
+        #expect(cluster[1].gateway.channelSnapshots().allSatisfy { $0.traffic.received < 5_000 })
         if thenDisconnects { client.disconnect() }
         cluster.run()
         let reader = TestClient.open(cluster)
         reader.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: true, noWait: true)))
         let isComplete = reader.hear() == (0..<6_000).map { "deliver c \($0 + 1) [\($0)]" }
         #expect(isComplete)
-        #expect(cluster[1].broker.connectionSnapshots().count == (thenDisconnects ? 1 : 2))
+        #expect(cluster[1].gateway.connectionSnapshots().count == (thenDisconnects ? 1 : 2))
     }
 
     @Test func manyExclusiveQueuesAreDeletedInSeveralSteps() {

@@ -210,9 +210,9 @@ import Topology
             var bytes = (0..<Int(random.next(below: 40))).map { _ in UInt8(truncatingIfNeeded: random.next()) }
             if !bytes.isEmpty { bytes[0] = GatewayMessage.version }
             if bytes.count > 1 { bytes[1] = UInt8(random.next(below: 14)) }
-            cluster[1].broker.receive(.gatewayMessage(Bytes(bytes), from: NodeID(2), loop: 0))
+            cluster[1].gateway.receive(.gatewayMessage(Bytes(bytes), from: NodeID(2), loop: 0))
         }
         cluster.run()
-        #expect(cluster[1].broker.alarms.resources(of: NodeID(2)) == nil)
+        #expect(cluster[1].gateway.alarms.resources(of: NodeID(2)) == nil)
     }
 }

@@ -408,10 +408,10 @@ import Topology
         client.publish("one", key: "q")
         for _ in 0..<3 { client.publish("two", key: "full") }
         #expect(client.hear() == ["nack 2", "nack 3", "nack 4"])
-        #expect(cluster[1].broker.traffic.confirmed == 0)
+        #expect(cluster[1].gateway.traffic.confirmed == 0)
         cluster.elect(NodeID(1), cluster.group("q")!)
         #expect(client.hear() == ["ack 1"])
-        #expect(cluster[1].broker.traffic.confirmed == 1)
+        #expect(cluster[1].gateway.traffic.confirmed == 1)
     }
 
     @Test func takesBodiesInManyFramesAndRefusesTooLargeOnes() {

@@ -59,7 +59,7 @@ import Topology
         cluster[1].topology.encodeSnapshot(into: &snapshot)
         cluster[1].pinnedTopology = try Topology(snapshot: snapshot.take())
         for (name, client) in zip(["a", "b"], clients) { client.publish("1 \(name)", exchange: "amq.topic", key: "1") }
-        cluster[1].broker.topologyChanged([.replaced])
+        cluster[1].gateway.topologyChanged([.replaced])
         for (name, client) in zip(["a", "b"], clients) { client.publish("2 \(name)", exchange: "amq.topic", key: "2") }
         for (name, client) in zip(["a", "b"], clients) {
             #expect([get(client, "q"), get(client, "q"), get(client, "q")] == ["1 \(name)", "2 \(name)", nil])

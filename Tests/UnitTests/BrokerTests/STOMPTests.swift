@@ -52,7 +52,7 @@ import Testing
         client.sendBytes(Array(frames.joined().utf8), runsCluster: false)
         client.disconnect()
         #expect(["a", "b"].map { cluster.queue($0)?.machine.messagesReady } == [1, 1])
-        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+        #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
     @Test func aClosedSocketAcknowledgesNothing() {

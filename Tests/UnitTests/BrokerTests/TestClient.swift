@@ -15,7 +15,7 @@ final class TestClient: ConnectionTransport {
     private(set) var isReading = true
     private(set) var isClosed = false
     /// Whether a message of the client waits for the end of an alarm.
-    var isBlocked: Bool { connection.gateway.isAlarmed }
+    var isBlocked: Bool { connection.gatewayConnection.isAlarmed }
 
     let certificateSubject: CertificateSubject?
 
@@ -28,7 +28,8 @@ final class TestClient: ConnectionTransport {
         let endpoints = ConnectionEndpoints(
             peerHost: isLoopback ? "127.0.0.1" : "10.0.0.9", peerPort: 40_000, host: "127.0.0.1", port: 5_672,
             isLoopback: isLoopback, isEncrypted: isEncrypted)
-        connection = cluster[node].broker(on: loop).accept(ClientConnection.self, transport: self, endpoints: endpoints)
+        connection = cluster[node].gateway(on: loop).accept(
+            ClientConnection.self, transport: self, endpoints: endpoints)
     }
 
     /// A client with an open connection and channel 1.

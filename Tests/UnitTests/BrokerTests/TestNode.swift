@@ -42,7 +42,7 @@ final class TestNode: WiredNode {
     var heldRequests: [(Bool) -> Void]?
 
     var brokers: GatewayLoops { wiring.brokers }
-    var broker: GatewayLoop { brokers.main }
+    var gateway: GatewayLoop { brokers.main }
 
     init(_ shard: Shard, in cluster: TestCluster, loops count: Int, configuration: BrokerConfiguration) {
         self.cluster = cluster
@@ -62,7 +62,7 @@ final class TestNode: WiredNode {
     }
 
     /// The gateway of an event loop, by its number.
-    func broker(on loop: Int) -> GatewayLoop {
+    func gateway(on loop: Int) -> GatewayLoop {
         runLoops()
         return brokers.accessors[loop]()!
     }

@@ -114,7 +114,7 @@ import Topology
         client.send(.txCommit(TxCommit()))
         #expect(client.hear() == [])
         let group = try #require(cluster.group("q"))
-        cluster[1].broker.receive(.leaderMessage(.groupGone, group: group, from: NodeID(1), loop: nil))
+        cluster[1].gateway.receive(.leaderMessage(.groupGone, group: group, from: NodeID(1), loop: nil))
         #expect(client.hear() == ["tx.commit-ok"])
     }
 

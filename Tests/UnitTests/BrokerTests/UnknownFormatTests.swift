@@ -27,7 +27,7 @@ import Topology
     private func restore(into queue: String) throws -> RestorationOutcome? {
         let message = try RestoredMessage(Self.unknown, due: .zero, now: .zero, id: nil)
         var outcome: RestorationOutcome?
-        cluster[1].broker.restore([message], into: try #require(cluster.group(queue))) { outcome = $0 }
+        cluster[1].gateway.restore([message], into: try #require(cluster.group(queue))) { outcome = $0 }
         cluster.run()
         return outcome
     }
@@ -35,7 +35,7 @@ import Topology
     private func contents(of queue: String) throws -> [Bytes] {
         var seen: [PeekedMessage] = []
         let record = try #require(cluster[1].topology.queue(queue, vhost: "/"))
-        cluster[1].broker.peek(at: record, skipping: 0, count: 10) { seen = $0 ?? [] }
+        cluster[1].gateway.peek(at: record, skipping: 0, count: 10) { seen = $0 ?? [] }
         cluster.run()
         return seen.map(\.message)
     }

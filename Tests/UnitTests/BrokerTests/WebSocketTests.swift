@@ -26,7 +26,7 @@ import Testing
         listener.webSocket = WebSocketOptions(subprotocols: [], prefersText: true)
         listener.webSocket?.allowedOrigins = allowedOrigins
         try listener.addHandlers(
-            to: channel, broker: cluster[1].broker, outgoing: WriteBuffer(), logger: Logger(label: "test"))
+            to: channel, gateway: cluster[1].gateway, outgoing: WriteBuffer(), logger: Logger(label: "test"))
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         let lines = [
             "GET /ws HTTP/1.1", "Host: \(host)", "Origin: http://\(host)", "Upgrade: websocket",

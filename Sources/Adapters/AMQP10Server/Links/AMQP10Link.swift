@@ -55,7 +55,8 @@ class AMQP10Link {
         guard let route = try? AMQP10Address(source.terminus.address ?? "", acceptsV1: true).route,
             route.exchange.isEmpty
         else { return false }
-        return session.broker.node.topology.queue(route.key ?? "", vhost: session.channel.access.vhost)?.type == .stream
+        return session.gateway.node.topology.queue(route.key ?? "", vhost: session.channel.access.vhost)?.type
+            == .stream
     }
 
     // MARK: For subclasses to override
@@ -86,8 +87,8 @@ class AMQP10Link {
         _ done: @escaping Operations.Answer<Value>
     ) {
         operationCount += 1
-        pendingSince = session.broker.now
-        session.connection.gateway.markDirty()
+        pendingSince = session.gateway.now
+        session.connection.gatewayConnection.markDirty()
         let isAwaited = { [self, serial = operationCount] in !session.hasEnded && serial == operationCount }
         operation(Operations(on: session.channel, age: session.frameAge, while: isAwaited)) { [self] result in
             guard isAwaited() else { return }
@@ -109,7 +110,7 @@ class AMQP10Link {
     }
 
     func tick(now: Instant) {
-        guard let since = pendingSince, now - since > session.broker.configuration.operationTimeout else { return }
+        guard let since = pendingSince, now - since > session.gateway.configuration.operationTimeout else { return }
         pendingSince = nil
         operationCount += 1
         operationTimedOut(
@@ -132,7 +133,9 @@ class AMQP10Link {
 
     /// Operations that go on after the link and its session have ended.
     private var connectionOperations: Operations {
-        Operations(on: session.channel) { [gateway = session.connection.gateway] in gateway.isOpen }
+        Operations(on: session.channel) { [gatewayConnection = session.connection.gatewayConnection] in
+            gatewayConnection.isOpen
+        }
     }
 
     /// If this fails, the queue is deleted with its connection.
@@ -155,7 +158,7 @@ class AMQP10Link {
     func parse(_ terminus: Terminus) throws(AMQP10Error) -> AMQP10Address? {
         guard let text = terminus.address, !text.isEmpty else { return nil }
         return try AMQP10Address(
-            text, acceptsV1: session.broker.configuration.amqp10.acceptsV1Addresses,
+            text, acceptsV1: session.gateway.configuration.amqp10.acceptsV1Addresses,
             isTopic: terminus.isTopic)
     }
 
@@ -164,7 +167,7 @@ class AMQP10Link {
         defer { request.source?.filters = [] }
         let filters = try SourceFilters(request.source?.filters ?? [])
         if let name = filters.unknownName {
-            session.connection.gateway.log(
+            session.connection.gatewayConnection.log(
                 "link '\(request.name.prefix(120))': the unknown filter '\(name)' is not in force", level: .warning)
         }
         return filters
@@ -207,7 +210,8 @@ class AMQP10Link {
     /// Detaches the link on the server's behalf.
     func fail(_ error: AMQP10Error) {
         guard !hasEnded else { return }
-        session.connection.gateway.log("link '\(request.name.prefix(120))' detached: \(error.text)", level: .warning)
+        session.connection.gatewayConnection.log(
+            "link '\(request.name.prefix(120))' detached: \(error.text)", level: .warning)
         detach(isClosed: true, error)
     }
 

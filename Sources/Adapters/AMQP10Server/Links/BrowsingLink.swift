@@ -43,10 +43,10 @@ final class BrowsingLink: BufferedLink {
 
     override func wantsMore() {
         guard !isPending, !isThrottled else { return }
-        let output: ConnectionOutput = session.connection.gateway.output
+        let output: ConnectionOutput = session.connection.gatewayConnection.output
         guard output.waitingBytes + output.waitingForCredit < BrowsingLink.pageBytes else {
             isThrottled = true
-            return session.broker.node.schedule(after: .milliseconds(50)) { [self] in
+            return session.gateway.node.schedule(after: .milliseconds(50)) { [self] in
                 isThrottled = false
                 if !hasEnded { resume() }
             }

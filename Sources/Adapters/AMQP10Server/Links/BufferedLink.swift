@@ -9,7 +9,7 @@ class BufferedLink: OutgoingLink {
     private static let shortSize = 4 << 10
 
     private var messages = Ring<Bytes>()
-    private var output: ConnectionOutput { session.connection.gateway.output }
+    private var output: ConnectionOutput { session.connection.gatewayConnection.output }
 
     /// The client has credit, and no message is waiting.
     func wantsMore() { if drains { finishDrain(available: 0) } }

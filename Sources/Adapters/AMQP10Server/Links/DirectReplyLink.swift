@@ -34,7 +34,7 @@ final class DirectReplyLink: BufferedLink {
         let fits = request.maximumMessageSize == 0 || message.count <= request.maximumMessageSize
         guard fits, enqueue(message.take()) else {
             if !hasDropped {
-                session.connection.gateway.log(
+                session.connection.gatewayConnection.log(
                     "dropped a direct reply: it is too large for its link, or the link does not keep up",
                     level: .warning)
             }

@@ -39,7 +39,7 @@ class IncomingLink: AMQP10Link {
         attach.extensions.properties = properties
         // Microsoft's clients ask for the mode `second`, but take only a settled outcome as the end of a send.
         attach.receiverSettleMode = .first
-        attach.maximumMessageSize = UInt64(session.broker.configuration.maxMessageSize)
+        attach.maximumMessageSize = UInt64(session.gateway.configuration.maxMessageSize)
         deliveryCount = request.initialDeliveryCount ?? 0
         if answer(attach) { updateCredit() }
     }
@@ -125,7 +125,7 @@ class IncomingLink: AMQP10Link {
 
     private func checkSize(_ size: Int) throws(AMQP10Error) {
         do { try session.channel.publisher.checkSize(UInt64(size)) } catch {
-            let limit = session.broker.configuration.maxMessageSize
+            let limit = session.gateway.configuration.maxMessageSize
             throw AMQP10Error(.messageSizeExceeded, "the message is larger than max_message_size (\(limit) bytes)")
         }
     }
@@ -162,7 +162,7 @@ class IncomingLink: AMQP10Link {
     final func reject(_ delivery: IncomingDelivery, _ error: AMQP10Error) {
         guard !delivery.isSettled else { return fail(error) }
         // Many clients do not show the error of an outcome.
-        if !hasRejected { session.connection.gateway.log("message rejected: \(error.text)", level: .warning) }
+        if !hasRejected { session.connection.gatewayConnection.log("message rejected: \(error.text)", level: .warning) }
         hasRejected = true
         answer(delivery, .rejected(error))
     }

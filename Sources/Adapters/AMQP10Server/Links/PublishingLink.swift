@@ -18,7 +18,7 @@ final class PublishingLink: IncomingLink {
     override var window: Int {
         let isStalled =
             creditWindow.isCongested && unconfirmed > 0 && session.channel.publisher.congestion.hasStalledQueue
-        return isStalled || session.connection.gateway.isPublishingSuspended ? 0 : creditWindow.size
+        return isStalled || session.connection.gatewayConnection.isPublishingSuspended ? 0 : creditWindow.size
     }
 
     override func start() throws(AMQP10Error) {
@@ -28,7 +28,7 @@ final class PublishingLink: IncomingLink {
         isTopic = target.isTopic
         if target.isDynamic && target.capabilities.contains(Terminus.temporaryTopic) {
             // A topic is only a routing key, so there is nothing to create or to delete.
-            target.address = AMQP10Address.text(key: session.broker.uniqueName("temporary-topic."))
+            target.address = AMQP10Address.text(key: session.gateway.uniqueName("temporary-topic."))
             route = try parse(target)?.route
             return accept(.node(target))
         }
@@ -54,16 +54,18 @@ final class PublishingLink: IncomingLink {
 
     /// Qpid JMS, and its port to .NET, name themselves in `open`.
     private var isJMSClient: Bool {
-        guard case .string(let product)? = session.connection.gateway.clientProperties["product"] else { return false }
+        guard case .string(let product)? = session.connection.gatewayConnection.clientProperties["product"] else {
+            return false
+        }
         return ["JMS", "NMS"].contains { product.firstRange(of: $0) != nil }
     }
 
     override func receive(message: UnsafeRawBufferPointer, _ delivery: IncomingDelivery, transaction: Bytes?) {
         do throws(AMQP10Error) {
             var arrived = try decoding { () throws(DecodingFailure) in
-                try ArrivedMessage(message, now: session.broker.node.wallTime)
+                try ArrivedMessage(message, now: session.gateway.node.wallTime)
             }
-            if arrived.ignoresDelay { session.connection.gateway.noteIgnoredDelay() }
+            if arrived.ignoresDelay { session.connection.gatewayConnection.noteIgnoredDelay() }
             // Another client that forwards a JMS message leaves the annotation of its former destination in it.
             if arrived.jmsDestination != nil && arrived.routingKey != nil && !isJMSClient {
                 arrived.jmsDestination = nil

@@ -26,7 +26,7 @@ final class RelayAddresses {
             return recent.address.route
         }
         do {
-            let acceptsV1 = session.broker.configuration.amqp10.acceptsV1Addresses
+            let acceptsV1 = session.gateway.configuration.amqp10.acceptsV1Addresses
             let address = try AMQP10Address(String(decoding: to, as: UTF8.self), acceptsV1: acceptsV1, isTopic: isTopic)
             recent = Parsed(to: Bytes(copying: to), isTopic: isTopic, address: address)
             return address.route

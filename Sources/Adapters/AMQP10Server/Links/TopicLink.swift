@@ -22,7 +22,7 @@ final class TopicLink: ConsumingLink {
     }
 
     /// The JMS client ID.
-    private var containerID: String { session.connection.gateway.containerID ?? "" }
+    private var containerID: String { session.connection.gatewayConnection.containerID ?? "" }
 
     override func start() throws(AMQP10Error) {
         let filters = try parseFilters()
@@ -113,7 +113,8 @@ final class TopicLink: ConsumingLink {
             }
             if let refusal { return refused(refusal) }
             guard
-                session.broker.node.topology.queue(queue, vhost: access.vhost).flatMap(TopicSubscription.init) == wanted
+                session.gateway.node.topology.queue(queue, vhost: access.vhost).flatMap(TopicSubscription.init)
+                    == wanted
             else {
                 return fail(AMQP10Error(.resourceLocked, "another client has just changed the subscription '\(queue)'"))
             }
@@ -136,7 +137,7 @@ final class TopicLink: ConsumingLink {
     ) {
         switch refusal {
         case .locked where retries > 0, .notFound where retries > 0, .conflict where retries > 0:
-            session.broker.node.schedule(after: TopicLink.retryPause, again)
+            session.gateway.node.schedule(after: TopicLink.retryPause, again)
         default: giveUp(AMQP10Error(refusal))
         }
     }
@@ -148,7 +149,7 @@ final class TopicLink: ConsumingLink {
         var answer: ((AMQP10Error?) -> Void)? = done
         // The client may leave without waiting for the answer, so the deletion does not depend on its connection.
         let operations = Operations(on: session.channel) { answer != nil }
-        session.broker.node.schedule(after: session.broker.configuration.operationTimeout) {
+        session.gateway.node.schedule(after: session.gateway.configuration.operationTimeout) {
             answer.take()?(AMQP10Error(.internalError, "the subscription's queue or the metadata did not respond"))
         }
         delete(NamedSubscription(queue: queue, operations), retries: TopicLink.retryLimit) { answer.take()?($0) }

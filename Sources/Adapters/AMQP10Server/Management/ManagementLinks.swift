@@ -38,8 +38,9 @@ final class ManagementRequestLink: IncomingLink {
     /// The link's credit bounds the requests that wait, and with them the depth of the recursion.
     private func executeNext() {
         guard let next = requests.first else { return }
-        let gateway = session.connection.gateway
-        perform({ ManagementNode(operations: $0, gateway: gateway, answer: $1).execute(next) }) { [self] result in
+        let gatewayConnection = session.connection.gatewayConnection
+        perform({ ManagementNode(operations: $0, gatewayConnection: gatewayConnection, answer: $1).execute(next) }) {
+            [self] result in
             switch result {
             case .success(let response): respond(response)
             case .failure(let refusal): respond(ManagementResponse(refusal))
@@ -54,7 +55,7 @@ final class ManagementRequestLink: IncomingLink {
         // Some clients show only the status. Looking for a queue that does not exist is no mistake.
         if response.status >= 400 && (response.status, answered.method) != (404, "GET") {
             let asked = "\(answered.method.prefix(20)) \(answered.target.prefix(300))"
-            session.connection.gateway.log("\(asked) refused: \(response.body.text ?? "")", level: .warning)
+            session.connection.gatewayConnection.log("\(asked) refused: \(response.body.text ?? "")", level: .warning)
         }
         let pair = session.links.values.compactMap { $0 as? ManagementResponseLink }.sorted { $0.handle < $1.handle }
             .first { $0.request.name == request.name }

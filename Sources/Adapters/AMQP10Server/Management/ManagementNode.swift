@@ -9,7 +9,7 @@ import Topology
 /// Executes one request to `/management`, with the paths and bodies that RabbitMQ's clients use.
 struct ManagementNode {
     let operations: Operations
-    let gateway: GatewayConnection
+    let gatewayConnection: GatewayConnection
     let answer: Operations.Answer<ManagementResponse>
 
     func execute(_ request: ManagementRequest) {
@@ -63,7 +63,7 @@ struct ManagementNode {
         let token: [UInt8]? =
             if case .binary(let bytes) = body { bytes.toArray() } else { body.text.map { Array($0.utf8) } }
         guard let token else { throw .invalid("the body must be the token, as a binary value") }
-        gateway.renewCredentials(secret: token) { refusal in
+        gatewayConnection.renewCredentials(secret: token) { refusal in
             answer(.success(refusal.map { ManagementResponse(401, .string($0.text)) } ?? ManagementResponse(204)))
         }
     }
@@ -83,10 +83,10 @@ struct ManagementNode {
             return operations.findQueue(name, respond { ManagementResponse(200, describe($0)) })
         }
         // A responder asks whether its requester is still there.
-        gateway.broker.findRequester(name) { isThere in
-            guard isThere else { return answer(.failure(.missing(.queue(name, vhost: gateway.vhost)))) }
+        gatewayConnection.gateway.findRequester(name) { isThere in
+            guard isThere else { return answer(.failure(.missing(.queue(name, vhost: gatewayConnection.vhost)))) }
             let queue = AMQP10Value.object([
-                "name": .string(name), "vhost": .string(gateway.vhost), "durable": .boolean(false),
+                "name": .string(name), "vhost": .string(gatewayConnection.vhost), "durable": .boolean(false),
                 "auto_delete": .boolean(true), "exclusive": .boolean(true), "type": .string("volatile"),
                 "arguments": .map([]), "message_count": .ulong(0), "consumer_count": .uint(1),
             ])
@@ -96,7 +96,7 @@ struct ManagementNode {
 
     private func describe(_ queue: DeclaredQueue) -> AMQP10Value {
         let record = queue.record
-        let node = gateway.broker.node
+        let node = gatewayConnection.gateway.node
         func name(_ id: NodeID) -> AMQP10Value? { node.topology.node(id).map { .string($0.name) } }
         // A new queue has no leader yet, and will have the one that it prefers.
         let expected: NodeID =
@@ -126,7 +126,7 @@ struct ManagementNode {
             throw .invalid("a binding needs 'source', and 'destination_queue' or 'destination_exchange'")
         }
         let binding = Binding(
-            vhost: gateway.vhost, source: source, destination: destination,
+            vhost: gatewayConnection.vhost, source: source, destination: destination,
             routingKey: try request.text("binding_key") ?? "", arguments: TopologyArguments(try request.arguments()))
         operations.bind(binding, noContent)
     }
@@ -166,7 +166,7 @@ struct ManagementNode {
         guard let source = parameters["src"], let destination, let key = parameters["key"] else {
             throw .invalid("the path must name 'src', 'key', and 'dstq' or 'dste'")
         }
-        return Binding(vhost: gateway.vhost, source: source, destination: destination, routingKey: key)
+        return Binding(vhost: gatewayConnection.vhost, source: source, destination: destination, routingKey: key)
     }
 }
 

@@ -10,7 +10,7 @@ import Topology
 final class Handshake {
     private var request: Connect
     private let connection: MQTTConnection
-    private let gateway: GatewayConnection
+    private let gatewayConnection: GatewayConnection
     private let options: MQTTOptions
     private let isIDAssigned: Bool
     /// The session expiry interval that the client asked for.
@@ -21,13 +21,13 @@ final class Handshake {
     init(_ request: Connect, _ connection: MQTTConnection) {
         self.request = request
         self.connection = connection
-        gateway = connection.gateway
-        options = gateway.broker.configuration.mqtt
+        gatewayConnection = connection.gatewayConnection
+        options = gatewayConnection.gateway.configuration.mqtt
         isIDAssigned = request.clientID.isEmpty
         askedExpiry = request.sessionExpiry
     }
 
-    private var topology: Topology { gateway.broker.node.topology }
+    private var topology: Topology { gatewayConnection.gateway.node.topology }
 
     func start() throws(MQTTError) {
         if let method = request.authenticationMethod {
@@ -37,28 +37,28 @@ final class Handshake {
             guard request.version == .v5 || (request.version == .v311 && request.cleanStart) else {
                 throw MQTTError(.invalidClientID, "the client identifier is empty")
             }
-            request.clientID = gateway.broker.uniqueName("auto-")
+            request.clientID = gatewayConnection.gateway.uniqueName("auto-")
         }
         request.sessionExpiry = min(request.sessionExpiry, options.maxSessionExpiry)
-        gateway.clientID = ClientIdentifier(request.clientID)
+        gatewayConnection.clientID = ClientIdentifier(request.clientID)
         try logIn()
     }
 
     // MARK: Logging in
 
     private func logIn() throws(MQTTError) {
-        let subject = gateway.certificateSubject
+        let subject = gatewayConnection.certificateSubject
         if options.takesClientIDFromCertificate, let subject,
             !subject.distinguishedName.hasSameBytes(as: request.clientID)
         {
             throw MQTTError(.invalidClientID, "the client identifier is not the subject of the client's certificate")
         }
-        let byPort = mappedHost("mqtt_port_to_vhost_mapping", String(gateway.endpoints.port))
+        let byPort = mappedHost("mqtt_port_to_vhost_mapping", String(gatewayConnection.endpoints.port))
         if options.logsInByCertificate, request.user == nil, let subject {
             let vhost = mappedHost("mqtt_default_vhosts", subject.distinguishedName) ?? byPort
-            gateway.mechanism = "EXTERNAL"
+            gatewayConnection.mechanism = "EXTERNAL"
             connection.begin(limit: options.loginTimeout)
-            return gateway.logInByCertificate { [self] in loggedIn($0, vhost: vhost) }
+            return gatewayConnection.logInByCertificate { [self] in loggedIn($0, vhost: vhost) }
         }
         var user = options.anonymousUser ?? ""
         var password = Array(options.anonymousPassword.utf8)
@@ -75,9 +75,9 @@ final class Handshake {
         } else if !options.allowsAnonymous || options.anonymousUser == nil {
             throw MQTTError(.badCredentials, "the client has sent no user name, and anonymous logins are turned off")
         }
-        gateway.mechanism = request.user == nil && request.password == nil ? "ANONYMOUS" : "PLAIN"
+        gatewayConnection.mechanism = request.user == nil && request.password == nil ? "ANONYMOUS" : "PLAIN"
         connection.begin(limit: options.loginTimeout)
-        gateway.logIn(.password(user: user, password), vhost: vhost ?? options.defaultVirtualHost) { [self] in
+        gatewayConnection.logIn(.password(user: user, password), vhost: vhost ?? options.defaultVirtualHost) { [self] in
             loggedIn($0, vhost: vhost)
         }
     }
@@ -97,24 +97,24 @@ final class Handshake {
                 with: refusal.isUnavailable ? .serverUnavailable : .badCredentials, publishesWill: false)
         }
         let vhost = vhost ?? options.defaultVirtualHost
-        gateway.prepareToOpen(vhost) { [self] in
+        gatewayConnection.prepareToOpen(vhost) { [self] in
             do throws(MQTTError) { try open(vhost) } catch { connection.fail(error) }
         }
     }
 
     private func open(_ vhost: String) throws(MQTTError) {
-        guard let router = gateway.broker.bridge as? MQTTRouter, topology.isEnabled(.mqtt) else {
+        guard let router = gatewayConnection.gateway.bridge as? MQTTRouter, topology.isEnabled(.mqtt) else {
             throw MQTTError(.serverUnavailable, "MQTT needs every node, and some have not reported support for it")
         }
         guard router.hasMajority else {
             throw MQTTError(.serverUnavailable, "this node cannot reach a majority of the cluster")
         }
         do {
-            try gateway.open(vhost)
+            try gatewayConnection.open(vhost)
         } catch {
             guard !error.isUnavailable else { throw MQTTError(.serverUnavailable, error.text) }
             guard topology.virtualHost(vhost) != nil else { throw MQTTError(.badCredentials, error.text) }
-            let mayEnter = gateway.principal.mayEnter(vhost, topology)
+            let mayEnter = gatewayConnection.principal.mayEnter(vhost, topology)
             throw MQTTError(mayEnter ? .quotaExceeded : .notAuthorized, error.text)
         }
         let host = router.host(Bytes(vhost))
@@ -133,7 +133,7 @@ final class Handshake {
 
     /// Continues if the checks pass, which may have to wait for the user's login backend.
     private func require(_ checks: @escaping () throws(Refusal) -> Void, then next: @escaping () -> Void) {
-        gateway.access.whenDecided({ try? checks() }) { [connection] in
+        gatewayConnection.access.whenDecided({ try? checks() }) { [connection] in
             guard !connection.isClosed else { return }
             do throws(Refusal) { try checks() } catch { return connection.fail(MQTTError(error)) }
             next()
@@ -148,7 +148,7 @@ final class Handshake {
         session.host.store.ask(.sessions(selection)) { [self] answer in
             guard !connection.isClosed else { return }
             guard case .sessions(let found, _) = answer, let stored = found.first else { return claim(session) }
-            ownsStoredSession = !stored.user.isEmpty && stored.user == Bytes(gateway.user)
+            ownsStoredSession = !stored.user.isEmpty && stored.user == Bytes(gatewayConnection.user)
             // An earlier connection may have ended before it had discarded the messages of a revoked subscription.
             session.checksBacklog = !request.cleanStart && stored.queued > 0
             session.hasForeignBacklog = session.checksBacklog && !ownsStoredSession
@@ -161,7 +161,8 @@ final class Handshake {
     /// Checks, before anything changes, that a user may discard or resume the session of another user.
     private func checkTakeover(_ stored: SessionSummary, for session: MQTTSession) throws(Refusal) {
         guard !ownsStoredSession, stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
-        try gateway.access.check(request.cleanStart ? .configure : .read, queue: session.queueName(for: .atLeastOnce))
+        try gatewayConnection.access.check(
+            request.cleanStart ? .configure : .read, queue: session.queueName(for: .atLeastOnce))
         if !request.cleanStart { try session.checkPermissions(for: stored.subscriptions) }
     }
 
@@ -218,7 +219,7 @@ final class Handshake {
 
     private func accept(_ session: MQTTSession, isPresent: Bool) {
         guard !connection.isClosed else { return }
-        let configuration = gateway.broker.configuration
+        let configuration = gatewayConnection.gateway.configuration
         let packetLimit = min(options.maxPacketSize, configuration.maxMessageSize, Packet.maxRemainingLength)
         var keepAlive = request.keepAlive
         // Only MQTT 5.0 can tell a client to use another value.
@@ -236,7 +237,7 @@ final class Handshake {
             if !options.retainsMessages { properties.write(.retainAvailable, 0) }
         }
         guard connack.count <= session.receiver.maximumPacketSize else {
-            gateway.log(
+            gatewayConnection.log(
                 "connection refused: the client's Maximum Packet Size allows no CONNACK packet", level: .warning)
             return connection.close(publishesWill: false)
         }

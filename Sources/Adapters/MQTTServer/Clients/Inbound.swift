@@ -43,7 +43,7 @@ final class Inbound {
         self.session = session
         connection = session.connection
         host = session.host
-        let options = host.broker.configuration.mqtt
+        let options = host.gateway.configuration.mqtt
         receiveMaximum = Int(options.receiveMaximum)
         retainsMessages = options.retainsMessages
     }
@@ -76,7 +76,7 @@ final class Inbound {
             route = try self.route(message, targets)
         } catch {
             guard !session.awaitsDecisions() else { return false }
-            guard !host.broker.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
+            guard !host.gateway.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
             return refuse(packet, error.isUnavailable ? .unspecifiedError : .notAuthorized, error.text)
         }
         if meetsAlarm(route, targets), connection.waitsForAlarm() { return false }
@@ -106,7 +106,7 @@ final class Inbound {
         guard let alias = packet.properties[.topicAlias].map({ UInt16($0.integer) }) else {
             return message(on: packet.topic)
         }
-        let limit = host.broker.configuration.mqtt.topicAliasMaximum
+        let limit = host.gateway.configuration.mqtt.topicAliasMaximum
         guard alias != 0 && alias <= limit else {
             throw MQTTError(.invalidTopicAlias, "the topic alias \(alias) is not between 1 and \(limit)")
         }
@@ -117,18 +117,18 @@ final class Inbound {
 
     private func route(_ message: MQTTMessage, _ targets: MessageTargets) throws(Refusal) -> PooledPublisher.Route {
         if let last, host.router.queues.isCurrent(last.route), last.topic == message.topic { return last.route }
-        let route = try host.route(message, targets, for: connection.gateway)
+        let route = try host.route(message, targets, for: connection.gatewayConnection)
         last = (message.topic.compacted(), route)
         return route
     }
 
     private func meetsAlarm(_ route: PooledPublisher.Route, _ targets: MessageTargets) -> Bool {
-        connection.gateway.meetsAlarm(
+        connection.gatewayConnection.meetsAlarm(
             at: route.queues + [targets.needsStore ? host.store.group : nil].compactMap(\.self))
     }
 
     private func count(_ packet: Publish, _ route: PooledPublisher.Route, _ targets: MessageTargets) {
-        connection.gateway.notePublish(bodySize: packet.payload.count)
+        connection.gatewayConnection.notePublish(bodySize: packet.payload.count)
         host.router.queues.count(route, hasSubscribers: targets.hasSubscribers)
         host.count {
             $0.received += 1
@@ -180,7 +180,7 @@ final class Inbound {
         guard !hasLoggedRefusal else { return }
         hasLoggedRefusal = true
         let client = String(decoding: session.clientID)
-        connection.gateway.log(
+        connection.gatewayConnection.log(
             "message refused: \(reason) (client '\(client)'; further refusals are not logged)", level: .warning)
     }
 
@@ -199,21 +199,21 @@ final class Inbound {
         return false
     }
 
-    private var mayRegainLease: Bool { !host.broker.lease.isHeld && !host.broker.lease.isInMinority }
+    private var mayRegainLease: Bool { !host.gateway.lease.isHeld && !host.gateway.lease.isInMinority }
 
     private var mayLackRoutes: Bool {
-        !host.broker.lease.isHeld || host.store.group == nil && host.router.mayLackStores
+        !host.gateway.lease.isHeld || host.store.group == nil && host.router.mayLackStores
     }
 
     /// This node's metadata may lack a queue's binding or the store, so nobody is told yet that there is no subscriber.
     private func isMetadataCurrentOrWaits() -> Bool {
-        guard !host.broker.isMetadataCurrent(for: connection.inputAge) else { return true }
+        guard !host.gateway.isMetadataCurrent(for: connection.inputAge) else { return true }
         connection.begin(limit: nil)
-        connection.gateway.holdReading()
-        host.broker.confirmMetadata { [self] isCurrent in
+        connection.gatewayConnection.holdReading()
+        host.gateway.confirmMetadata { [self] isCurrent in
             isMetadataCurrent = isCurrent
             connection.finish()
-            connection.gateway.releaseReading()
+            connection.gatewayConnection.releaseReading()
         }
         return false
     }
@@ -307,6 +307,6 @@ final class Inbound {
         guard error.code == .quotaExceeded else { return connection.fail(error) }
         guard !isClosingSoon else { return }
         isClosingSoon = true
-        host.broker.node.schedule(after: Inbound.resendDelay) { [weak connection] in connection?.fail(error) }
+        host.gateway.node.schedule(after: Inbound.resendDelay) { [weak connection] in connection?.fail(error) }
     }
 }

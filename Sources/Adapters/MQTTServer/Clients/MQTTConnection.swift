@@ -19,7 +19,7 @@ package final class MQTTConnection: ProtocolAdapter {
     private static let largePacket = 256 << 10
     private static let shortWait = Interval.milliseconds(200)
 
-    package let gateway: GatewayConnection
+    package let gatewayConnection: GatewayConnection
     let output: ConnectionOutput
     private let input: SerialInput
     private var state = State.connecting
@@ -38,13 +38,13 @@ package final class MQTTConnection: ProtocolAdapter {
     /// When the latest input arrived.
     private(set) var inputAge: MetadataAge
 
-    package init(_ gateway: GatewayConnection) {
-        self.gateway = gateway
-        output = gateway.output
-        input = SerialInput(gateway)
-        inputAge = gateway.broker.metadataAge
-        packetLimit = gateway.broker.configuration.mqtt.maxPacketSizeBeforeLogin
-        gateway.deadlines.handshake = gateway.broker.configuration.mqtt.loginTimeout
+    package init(_ gatewayConnection: GatewayConnection) {
+        self.gatewayConnection = gatewayConnection
+        output = gatewayConnection.output
+        input = SerialInput(gatewayConnection)
+        inputAge = gatewayConnection.gateway.metadataAge
+        packetLimit = gatewayConnection.gateway.configuration.mqtt.maxPacketSizeBeforeLogin
+        gatewayConnection.deadlines.handshake = gatewayConnection.gateway.configuration.mqtt.loginTimeout
     }
 
     var isClosed: Bool { state == .closed }
@@ -65,7 +65,7 @@ package final class MQTTConnection: ProtocolAdapter {
     }
 
     package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
-        inputAge = gateway.broker.metadataAge
+        inputAge = gatewayConnection.gateway.metadataAge
         input.receive(buffer, parse)
         return buffer.count
     }
@@ -76,10 +76,10 @@ package final class MQTTConnection: ProtocolAdapter {
         guard input.isDrained else {
             // Only a publisher that has left in order is worth waiting for. Others have a will, or get messages.
             let mayStay = waitingDisconnect != nil && session?.subscriptions.isEmpty == true
-            let mayWaitLong = gateway.heldInput.isWaiting || session?.isBehindWill == true
+            let mayWaitLong = gatewayConnection.heldInput.isWaiting || session?.isBehindWill == true
             return mayWaitLong && !mayStay ? abandon() : ()
         }
-        if state == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
+        if state == .open { gatewayConnection.log("client unexpectedly closed its socket", level: .warning) }
         close(publishesWill: true)
     }
 
@@ -95,7 +95,7 @@ package final class MQTTConnection: ProtocolAdapter {
             while input.isReady && offset < bytes.count {
                 let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
                 guard state == .open || MQTTConnection.recognizes(rest) == true else {
-                    gateway.logForeignProtocol(expected: "an MQTT CONNECT packet", rest)
+                    gatewayConnection.logForeignProtocol(expected: "an MQTT CONNECT packet", rest)
                     close(publishesWill: false)
                     break
                 }
@@ -116,7 +116,7 @@ package final class MQTTConnection: ProtocolAdapter {
             throw MQTTError(.packetTooLarge, "a packet of \(size) bytes is larger than the limit of \(packetLimit)")
         }
         guard size >= MQTTConnection.largePacket, state == .open, input.channel == nil else { return }
-        do { input.channel = try gateway.openChannel() } catch { throw MQTTError(.quotaExceeded, error.text) }
+        do { input.channel = try gatewayConnection.openChannel() } catch { throw MQTTError(.quotaExceeded, error.text) }
     }
 
     /// - Returns: false if the packet has started an operation that it depends on, and must be executed again after it.
@@ -154,7 +154,7 @@ package final class MQTTConnection: ProtocolAdapter {
     ///
     /// - Parameter limit: how long the operation may take; nil for any time.
     func begin(limit: Interval?) {
-        deadline = limit.map { gateway.broker.now + $0 } ?? .distantFuture
+        deadline = limit.map { gatewayConnection.gateway.now + $0 } ?? .distantFuture
         input.pause()
     }
 
@@ -169,10 +169,10 @@ package final class MQTTConnection: ProtocolAdapter {
     /// Stops executing packets until `isReady` holds. That is usually soon, so the connection is not read at first.
     func wait(in turns: TurnScheduler, until isReady: @escaping () -> Bool) {
         begin(limit: nil)
-        gateway.holdReading()
-        unreadSince = gateway.broker.now
+        gatewayConnection.holdReading()
+        unreadSince = gatewayConnection.gateway.now
         turns.wait(until: { [self] in isClosed || isReady() }) { [self] in
-            if unreadSince.take() != nil { gateway.releaseReading() }
+            if unreadSince.take() != nil { gatewayConnection.releaseReading() }
             finish()
         }
     }
@@ -180,10 +180,10 @@ package final class MQTTConnection: ProtocolAdapter {
     /// Holds a PUBLISH packet back during an alarm, and returns whether it has to be executed again afterwards.
     @inline(__always)
     func waitsForAlarm() -> Bool {
-        guard gateway.mustAwaitAlarm else { return false }
+        guard gatewayConnection.mustAwaitAlarm else { return false }
         begin(limit: nil)
         letAcknowledgementsPass()
-        gateway.awaitAlarm { [self] in finish() }
+        gatewayConnection.awaitAlarm { [self] in finish() }
         return true
     }
 
@@ -210,14 +210,14 @@ package final class MQTTConnection: ProtocolAdapter {
         let start = output.bytes.count
         write(&output.bytes)
         output.noteReply(from: start)
-        gateway.markDirty()
+        gatewayConnection.markDirty()
     }
 
     /// The CONNACK packet has been written.
     func accepted() {
         state = .open
         // MQTT-3.1.2-22
-        gateway.deadlines.silenceLimit = keepAlive == 0 ? nil : .milliseconds(UInt64(keepAlive) * 1_500)
+        gatewayConnection.deadlines.silenceLimit = keepAlive == 0 ? nil : .milliseconds(UInt64(keepAlive) * 1_500)
     }
 
     /// Only clients send PINGREQ.
@@ -232,7 +232,7 @@ package final class MQTTConnection: ProtocolAdapter {
         snapshot.heartbeat = keepAlive
         snapshot.channelMax = 0
         snapshot.channels = 0
-        guard let clientID = gateway.clientID?.text else { return }
+        guard let clientID = gatewayConnection.clientID?.text else { return }
         snapshot.clientProperties = ["client_id": .string(clientID)]
         if !userProperties.isEmpty {
             let fields = userProperties.map { FieldTable.Field($0.name, .string($0.value)) }
@@ -246,8 +246,9 @@ package final class MQTTConnection: ProtocolAdapter {
     /// Logs an error, reports it to the client as far as its version allows, and closes the connection.
     func fail(_ error: MQTTError, level: Logger.Level = .warning) {
         guard state != .closed else { return }
-        let client = gateway.clientID.map { " (client '\($0.text)')" } ?? ""
-        gateway.log("connection \(state == .open ? "closed" : "refused"): \(error.text)\(client)", level: level)
+        let client = gatewayConnection.clientID.map { " (client '\($0.text)')" } ?? ""
+        gatewayConnection.log(
+            "connection \(state == .open ? "closed" : "refused"): \(error.text)\(client)", level: level)
         close(with: error.code, publishesWill: true)
     }
 
@@ -263,16 +264,17 @@ package final class MQTTConnection: ProtocolAdapter {
         input.close()
         channel?.end()
         session.take()?.end(publishesWill: publishesWill && previous == .open)
-        guard !output.hasLostSocket else { return gateway.disconnected() }
+        guard !output.hasLostSocket else { return gatewayConnection.disconnected() }
         guard previous != .closed else { return }
-        gateway.close()
+        gatewayConnection.close()
         output.finish(afterClient: true)
     }
 
     package func shutDown(_ reason: String) {
         if output.hasLostSocket && state == .open { return abandon() }
         fail(
-            MQTTError(gateway.broker.isShuttingDown ? .serverShuttingDown : .administrativeAction, reason), level: .info
+            MQTTError(gatewayConnection.gateway.isShuttingDown ? .serverShuttingDown : .administrativeAction, reason),
+            level: .info
         )
     }
 
@@ -291,7 +293,7 @@ package final class MQTTConnection: ProtocolAdapter {
         if let since = unreadSince, now - since >= MQTTConnection.shortWait, input.isPaused {
             unreadSince = nil
             letAcknowledgementsPass()
-            gateway.releaseReading()
+            gatewayConnection.releaseReading()
             resume()
         }
         return input.isPaused
@@ -299,7 +301,7 @@ package final class MQTTConnection: ProtocolAdapter {
 
     /// Many clients send and close without waiting for an answer, so the packets that were read are still executed.
     package func socketClosed() {
-        if state == .closed { gateway.disconnected() } else { resume() }
+        if state == .closed { gatewayConnection.disconnected() } else { resume() }
     }
 }
 

@@ -56,13 +56,13 @@ final class MQTTSession {
     var isBehindWill = false
 
     init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
-        id = connection.gateway.id
+        id = connection.gatewayConnection.id
         clientID = Bytes(request.clientID)
         stamp = host.router.nextStamp()
         self.connection = connection
         self.host = host
         version = request.version
-        let options = host.broker.configuration.mqtt
+        let options = host.gateway.configuration.mqtt
         receiver = Receiver(
             receiveMaximum: request.receiveMaximum == .max ? options.prefetch : request.receiveMaximum,
             topicAliasMaximum: min(request.topicAliasMaximum, options.topicAliasMaximum),
@@ -135,8 +135,8 @@ final class MQTTSession {
         guard mayOutliveConnection || packet.sessionExpiry ?? 0 == 0 else {
             throw .violation("a DISCONNECT packet cannot keep a session whose CONNECT packet had no expiry interval")
         }
-        finalExpiry = packet.sessionExpiry.map { min($0, host.broker.configuration.mqtt.maxSessionExpiry) }
-        connection.gateway.log("connection closed by its client")
+        finalExpiry = packet.sessionExpiry.map { min($0, host.gateway.configuration.mqtt.maxSessionExpiry) }
+        connection.gatewayConnection.log("connection closed by its client")
         connection.close(publishesWill: packet.reason != .success)
     }
 
@@ -191,12 +191,12 @@ final class MQTTSession {
 
     /// Checks that the user may publish its will.
     func checkWill() throws(Refusal) {
-        if let will { _ = try host.route(will, MessageTargets(), for: connection.gateway) }
+        if let will { _ = try host.route(will, MessageTargets(), for: connection.gatewayConnection) }
     }
 
     /// A closing connection cannot wait for a login backend, whose answer at the CONNECT packet therefore stands.
     private var mayPublishWill: Bool {
-        do { try checkWill() } catch { return error.isUnavailable || connection.gateway.access.isUndecided }
+        do { try checkWill() } catch { return error.isUnavailable || connection.gatewayConnection.access.isUndecided }
         return true
     }
 
@@ -204,8 +204,8 @@ final class MQTTSession {
     func checkPermissions(for subscription: MQTTSubscription) throws(Refusal) {
         let key = Topic.pattern(of: subscription.filter).withUnsafeBytes(Topic.routingKey)
         let queue = queueName(for: subscription.options.qos)
-        try connection.gateway.access.checkSubscribing(
-            to: host.broker.configuration.mqtt.exchange, key: String(decoding: key, as: UTF8.self), through: queue)
+        try connection.gatewayConnection.access.checkSubscribing(
+            to: host.gateway.configuration.mqtt.exchange, key: String(decoding: key, as: UTF8.self), through: queue)
     }
 
     /// Goes on after a failed check, so that a login backend is asked about all subscriptions together.
@@ -222,7 +222,7 @@ final class MQTTSession {
         let everything = [QoS.atMostOnce, .atLeastOnce].map {
             MQTTSubscription(Bytes("#"), SubscriptionOptions(qos: $0))
         }
-        return !connection.gateway.access.hasTopicPermissions(for: host.broker.configuration.mqtt.exchange)
+        return !connection.gatewayConnection.access.hasTopicPermissions(for: host.gateway.configuration.mqtt.exchange)
             && (try? checkPermissions(for: everything)) != nil
     }
 
@@ -234,7 +234,7 @@ final class MQTTSession {
 
     /// Closes the connection if its user may not have its will or a subscription. MQTT cannot cancel just that.
     func checkPermissions() {
-        connection.gateway.access.whenDecided({ [self] in try? checkAllPermissions() }) { [self] in
+        connection.gatewayConnection.access.whenDecided({ [self] in try? checkAllPermissions() }) { [self] in
             guard !connection.isClosed else { return }
             do throws(Refusal) {
                 try checkAllPermissions()
@@ -249,15 +249,17 @@ final class MQTTSession {
     ///
     /// - Returns: whether the current packet must be executed again afterwards.
     func awaitsDecisions() -> Bool {
-        guard connection.gateway.access.awaitDecisions({ [connection] in connection.finish() }) else { return false }
-        connection.begin(limit: host.broker.configuration.operationTimeout)
+        guard connection.gatewayConnection.access.awaitDecisions({ [connection] in connection.finish() }) else {
+            return false
+        }
+        connection.begin(limit: host.gateway.configuration.operationTimeout)
         return true
     }
 
     /// The rounds are limited, because a packet can need more answers than a connection remembers. The filters that
     /// are still undecided then are refused.
     private func awaitsDecisions(on subscribe: Subscribe) -> Bool {
-        guard connection.gateway.principal.authorization != nil else { return false }
+        guard connection.gatewayConnection.principal.authorization != nil else { return false }
         try? checkPermissions(for: subscribe.subscriptions)
         let waits = decisionRounds < 10 && awaitsDecisions()
         decisionRounds = waits ? decisionRounds + 1 : 0
@@ -274,7 +276,7 @@ final class MQTTSession {
         request.receiveMaximum = receiver.receiveMaximum
         host.storedSessions[id] = self
         // Such a session has no owner, so that the next connection treats its backlog as foreign too.
-        let owner = hasForeignBacklog ? "" : connection.gateway.user
+        let owner = hasForeignBacklog ? "" : connection.gatewayConnection.user
         host.store.submit(.connect(connection: id, SessionRequest(request, user: owner, stamp: stamp))) {
             [self] outcome in
             guard !connection.isClosed else { return }

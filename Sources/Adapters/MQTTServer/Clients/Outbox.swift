@@ -93,10 +93,10 @@ final class Outbox: VolatileBacklog {
 
     /// Takes a live message.
     func offer(_ message: MQTTMessage, _ header: PublishHeader) {
-        let delivery = Delivery(message: message, header: header, arrival: host.broker.now)
+        let delivery = Delivery(message: message, header: header, arrival: host.gateway.now)
         if waiting.isEmpty && held.isEmpty && !holdsLiveMessages && canSend(delivery) { return send(delivery) }
         guard !session.connection.isClosed else { return }
-        let options = host.broker.configuration.mqtt
+        let options = host.gateway.configuration.mqtt
         let count = waiting.count + held.count
         let isFull = count >= options.maxQueuedMessages || (count > 0 && bytes + delivery.size > Outbox.byteLimit)
         if isFull && header.qos != .atMostOnce && !options.dropsOverflow {
@@ -124,7 +124,8 @@ final class Outbox: VolatileBacklog {
             for id in subscriptionIDs(matching: message) { header.add(subscriptionID: id) }
         }
         enqueue(
-            Delivery(message: message, header: header, number: stored.number, age: stored.age, arrival: host.broker.now)
+            Delivery(
+                message: message, header: header, number: stored.number, age: stored.age, arrival: host.gateway.now)
         )
         drain()
     }
@@ -146,7 +147,7 @@ final class Outbox: VolatileBacklog {
         guard !session.connection.isClosed else { return }
         var delivery = delivery
         if let message = delivery.message, message.bytes.count >= Outbox.sharedSize {
-            let shared = host.broker.clientBudget.share(message.bytes)
+            let shared = host.gateway.clientBudget.share(message.bytes)
             delivery.shared = shared
             delivery.message = try? MQTTMessage(decoding: shared.bytes)
         }
@@ -163,13 +164,13 @@ final class Outbox: VolatileBacklog {
         output.waitingForCredit += sign * delivery.charge
         guard delivery.number == 0 else { return }
         volatileBytes += sign * delivery.size
-        host.broker.clientBudget.volatileBytes += sign * delivery.charge
+        host.gateway.clientBudget.volatileBytes += sign * delivery.charge
         delivery.shared?.volatileUses += sign
     }
 
     /// Gives up the live messages, because the node needs their memory. Stored ones are bounded by the store's window.
     func shed() {
-        let mayDrop = host.broker.configuration.mqtt.dropsOverflow
+        let mayDrop = host.gateway.configuration.mqtt.dropsOverflow
         var isLossless = true
         func dropLive(from queue: inout Ring<Delivery>) {
             var kept = Ring<Delivery>()
@@ -197,7 +198,7 @@ final class Outbox: VolatileBacklog {
     func expectRetained(through number: UInt64) { retainedThrough = number }
 
     func hasCapacity(forRetained count: Int) -> Bool {
-        unfetched.isEmpty || unfetched.count + count <= 2 * host.broker.configuration.mqtt.maxRetainedMessages
+        unfetched.isEmpty || unfetched.count + count <= 2 * host.gateway.configuration.mqtt.maxRetainedMessages
     }
 
     /// Sends a clean session the retained messages of its new subscriptions.
@@ -215,7 +216,7 @@ final class Outbox: VolatileBacklog {
             var header = PublishHeader(qos: min(wanted.qos, fetched.content.qos))
             header.retain = true
             header.add(subscriptionID: wanted.subscriptionID)
-            enqueue(Delivery(message: fetched.content, header: header, age: fetched.age, arrival: host.broker.now))
+            enqueue(Delivery(message: fetched.content, header: header, age: fetched.age, arrival: host.gateway.now))
         }
     }
 
@@ -267,7 +268,7 @@ final class Outbox: VolatileBacklog {
             try session.checkPermissions(for: MQTTSubscription(message.topic, SubscriptionOptions(qos: .atLeastOnce)))
             return true
         } catch {
-            awaitsBackend = session.connection.gateway.access.awaitDecisions { [self] in
+            awaitsBackend = session.connection.gatewayConnection.access.awaitDecisions { [self] in
                 awaitsBackend = false
                 drain()
             }
@@ -280,7 +281,7 @@ final class Outbox: VolatileBacklog {
 
     private func discard(_ delivery: Delivery) {
         if dropped == 0 {
-            session.connection.gateway.log(
+            session.connection.gatewayConnection.log(
                 "discarding messages that the session's user may not read", level: .warning)
         }
         dropped += 1
@@ -326,7 +327,7 @@ final class Outbox: VolatileBacklog {
         }
         host.router.turns.charge(bytes: message.bytes.count)
         if let expiry = message.expiry {
-            let age = delivery.age + (host.broker.now - delivery.arrival).nanoseconds / 1_000_000
+            let age = delivery.age + (host.gateway.now - delivery.arrival).nanoseconds / 1_000_000
             // A delivery that has begun no longer expires (MQTT-3.3.2-5).
             guard age <= UInt64(expiry) * 1_000 || header.isDuplicate else { return finish(delivery.number) }
             header.expiry = expiry - min(expiry, UInt32(clamping: age / 1_000))

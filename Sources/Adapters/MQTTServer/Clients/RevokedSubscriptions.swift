@@ -22,7 +22,7 @@ struct RevokedSubscriptions {
         find { suspects in
             guard !suspects.isEmpty else { return next() }
             // A removal is final, so it must not rest on permissions that this node has only in an old version.
-            session.host.broker.confirmMetadata { isCurrent in
+            session.host.gateway.confirmMetadata { isCurrent in
                 guard isCurrent else { return connection.fail(MQTTError(.serverUnavailable, Refusal.noMetadata.text)) }
                 find { filters in
                     if filters.isEmpty { next() } else { remove(filters, then: next) }
@@ -34,7 +34,7 @@ struct RevokedSubscriptions {
     /// Finds the forbidden filters. A login backend that fails, or has not been asked, has revoked nothing.
     private func find(_ done: @escaping ([Bytes]) -> Void) {
         guard !connection.isClosed else { return }
-        let access = connection.gateway.access
+        let access = connection.gatewayConnection.access
         access.whenDecided({ try? session.checkAllPermissions() }) {
             guard !connection.isClosed else { return }
             var filters: [Bytes] = []
@@ -54,10 +54,10 @@ struct RevokedSubscriptions {
 
     private func remove(_ filters: [Bytes], then next: @escaping () -> Void) {
         let names = "'\(String(decoding: filters[0]))'" + (filters.count > 1 ? " and \(filters.count - 1) more" : "")
-        let gateway = connection.gateway
+        let gatewayConnection = connection.gatewayConnection
         let client = String(decoding: session.clientID)
-        gateway.log(
-            "subscription removed: user '\(gateway.user)' may no longer read \(names) (client '\(client)')",
+        gatewayConnection.log(
+            "subscription removed: user '\(gatewayConnection.user)' may no longer read \(names) (client '\(client)')",
             level: .warning)
         session.checksBacklog = true
         for filter in filters { session.set(nil, for: filter) }

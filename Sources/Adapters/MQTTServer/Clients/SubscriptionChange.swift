@@ -42,7 +42,7 @@ final class SubscriptionChange {
     // MARK: Subscribing
 
     func subscribe() {
-        let options = host.broker.configuration.mqtt
+        let options = host.gateway.configuration.mqtt
         var refusal: Refusal?
         var hasLogged: Bool = false
         for (position, subscription) in packet.subscriptions.enumerated() {
@@ -71,7 +71,7 @@ final class SubscriptionChange {
         }
         if let refusal { log(refusal.text) }
         guard !accepted.isEmpty else { return answer(.suback) }
-        connection.begin(limit: host.broker.configuration.operationTimeout)
+        connection.begin(limit: host.gateway.configuration.operationTimeout)
         session.pauseDeliveries()
         guard !host.router.planted(.subscribesLocally) else { return updateStore() }
         let reading = accepted.first {
@@ -81,7 +81,7 @@ final class SubscriptionChange {
     }
 
     private func exceededLimit(for filter: Bytes) -> String? {
-        let options = host.broker.configuration.mqtt
+        let options = host.gateway.configuration.mqtt
         guard session.subscriptions.count < options.maxSubscriptions else {
             return "the client has \(options.maxSubscriptions) subscriptions"
         }
@@ -89,12 +89,12 @@ final class SubscriptionChange {
         guard memory <= options.maxFilterMemory, session.filterLength + filter.count <= options.maxFilterLength else {
             return "the client's filters are too long or have too many levels"
         }
-        return memory > SubscriptionChange.frugalMemory && host.broker.isShortOfMemory
+        return memory > SubscriptionChange.frugalMemory && host.gateway.isShortOfMemory
             ? "the node is short of memory" : nil
     }
 
     private func log(_ reason: String) {
-        connection.gateway.log("subscription refused: \(reason)", level: .warning)
+        connection.gatewayConnection.log("subscription refused: \(reason)", level: .warning)
     }
 
     private func updateStore() {
@@ -168,7 +168,7 @@ final class SubscriptionChange {
             if isStored(existing) { stored.append(filter) }
         }
         guard !stored.isEmpty else { return answer(.unsuback) }
-        connection.begin(limit: host.broker.configuration.operationTimeout)
+        connection.begin(limit: host.gateway.configuration.operationTimeout)
         host.store.submit(.unsubscribe(connection: session.id, stored)) { [self] outcome in
             guard outcome == .done else { return session.closedByStore(.takenOver) }
             answer(.unsuback)

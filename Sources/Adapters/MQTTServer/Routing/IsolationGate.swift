@@ -14,16 +14,16 @@ final class IsolationGate {
     /// How long the other gateways need to hear a node that is back, if necessary through a relay.
     private static let returnDelay = Interval.seconds(1)
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private var opensAt = Instant.zero
     private var heardAfterPause = Instant.zero
     private var waiters = Ring<(size: Int, done: () -> Void)>()
     private var bytes = 0
     private var isChecking = false
 
-    init(_ broker: GatewayLoop) { self.broker = broker }
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    var isClosed: Bool { broker.now < opensAt || !broker.lease.admitsCommands() }
+    var isClosed: Bool { gateway.now < opensAt || !gateway.lease.admitsCommands() }
     var isFull: Bool { bytes >= IsolationGate.limit }
     var isIdle: Bool { waiters.isEmpty }
 
@@ -35,13 +35,13 @@ final class IsolationGate {
 
     /// - Parameter hasClients: whether MQTT has been used. Otherwise no gateway needs to hear this one after a pause.
     func tick(hasPaused: Bool, hasClients: Bool) {
-        if hasPaused && !broker.lease.admitsCommands() { heardAfterPause = broker.now + IsolationGate.returnDelay }
-        if broker.lease.isInMinority { opensAt = broker.now + IsolationGate.returnDelay }
+        if hasPaused && !gateway.lease.admitsCommands() { heardAfterPause = gateway.now + IsolationGate.returnDelay }
+        if gateway.lease.isInMinority { opensAt = gateway.now + IsolationGate.returnDelay }
         if hasClients { opensAt = max(opensAt, heardAfterPause) }
         guard !waiters.isEmpty, !isChecking, !isClosed else { return }
         isChecking = true
         let count = waiters.count
-        broker.confirmMetadata { [self] isCurrent in
+        gateway.confirmMetadata { [self] isCurrent in
             isChecking = false
             for _ in 0..<(isCurrent ? count : 0) {
                 guard let waiter = waiters.popFirst() else { break }

@@ -17,8 +17,8 @@ package final class MQTTRouter: TopicBridge {
     /// How long the gateways of other nodes may take to find a process that has just started.
     private static let discoveryTime = Interval.seconds(10)
 
-    unowned let broker: GatewayLoop
-    private(set) lazy var mesh = Mesh(self, broker)
+    unowned let gateway: GatewayLoop
+    private(set) lazy var mesh = Mesh(self, gateway)
     let turns: TurnScheduler
     let queues: PooledPublisher
     let isolation: IsolationGate
@@ -52,13 +52,13 @@ package final class MQTTRouter: TopicBridge {
     /// Nil once the gateways of other nodes have had time to announce their subscriptions.
     private var discoveryEnd: Instant?
 
-    package init(_ broker: GatewayLoop) {
-        self.broker = broker
-        turns = TurnScheduler(broker)
-        lastAwake = broker.node.wallTime
-        queues = PooledPublisher(broker)
-        isolation = IsolationGate(broker)
-        discoveryEnd = broker.node.instant + MQTTRouter.discoveryTime
+    package init(_ gateway: GatewayLoop) {
+        self.gateway = gateway
+        turns = TurnScheduler(gateway)
+        lastAwake = gateway.node.wallTime
+        queues = PooledPublisher(gateway)
+        isolation = IsolationGate(gateway)
+        discoveryEnd = gateway.node.instant + MQTTRouter.discoveryTime
     }
 
     /// A number for an epoch or a query, which is higher than all earlier ones.
@@ -69,32 +69,32 @@ package final class MQTTRouter: TopicBridge {
 
     /// A stamp for a new connection. It is higher than all that this gateway has heard of, whatever the clocks say.
     func nextStamp() -> UInt64 {
-        lastStamp = max(lastStamp + 1, min(broker.node.wallTime.milliseconds, 1 << 48) << 10)
+        lastStamp = max(lastStamp + 1, min(gateway.node.wallTime.milliseconds, 1 << 48) << 10)
         return lastStamp
     }
 
     func observe(stamp: UInt64) { lastStamp = max(lastStamp, min(stamp, 1 << 60)) }
 
     /// Whether this node reaches enough others to be sure that a client identifier is not in use elsewhere.
-    var hasMajority: Bool { broker.node.topology.hasMajority(of: broker.lease.voters, isUp: broker.node.isUp) }
+    var hasMajority: Bool { gateway.node.topology.hasMajority(of: gateway.lease.voters, isUp: gateway.node.isUp) }
 
     /// The nodes that may have clients. Those that `warren recover` has removed from the quorum have none.
-    var voters: [NodeID] { broker.node.topology.voters(among: broker.node.members) }
+    var voters: [NodeID] { gateway.node.topology.voters(among: gateway.node.members) }
 
     /// Whether the last tick is so long ago that other gateways may have gone on without this one.
     var hasPaused: Bool {
-        let now = broker.node.wallTime.milliseconds
+        let now = gateway.node.wallTime.milliseconds
         let before = lastAwake.milliseconds
         return max(now, before) - min(now, before) > FilterFreshness.pauseLimit
     }
 
     /// Whether this node has just been paused, or has been in a minority for so short a time that it keeps its clients.
-    var isBrieflyIsolated: Bool { hasPaused || broker.now < reconnectingUntil || !hasMajority && !isCutOff }
+    var isBrieflyIsolated: Bool { hasPaused || gateway.now < reconnectingUntil || !hasMajority && !isCutOff }
 
-    private var isCutOff: Bool { minoritySince.map { broker.now >= $0 + MQTTRouter.minorityLimit } ?? false }
+    private var isCutOff: Bool { minoritySince.map { gateway.now >= $0 + MQTTRouter.minorityLimit } ?? false }
 
     /// Whether a store may have been created that this node has not heard of.
-    var mayLackStores: Bool { hasPaused || lastIsolation.map { !broker.isMetadataCurrent(for: $0) } ?? false }
+    var mayLackStores: Bool { hasPaused || lastIsolation.map { !gateway.isMetadataCurrent(for: $0) } ?? false }
 
     // MARK: Virtual hosts
 
@@ -105,7 +105,7 @@ package final class MQTTRouter: TopicBridge {
         if let known = hosts[name] { return known }
         let host = VirtualHostRouter(name.compacted(), self)
         hosts[name.compacted()] = host
-        broker.invalidateRoutes()
+        gateway.invalidateRoutes()
         followStore(of: host)
         return host
     }
@@ -119,11 +119,11 @@ package final class MQTTRouter: TopicBridge {
 
     func enlist(_ host: VirtualHostRouter) {
         dirtyHosts.append(host)
-        broker.askForFlush()
+        gateway.askForFlush()
     }
 
     private func followStore(of host: VirtualHostRouter) {
-        let group = broker.node.topology.mqttStore(vhost: host.name)?.group
+        let group = gateway.node.topology.mqttStore(vhost: host.name)?.group
         if let former = host.store.group { hostsByStore[former] = nil }
         if let group { hostsByStore[group] = host }
         host.store.follow(group)
@@ -132,7 +132,7 @@ package final class MQTTRouter: TopicBridge {
     /// Every gateway follows every store, because its publishers of any protocol may have subscribers there.
     private func followAllStores() {
         hasFollowedStores = true
-        let topology = broker.node.topology
+        let topology = gateway.node.topology
         for record in topology.virtualHosts where topology.mqttStore(vhost: record.name) != nil {
             _ = host(Bytes(record.name))
         }
@@ -156,7 +156,7 @@ package final class MQTTRouter: TopicBridge {
         if isReplaced { followAllStores() }
         guard isReplaced || !users.isEmpty else { return }
         for session in hostsInOrder.flatMap(\.sessionsInOrder)
-        where isReplaced || users.contains(Bytes(session.connection.gateway.user)) {
+        where isReplaced || users.contains(Bytes(session.connection.gatewayConnection.user)) {
             session.checkPermissions()
         }
     }
@@ -164,7 +164,7 @@ package final class MQTTRouter: TopicBridge {
     // MARK: Messages of other protocols
 
     /// Whether any node may have MQTT clients, even if this one has not heard of them.
-    private var expectsClients: Bool { mesh.isActive || broker.configuration.mqtt.hasListener }
+    private var expectsClients: Bool { mesh.isActive || gateway.configuration.mqtt.hasListener }
 
     /// A new process also asks for its first message, because subscribers that it does not know yet may miss it.
     package func isActive(in vhost: String) -> Bool {
@@ -200,8 +200,8 @@ package final class MQTTRouter: TopicBridge {
             if mayMissStore || message.qos != .atMostOnce && isolation.isClosed {
                 confirmation.expect()
                 // A message that has missed a new store is refused, because sending it late would reorder it.
-                isolation.wait(size: view.properties.count + view.body.count) { [unowned broker] in
-                    let hasMissedStore = mayMissStore && broker.node.topology.mqttStore(vhost: vhost) != nil
+                isolation.wait(size: view.properties.count + view.body.count) { [unowned gateway] in
+                    let hasMissedStore = mayMissStore && gateway.node.topology.mqttStore(vhost: vhost) != nil
                     confirmation.answer(hasMissedStore ? .refused(.unavailable) : .unroutable)
                 }
             }
@@ -298,7 +298,7 @@ package final class MQTTRouter: TopicBridge {
     }
 
     func logUndecodable(from sender: NodeID) {
-        broker.logger.error("cannot decode an MQTT message from another node", metadata: ["node": "\(sender)"])
+        gateway.logger.error("cannot decode an MQTT message from another node", metadata: ["node": "\(sender)"])
     }
 
     private func tick(now: Instant) {
@@ -309,11 +309,11 @@ package final class MQTTRouter: TopicBridge {
         if isIsolated { mesh.processes.noteIsolation() }
         isolation.tick(
             hasPaused: hasPaused,
-            hasClients: mesh.isActive || !hostsByStore.isEmpty || broker.planted(.waitsAfterEveryPause))
+            hasClients: mesh.isActive || !hostsByStore.isEmpty || gateway.planted(.waitsAfterEveryPause))
         if let end = discoveryEnd, now >= end { discoveryEnd = nil }
         lastTick = now
-        lastAwake = broker.node.wallTime
-        if isIsolated || expectsClients && (!hasMajority || isolation.isClosed) { lastIsolation = broker.metadataAge }
+        lastAwake = gateway.node.wallTime
+        if isIsolated || expectsClients && (!hasMajority || isolation.isClosed) { lastIsolation = gateway.metadataAge }
         // An empty waiter makes the gate check the metadata, which clears `mayLackStores`.
         if expectsClients && mayLackStores && isolation.isIdle { isolation.wait(size: 0) {} }
         if !hasFollowedStores { followAllStores() }
@@ -322,8 +322,8 @@ package final class MQTTRouter: TopicBridge {
         queues.tick(now: now)
         let missedNode = missesNode
         missesNode = voters.contains { node in
-            mesh.peers.contains { $0.gateway.node == node && !$0.isReachable }
-                || node != broker.gateway.node && !(broker.node.isUp(node) && broker.node.isLinked(node))
+            mesh.peers.contains { $0.gatewayID.node == node && !$0.isReachable }
+                || node != gateway.id.node && !(gateway.node.isUp(node) && gateway.node.isLinked(node))
         }
         minoritySince = hasMajority ? nil : minoritySince ?? now
         for host in hostsInOrder {
@@ -333,7 +333,7 @@ package final class MQTTRouter: TopicBridge {
                 session.connection.fail(
                     MQTTError(.useAnotherServer, "this node cannot reach a majority of the cluster"))
             }
-            guard host.isUnused && broker.node.topology.virtualHost(host.name) == nil else { continue }
+            guard host.isUnused && gateway.node.topology.virtualHost(host.name) == nil else { continue }
             hosts[Bytes(host.name)] = nil
             lastHost = nil
         }

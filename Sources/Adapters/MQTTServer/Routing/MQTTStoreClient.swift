@@ -57,7 +57,7 @@ final class MQTTStoreClient {
     private static let attachTimeout = Interval.milliseconds(500)
 
     private unowned let host: VirtualHostRouter
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private(set) var group: GroupID?
     private var isCreating = false
     private var attachState = AttachState.detached
@@ -83,9 +83,9 @@ final class MQTTStoreClient {
 
     var freshness = FilterFreshness()
 
-    init(_ host: VirtualHostRouter, _ broker: GatewayLoop) {
+    init(_ host: VirtualHostRouter, _ gateway: GatewayLoop) {
         self.host = host
-        self.broker = broker
+        self.gateway = gateway
     }
 
     /// Whether the store exists or is being created.
@@ -123,7 +123,7 @@ final class MQTTStoreClient {
     ///   - holding: the bytes that `done` keeps in memory.
     ///   - done: never called at once.
     func submit(_ command: MQTTStoreCommand, holding: Int = 0, _ done: ((MQTTStoreOutcome) -> Void)? = nil) {
-        if sequence.last == 0 { append(.configure(MQTTStoreLimits(broker.configuration.mqtt)), weight: 0) }
+        if sequence.last == 0 { append(.configure(MQTTStoreLimits(gateway.configuration.mqtt)), weight: 0) }
         append(command, weight: done == nil ? 0 : MQTTStoreClient.overhead + holding)
         if let done { completions.append((sequence.last, done)) }
         switch command {
@@ -167,7 +167,7 @@ final class MQTTStoreClient {
         guard case .attached(let leader) = attachState else { return }
         closeBatch()
         precondition(transmitted <= batches.count, "more batches transmitted than kept")
-        guard hasUnsent, broker.lease.admitsCommands() else { return }
+        guard hasUnsent, gateway.lease.admitsCommands() else { return }
         var requests: [MQTTStoreRequest] = []
         var size = 0
         while let id = unsentQueries.first, queries[id]?.after ?? 0 <= sequence.answered {
@@ -200,10 +200,10 @@ final class MQTTStoreClient {
         frame.writeVarint(group.rawValue)
         MQTTStoreFrameHeader(sender, epoch: frames.epoch, number: frames.sent).encode(into: &frame)
         for request in requests { request.encode(into: &frame) }
-        broker.node.sendToGateway(GatewayID(node: leader, loop: 0), frame.take())
+        gateway.node.sendToGateway(GatewayID(node: leader, loop: 0), frame.take())
     }
 
-    private var sender: MQTTStoreBatch.Sender { MQTTStoreBatch.Sender(broker.gateway, broker.node.incarnation) }
+    private var sender: MQTTStoreBatch.Sender { MQTTStoreBatch.Sender(gateway.id, gateway.node.incarnation) }
 
     // MARK: Events
 
@@ -291,14 +291,14 @@ final class MQTTStoreClient {
 
     private func setAttachState(_ new: AttachState) {
         attachState = new
-        stateChangedAt = broker.now
+        stateChangedAt = gateway.now
         guard !isAttached else { return }
         kept = [:]
         host.wills.detached()
     }
 
     private func attach(to node: NodeID) {
-        guard group != nil, broker.node.isUp(node) else { return setAttachState(.detached) }
+        guard group != nil, gateway.node.isUp(node) else { return setAttachState(.detached) }
         setAttachState(.attaching(node))
         frames = FrameNumbers(epoch: host.router.nextEpoch())
         transmitted = 0
@@ -309,7 +309,7 @@ final class MQTTStoreClient {
 
     private func findLeader() {
         setAttachState(.detached)
-        if let leader = group.flatMap({ broker.node.leader(of: $0).node }) { attach(to: leader) }
+        if let leader = group.flatMap({ gateway.node.leader(of: $0).node }) { attach(to: leader) }
     }
 
     /// - Parameter term: zero if the node is only a member that may know the leader.
@@ -328,7 +328,7 @@ final class MQTTStoreClient {
         switch attachState {
         case .detached where group != nil: findLeader()
         // The request may have been sent while there was no peer link.
-        case .attaching where frames.received == 0 && broker.now - stateChangedAt > MQTTStoreClient.attachTimeout:
+        case .attaching where frames.received == 0 && gateway.now - stateChangedAt > MQTTStoreClient.attachTimeout:
             findLeader()
         case .detached: create()
         // The node's lease may have been renewed.
@@ -344,13 +344,13 @@ final class MQTTStoreClient {
         isCreating = true
         let declaration = QueueDeclaration(
             vhost: host.name, name: QueueRecord.mqttStoreName, durable: true, autoDelete: false,
-            placement: broker.placeQuorumQueue(size: broker.configuration.queueDefaults.groupSize, isBalanced: false))
-        broker.node.propose(.declareQueue(declaration)) { [self, host] result in
+            placement: gateway.placeQuorumQueue(size: gateway.configuration.queueDefaults.groupSize, isBalanced: false))
+        gateway.node.propose(.declareQueue(declaration)) { [self, host] result in
             isCreating = false
             guard group == nil, case .success(let outcome) = result else { return }
             switch outcome {
             case .invalid(let reason):
-                broker.logger.warning("cannot create the MQTT store: \(reason)", metadata: ["vhost": "\(host.name)"])
+                gateway.logger.warning("cannot create the MQTT store: \(reason)", metadata: ["vhost": "\(host.name)"])
                 fail(.quotaExceeded)
             case .notFound: fail(.gone)
             // The next tick tries again.

@@ -25,7 +25,7 @@ final class Mesh {
     static let holdLimit = Interval.seconds(1)
 
     private unowned let router: MQTTRouter
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private(set) var isActive = false
     /// Ascending by gateway.
     private(set) var peers: [MeshPeer] = []
@@ -41,11 +41,11 @@ final class Mesh {
     /// When a gateway last became unreachable.
     private var lastLoss: Instant?
 
-    init(_ router: MQTTRouter, _ broker: GatewayLoop) {
+    init(_ router: MQTTRouter, _ gateway: GatewayLoop) {
         self.router = router
-        self.broker = broker
-        processes = MeshProcesses(router, broker)
-        relay = MeshRelay(broker)
+        self.gateway = gateway
+        processes = MeshProcesses(router, gateway)
+        relay = MeshRelay(gateway)
     }
 
     var isCongested: Bool { peers.contains { $0.isReachable && $0.unacknowledgedBytes > Mesh.window } }
@@ -56,20 +56,20 @@ final class Mesh {
     func activate() {
         guard !isActive else { return }
         isActive = true
-        broker.invalidateRoutes()
-        _ = processes.heard(broker.node.incarnation, of: broker.gateway.node)
-        addPeers(of: broker.gateway.node, loops: UInt16(clamping: broker.configuration.eventLoops))
+        gateway.invalidateRoutes()
+        _ = processes.heard(gateway.node.incarnation, of: gateway.id.node)
+        addPeers(of: gateway.id.node, loops: UInt16(clamping: gateway.configuration.eventLoops))
         followMembers()
     }
 
     func broadcast(_ record: MeshRecord) {
-        for peer in peers { peer.append(record, now: broker.now) }
+        for peer in peers { peer.append(record, now: gateway.now) }
         markDirty()
     }
 
     func send(_ record: MeshRecord, to peer: MeshPeer, isReliable: Bool) {
         guard isReliable || peer.isReachable else { return }
-        peer.append(record, isReliable: isReliable, now: broker.now)
+        peer.append(record, isReliable: isReliable, now: gateway.now)
         markDirty()
     }
 
@@ -88,15 +88,15 @@ final class Mesh {
     /// Like `whenKnown`, but it also waits until the gateways that were skipped must have noticed their isolation.
     func whenKnownOrNoticed(_ done: @escaping () -> Void) {
         whenKnown { [self] in
-            guard let due = lastLoss.map({ $0 + FilterFreshness.noticeTime }), due > broker.now else { return done() }
-            broker.node.schedule(after: due - broker.now) { [self] in whenKnown(done) }
+            guard let due = lastLoss.map({ $0 + FilterFreshness.noticeTime }), due > gateway.now else { return done() }
+            gateway.node.schedule(after: due - gateway.now) { [self] in whenKnown(done) }
         }
     }
 
     /// Notes the gateways that the barrier of a new subscription has just skipped.
     func noteSkippedNodes(for session: MQTTSession) {
-        for peer in peers where !peer.isReachable && router.voters.contains(peer.gateway.node) {
-            processes.skipped(peer.gateway.node, for: session)
+        for peer in peers where !peer.isReachable && router.voters.contains(peer.gatewayID.node) {
+            processes.skipped(peer.gatewayID.node, for: session)
         }
     }
 
@@ -108,7 +108,7 @@ final class Mesh {
     private func markDirty() {
         guard isActive && !isDirty else { return }
         isDirty = true
-        broker.askForFlush()
+        gateway.askForFlush()
     }
 
     func flush() {
@@ -118,13 +118,13 @@ final class Mesh {
         renewLeases()
         var confirmed = lastBarrier
         for peer in peers {
-            peer.seal(barrier: lastBarrier, now: broker.now)
+            peer.seal(barrier: lastBarrier, now: gateway.now)
             // A message whose publisher no longer waits could be overtaken by later ones, through other gateways.
             if !peer.isReachable && (peer.hasReliableMessages || peer.unacknowledgedBytes > Mesh.retention) {
                 peer.suspend()
             }
             if peer.isReachable { confirmed = min(confirmed, peer.isSynchronized ? peer.confirmedBarrier : 0) }
-            while let hold = peer.holds.first, hold.store.hasApplied(hold.sequence) || hold.deadline <= broker.now {
+            while let hold = peer.holds.first, hold.store.hasApplied(hold.sequence) || hold.deadline <= gateway.now {
                 peer.holds.popFirst()
             }
             while peer.transmitted < peer.unacknowledged.count {
@@ -148,32 +148,32 @@ final class Mesh {
         var frame = ByteWriter(capacity: 64 + records.count)
         frame.write(GatewayPayload.bridge.rawValue)
         MeshHeader(
-            kind: kind, senderLoop: broker.gateway.loop, senderProcess: broker.node.incarnation,
-            loops: UInt16(clamping: broker.configuration.eventLoops), receiverLoop: peer.gateway.loop,
-            receiverProcess: processes.incarnation(of: peer.gateway.node) ?? Incarnation(0),
+            kind: kind, senderLoop: gateway.id.loop, senderProcess: gateway.node.incarnation,
+            loops: UInt16(clamping: gateway.configuration.eventLoops), receiverLoop: peer.gatewayID.loop,
+            receiverProcess: processes.incarnation(of: peer.gatewayID.node) ?? Incarnation(0),
             acknowledged: peer.acknowledged, position: MeshHeader.Position(epoch: peer.sent.epoch, number: number)
         ).encode(into: &frame)
         frame.write(records)
-        relay.send(frame.take(), to: peer.gateway, searches: kind == .probe)
+        relay.send(frame.take(), to: peer.gatewayID, searches: kind == .probe)
     }
 
     // MARK: Leases
 
     func countSubscriptions(_ change: Int) {
         if subscriptions == 0 && change > 0 {
-            for peer in peers { peer.lease.neededSince = broker.node.instant }
+            for peer in peers { peer.lease.neededSince = gateway.node.instant }
             nextRenewal = .zero
         }
         subscriptions += change
     }
 
-    private var isRenewalDue: Bool { subscriptions > 0 && broker.now >= nextRenewal }
+    private var isRenewalDue: Bool { subscriptions > 0 && gateway.now >= nextRenewal }
 
     private func renewLeases() {
         guard isRenewalDue else { return }
-        let now = broker.node.instant
-        nextRenewal = broker.now + MeshLease.renewalInterval
-        for peer in peers where peer.gateway.node != broker.gateway.node && isResponsive(peer) {
+        let now = gateway.node.instant
+        nextRenewal = gateway.now + MeshLease.renewalInterval
+        for peer in peers where peer.gatewayID.node != gateway.id.node && isResponsive(peer) {
             if relay.isEnabled {
                 transmit(.leaseRequest, to: peer, number: now.nanoseconds)
             } else {
@@ -185,7 +185,7 @@ final class Mesh {
 
     private func grantLease(to peer: MeshPeer, request: UInt64) {
         guard isResponsive(peer), peer.isSynchronized, !peer.isOwedReport else { return }
-        peer.lease.grant(now: broker.node.instant)
+        peer.lease.grant(now: gateway.node.instant)
         transmit(.leaseGrant, to: peer, number: request)
     }
 
@@ -207,28 +207,29 @@ final class Mesh {
         }
         addPeers(of: node, loops: header.loops)
         let sender = GatewayID(node: node, loop: header.senderLoop)
-        guard let peer = peers.first(where: { $0.gateway == sender }) else { return }
+        guard let peer = peers.first(where: { $0.gatewayID == sender }) else { return }
         markDirty()
-        if !broker.node.isUp(node) {
-            if !peer.isReachable && !isHeard(peer) { peer.lastProgress = broker.now }
-            peer.heardWhileDownAt = broker.now
+        if !gateway.node.isUp(node) {
+            if !peer.isReachable && !isHeard(peer) { peer.lastProgress = gateway.now }
+            peer.heardWhileDownAt = gateway.now
         }
         if peer.isSuspended { beginStream(to: peer) }
         defer { review(peer) }
         // The frame is for an earlier process of this node. The sender learns of this one from any answer.
-        guard header.receiverLoop == broker.gateway.loop,
-            header.receiverProcess == Incarnation(0) || header.receiverProcess == broker.node.incarnation
+        guard header.receiverLoop == gateway.id.loop,
+            header.receiverProcess == Incarnation(0) || header.receiverProcess == gateway.node.incarnation
         else {
             peer.dueFrame = peer.dueFrame ?? .acknowledgement
             return
         }
-        peer.acknowledge(header.acknowledged, now: broker.now)
+        peer.acknowledge(header.acknowledged, now: gateway.now)
         switch header.kind {
         case .acknowledgement: break
         case .resend: peer.transmitted = 0
         case .leaseRequest: grantLease(to: peer, request: header.position.number)
         case .leaseGrant:
-            peer.lease.receiveGrant(requestedAt: min(Instant(nanoseconds: header.position.number), broker.node.instant))
+            peer.lease.receiveGrant(
+                requestedAt: min(Instant(nanoseconds: header.position.number), gateway.node.instant))
         case .probe: peer.dueFrame = peer.received < header.position ? .resend : peer.dueFrame ?? .acknowledgement
         case .batch:
             if header.position.epoch > peer.received.epoch && header.position.number == 1 {
@@ -255,7 +256,7 @@ final class Mesh {
                 }
                 return reader.offset
             }
-            if end == nil { router.logUndecodable(from: peer.gateway.node) }
+            if end == nil { router.logUndecodable(from: peer.gatewayID.node) }
             if let end, end < records.count {
                 peer.inbox[0].records = records[end..<records.count]
             } else {
@@ -271,7 +272,7 @@ final class Mesh {
             if let last = peer.holds.last, last.batch == batch, last.store === store, last.sequence >= sequence {
                 return
             }
-            let deadline = broker.node.instant + Mesh.holdLimit
+            let deadline = gateway.node.instant + Mesh.holdLimit
             peer.holds.append(MeshPeer.Hold(batch: batch, store: store, sequence: sequence, deadline: deadline))
         }
         router.turns.charge(1)
@@ -297,15 +298,15 @@ final class Mesh {
             if !interest.isEmpty { hold(for: host.store, host.store.lastRetained) }
         case .claim(let vhost, let clientID, let stamp):
             let host = router.host(vhost)
-            host.claimed(clientID, stamp: stamp, by: peer.gateway)
+            host.claimed(clientID, stamp: stamp, by: peer.gatewayID)
             // The new connection must find what the old one has acknowledged, and whether it has cancelled its will.
             hold(for: host.store, host.store.lastDisconnect)
         case .storeFilters(let vhost, let store, let version):
             router.host(vhost).store.freshness.require(.init(store: store, number: version))
         case .message(let vhost, let origin, let message):
             let mayBeLate =
-                origin != nil && peer.gateway.node != broker.gateway.node && subscriptions > 0
-                && peer.lease.hasLapsed(at: broker.node.instant)
+                origin != nil && peer.gatewayID.node != gateway.id.node && subscriptions > 0
+                && peer.lease.hasLapsed(at: gateway.node.instant)
             router.host(vhost).receive(message.compacted(), origin: origin, mayBeLate: mayBeLate)
         case .forwarded(let origin): _ = router.forwarded.admit(origin)
         }
@@ -314,14 +315,14 @@ final class Mesh {
     // MARK: Peers
 
     private func addPeers(of node: NodeID, loops: UInt16) {
-        guard peers.count(where: { $0.gateway.node == node }) < Int(loops) - (node == broker.gateway.node ? 1 : 0)
+        guard peers.count(where: { $0.gatewayID.node == node }) < Int(loops) - (node == gateway.id.node ? 1 : 0)
         else {
             return
         }
-        for gateway in (0..<loops).map({ GatewayID(node: node, loop: $0) }) where gateway != broker.gateway {
-            let position = peers.partitioningIndex { $0.gateway >= gateway }
-            guard position == peers.count || peers[position].gateway != gateway else { continue }
-            let peer = MeshPeer(gateway, now: broker.now)
+        for gatewayID in (0..<loops).map({ GatewayID(node: node, loop: $0) }) where gatewayID != gateway.id {
+            let position = peers.partitioningIndex { $0.gatewayID >= gatewayID }
+            guard position == peers.count || peers[position].gatewayID != gatewayID else { continue }
+            let peer = MeshPeer(gatewayID, now: gateway.now)
             peers.insert(peer, at: position)
             beginStream(to: peer)
             peer.isReachable = isResponsive(peer)
@@ -331,53 +332,53 @@ final class Mesh {
     }
 
     private func removePeers(of node: NodeID) {
-        for peer in peers where peer.gateway.node == node {
+        for peer in peers where peer.gatewayID.node == node {
             for host in router.hostsInOrder { host.interests.remove(peer, onlyStale: false) }
         }
-        peers.removeAll { $0.gateway.node == node }
+        peers.removeAll { $0.gatewayID.node == node }
         markDirty()
     }
 
     private func beginStream(to peer: MeshPeer) {
-        peer.beginStream(epoch: router.nextEpoch(), now: broker.now)
+        peer.beginStream(epoch: router.nextEpoch(), now: gateway.now)
         sendState(to: peer, reportingGap: false)
     }
 
     private func sendState(to peer: MeshPeer, reportingGap: Bool) {
-        peer.beginState(reportingGap: reportingGap, now: broker.now)
-        for host in router.hostsInOrder { host.forEachStateRecord { peer.append($0, now: broker.now) } }
-        peer.append(.stateEnds, now: broker.now)
+        peer.beginState(reportingGap: reportingGap, now: gateway.now)
+        for host in router.hostsInOrder { host.forEachStateRecord { peer.append($0, now: gateway.now) } }
+        peer.append(.stateEnds, now: gateway.now)
         markDirty()
     }
 
     /// Adds the nodes that have joined the cluster, and removes those that have left it. A node's main event loop says
     /// how many others it has.
     private func followMembers() {
-        let members = broker.node.members
-        for node in members where node != broker.gateway.node { addPeers(of: node, loops: 1) }
+        let members = gateway.node.members
+        for node in members where node != gateway.id.node { addPeers(of: node, loops: 1) }
         // `members` is incomplete while a restarted node replays its metadata. A stream that only one end has dropped
         // would never begin again.
-        for node in Set(peers.map(\.gateway.node)).sorted()
-        where node != broker.gateway.node && broker.node.topology.isForgotten(node) && !broker.node.isUp(node) {
+        for node in Set(peers.map(\.gatewayID.node)).sorted()
+        where node != gateway.id.node && gateway.node.topology.isForgotten(node) && !gateway.node.isUp(node) {
             processes.remove(node)
             removePeers(of: node)
         }
     }
 
     private func isHeard(_ peer: MeshPeer) -> Bool {
-        if broker.node.isUp(peer.gateway.node) { return true }
-        return peer.heardWhileDownAt.map { broker.now < $0 + Mesh.silenceLimit } == true
-            && !processes.hasEnded(peer.gateway.node)
+        if gateway.node.isUp(peer.gatewayID.node) { return true }
+        return peer.heardWhileDownAt.map { gateway.now < $0 + Mesh.silenceLimit } == true
+            && !processes.hasEnded(peer.gatewayID.node)
     }
 
     private func isResponsive(_ peer: MeshPeer) -> Bool {
-        let isStalled = peer.isAwaited && broker.now - peer.lastProgress > Mesh.stallLimit
+        let isStalled = peer.isAwaited && gateway.now - peer.lastProgress > Mesh.stallLimit
         return isHeard(peer) && !isStalled && !peer.isSuspended
     }
 
     /// Whether a gateway that does not respond may be skipped. The fault may also be this node's own.
     private func maySkip(_ peer: MeshPeer) -> Bool {
-        processes.hasEnded(peer.gateway.node) || !peer.lease.binds(at: broker.now) && !router.isBrieflyIsolated
+        processes.hasEnded(peer.gatewayID.node) || !peer.lease.binds(at: gateway.now) && !router.isBrieflyIsolated
     }
 
     private func review(_ peer: MeshPeer) {
@@ -389,8 +390,8 @@ final class Mesh {
     }
 
     private func noteReachability(of peer: MeshPeer) {
-        if !peer.isReachable { lastLoss = broker.now }
-        peer.givenUpAt = peer.isReachable ? nil : broker.now + MeshProcesses.giveUpTimeout
+        if !peer.isReachable { lastLoss = gateway.now }
+        peer.givenUpAt = peer.isReachable ? nil : gateway.now + MeshProcesses.giveUpTimeout
     }
 
     /// A node has come up or gone down, or its peer link has been reset.
@@ -398,8 +399,8 @@ final class Mesh {
         guard isActive else { return }
         followMembers()
         processes.review(node)
-        for peer in peers where peer.gateway.node == node {
-            if broker.node.isUp(node) && !peer.isReachable { peer.lastProgress = broker.now }
+        for peer in peers where peer.gatewayID.node == node {
+            if gateway.node.isUp(node) && !peer.isReachable { peer.lastProgress = gateway.now }
             probe(peer)
             review(peer)
         }
@@ -408,13 +409,13 @@ final class Mesh {
     func tick() {
         guard isActive else { return }
         followMembers()
-        for node in broker.node.members { processes.review(node) }
+        for node in gateway.node.members { processes.review(node) }
         for peer in peers {
             if isProbeDue(peer) { probe(peer) }
             review(peer)
-            guard let due = peer.givenUpAt, due <= broker.now else { continue }
+            guard let due = peer.givenUpAt, due <= gateway.now else { continue }
             peer.givenUpAt = nil
-            if peer.gateway.node != broker.gateway.node { processes.giveUp(on: peer.gateway.node) }
+            if peer.gatewayID.node != gateway.id.node { processes.giveUp(on: peer.gatewayID.node) }
         }
         if isRenewalDue { markDirty() }
         reviewHolds()
@@ -422,15 +423,15 @@ final class Mesh {
 
     /// Probes also find a relay to a node that is down, and keep it in use.
     private func isProbeDue(_ peer: MeshPeer) -> Bool {
-        let quiet = broker.now - max(peer.lastProgress, peer.lastProbe)
-        guard !broker.node.isUp(peer.gateway.node) else { return peer.isAwaited && quiet >= Mesh.probeInterval }
-        let isLongGone = !peer.isReachable && lastLoss.map { broker.now - $0 > Mesh.stallLimit } == true
-        return relay.isEnabled && processes.mayBeRunning(peer.gateway.node)
+        let quiet = gateway.now - max(peer.lastProgress, peer.lastProbe)
+        guard !gateway.node.isUp(peer.gatewayID.node) else { return peer.isAwaited && quiet >= Mesh.probeInterval }
+        let isLongGone = !peer.isReachable && lastLoss.map { gateway.now - $0 > Mesh.stallLimit } == true
+        return relay.isEnabled && processes.mayBeRunning(peer.gatewayID.node)
             && quiet >= (isLongGone ? Mesh.searchInterval : Mesh.probeInterval)
     }
 
     private func probe(_ peer: MeshPeer) {
-        peer.lastProbe = broker.now
+        peer.lastProbe = gateway.now
         peer.dueFrame = peer.dueFrame == .resend ? .resend : .probe
         markDirty()
     }

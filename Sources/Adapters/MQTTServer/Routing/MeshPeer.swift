@@ -26,7 +26,7 @@ final class MeshPeer {
     /// The size at which a batch is closed.
     private static let batchSize = 128 << 10
 
-    let gateway: GatewayID
+    let gatewayID: GatewayID
     /// Whether publishers and barriers wait for it.
     var isReachable = true
     /// When it last acknowledged something, or was last given something after it had acknowledged everything.
@@ -70,8 +70,8 @@ final class MeshPeer {
     /// A frame without a batch that has to be sent.
     var dueFrame: MeshHeader.Kind?
 
-    init(_ gateway: GatewayID, now: Instant) {
-        self.gateway = gateway
+    init(_ gatewayID: GatewayID, now: Instant) {
+        self.gatewayID = gatewayID
         lastProgress = now
         lease = MeshLease(now: now)
     }

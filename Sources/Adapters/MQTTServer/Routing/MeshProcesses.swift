@@ -41,12 +41,12 @@ final class MeshProcesses {
     private static let relayDelay = Interval.seconds(5)
 
     private unowned let router: MQTTRouter
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private var processes: [NodeID: Process] = [:]
 
-    init(_ router: MQTTRouter, _ broker: GatewayLoop) {
+    init(_ router: MQTTRouter, _ gateway: GatewayLoop) {
         self.router = router
-        self.broker = broker
+        self.gateway = gateway
     }
 
     func incarnation(of node: NodeID) -> Incarnation? { processes[node]?.incarnation }
@@ -83,38 +83,38 @@ final class MeshProcesses {
             }
             return .current
         }
-        guard known < incarnation || broker.now >= process.overlapsUntil else { return .outdated }
+        guard known < incarnation || gateway.now >= process.overlapsUntil else { return .outdated }
         if !process.hasEnded { end(node) }
         // A process in between may have acknowledged messages without ever hearing of these subscribers.
         if process.mayHaveOverlooked || process.registered ?? incarnation != incarnation { disconnect(nil) }
         follow(incarnation, of: node)
-        processes[node]?.overlapsUntil = broker.now + MeshProcesses.relayDelay
+        processes[node]?.overlapsUntil = gateway.now + MeshProcesses.relayDelay
         return .successor
     }
 
     private func follow(_ incarnation: Incarnation, of node: NodeID) {
         processes[node] = Process(
-            incarnation: incarnation, canEnd: !broker.node.hasEnded(node),
+            incarnation: incarnation, canEnd: !gateway.node.hasEnded(node),
             overlapsUntil: processes[node]?.overlapsUntil ?? .zero)
     }
 
     /// Checks whether a node's process has ended or has been replaced.
     func review(_ node: NodeID) {
-        guard broker.node.hasEnded(node) || processes[node] != nil else { return }
+        guard gateway.node.hasEnded(node) || processes[node] != nil else { return }
         var process = processes[node] ?? Process()
-        if let known = process.incarnation, let latest = broker.node.topology.incarnation(of: node), latest > known {
+        if let known = process.incarnation, let latest = gateway.node.topology.incarnation(of: node), latest > known {
             process.registered = process.registered ?? latest
             if process.newest != latest {
                 process.newest = latest
-                process.newestIsDueAt = process.newestIsDueAt ?? broker.now + MeshProcesses.giveUpTimeout
+                process.newestIsDueAt = process.newestIsDueAt ?? gateway.now + MeshProcesses.giveUpTimeout
             }
         }
-        if !broker.node.hasEnded(node) { process.canEnd = true }
-        let isOverdue = process.newestIsDueAt.map { $0 <= broker.now } ?? false
+        if !gateway.node.hasEnded(node) { process.canEnd = true }
+        let isOverdue = process.newestIsDueAt.map { $0 <= gateway.now } ?? false
         if isOverdue { process.newestIsDueAt = nil }
         processes[node] = process
         if isOverdue { disconnect(nil) }
-        if broker.node.hasEnded(node) && process.canEnd && !process.hasEnded { end(node) }
+        if gateway.node.hasEnded(node) && process.canEnd && !process.hasEnded { end(node) }
     }
 
     /// This node has been paused, or is in a minority.
@@ -132,10 +132,10 @@ final class MeshProcesses {
 
     private func end(_ node: NodeID) {
         let process = processes[node] ?? Process()
-        let now = broker.node.instant
+        let now = gateway.node.instant
         processes[node] = Process(
-            incarnation: process.incarnation ?? broker.node.topology.incarnation(of: node), hasEnded: true)
-        let mayHaveSkipped = router.mesh.peers.contains { $0.gateway.node == node && !$0.lease.isHeld(at: now) }
+            incarnation: process.incarnation ?? gateway.node.topology.incarnation(of: node), hasEnded: true)
+        let mayHaveSkipped = router.mesh.peers.contains { $0.gatewayID.node == node && !$0.lease.isHeld(at: now) }
         disconnect(process.incarnation != nil && mayHaveSkipped ? nil : process.unannounced)
     }
 

@@ -31,45 +31,45 @@ final class MeshRelay {
     /// A relay is given up if no frame has come through it for this long.
     private static let timeout = Interval.milliseconds(500)
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private var routes: [NodeID: Route] = [:]
 
-    init(_ broker: GatewayLoop) { self.broker = broker }
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    var isEnabled: Bool { broker.node.topology.isEnabled(.mqttStore2) }
+    var isEnabled: Bool { gateway.node.topology.isEnabled(.mqttStore2) }
 
     /// - Parameters:
     ///   - payload: begins with its `GatewayPayload`.
     ///   - searches: try all other nodes if the receiver is down and no relay is known.
-    func send(_ payload: Bytes, to gateway: GatewayID, searches: Bool) {
-        if let relay = relay(to: gateway.node) { return send(payload, to: gateway, through: relay) }
-        broker.node.sendToGateway(gateway, payload)
-        guard searches, !broker.node.isUp(gateway.node), isEnabled else { return }
-        for node in broker.node.members where node != broker.gateway.node && broker.node.isUp(node) {
-            send(payload, to: gateway, through: node)
+    func send(_ payload: Bytes, to gatewayID: GatewayID, searches: Bool) {
+        if let relay = relay(to: gatewayID.node) { return send(payload, to: gatewayID, through: relay) }
+        gateway.node.sendToGateway(gatewayID, payload)
+        guard searches, !gateway.node.isUp(gatewayID.node), isEnabled else { return }
+        for node in gateway.node.members where node != gateway.id.node && gateway.node.isUp(node) {
+            send(payload, to: gatewayID, through: node)
         }
     }
 
     private func relay(to node: NodeID) -> NodeID? {
-        guard !routes.isEmpty, let route = routes[node], isRecent(route.heardAt), broker.node.isUp(route.relay),
-            !broker.node.isUp(node) || route.askedAt.map(isRecent) == true
+        guard !routes.isEmpty, let route = routes[node], isRecent(route.heardAt), gateway.node.isUp(route.relay),
+            !gateway.node.isUp(node) || route.askedAt.map(isRecent) == true
         else { return nil }
         return route.relay
     }
 
-    private func isRecent(_ time: Instant) -> Bool { broker.now < time + MeshRelay.timeout }
+    private func isRecent(_ time: Instant) -> Bool { gateway.now < time + MeshRelay.timeout }
 
-    private func send(_ payload: Bytes, to gateway: GatewayID, through relay: NodeID) {
+    private func send(_ payload: Bytes, to gatewayID: GatewayID, through relay: NodeID) {
         let envelope = wrap(
-            payload[1..<payload.count], .request, naming: gateway, asksForRelay: !broker.node.isUp(gateway.node))
-        broker.node.sendToGateway(GatewayID(node: relay, loop: 0), envelope)
+            payload[1..<payload.count], .request, naming: gatewayID, asksForRelay: !gateway.node.isUp(gatewayID.node))
+        gateway.node.sendToGateway(GatewayID(node: relay, loop: 0), envelope)
     }
 
-    private func wrap(_ frame: Bytes, _ tag: Tag, naming gateway: GatewayID, asksForRelay: Bool) -> Bytes {
+    private func wrap(_ frame: Bytes, _ tag: Tag, naming gatewayID: GatewayID, asksForRelay: Bool) -> Bytes {
         var writer = ByteWriter(capacity: 8 + frame.count)
         writer.write([GatewayPayload.bridge.rawValue, tag.rawValue, asksForRelay ? 1 : 0])
-        writer.write(gateway.node.rawValue)
-        writer.write(gateway.loop)
+        writer.write(gatewayID.node.rawValue)
+        writer.write(gatewayID.loop)
         writer.write(frame)
         return writer.take()
     }
@@ -84,21 +84,21 @@ final class MeshRelay {
             let asks = try reader.read(UInt8.self) != 0
             return (asks, GatewayID(node: NodeID(try reader.read()), loop: try reader.read()), reader.offset)
         }
-        guard other.node != broker.gateway.node, broker.node.members.contains(other.node) else { return nil }
+        guard other.node != gateway.id.node, gateway.node.members.contains(other.node) else { return nil }
         let frame = payload[start..<payload.count]
         guard tag == .forwarded else {
-            guard broker.node.isUp(other.node) else { return nil }
+            guard gateway.node.isUp(other.node) else { return nil }
             let sender = GatewayID(node: node, loop: 0)
-            broker.node.sendToGateway(other, wrap(frame, .forwarded, naming: sender, asksForRelay: asksForRelay))
+            gateway.node.sendToGateway(other, wrap(frame, .forwarded, naming: sender, asksForRelay: asksForRelay))
             return nil
         }
         // Keeping to one relay keeps the batches in order.
-        var route = routes[other.node] ?? Route(relay: node, heardAt: broker.now)
+        var route = routes[other.node] ?? Route(relay: node, heardAt: gateway.now)
         if relay(to: other.node) ?? node == node {
             route.relay = node
-            route.heardAt = broker.now
+            route.heardAt = gateway.now
         }
-        if asksForRelay { route.askedAt = broker.now }
+        if asksForRelay { route.askedAt = gateway.now }
         routes[other.node] = route
         return Arrival(frame: frame, sender: other.node)
     }

@@ -32,12 +32,12 @@ final class SubscriptionAnnouncement {
         rounds += 1
         // If another client has the same filter, this gateway's interest has not changed and no record has been sent.
         if let retainedFilter { host.repeatInterest(in: retainedFilter) }
-        let mayExpireAt = host.broker.node.instant + Mesh.holdLimit
+        let mayExpireAt = host.gateway.node.instant + Mesh.holdLimit
         host.router.mesh.whenKnown { [self] in
             guard !session.connection.isClosed else { return }
             host.router.mesh.noteSkippedNodes(for: session)
             guard retainedFilter != nil else { return done() }
-            guard host.broker.node.instant >= mayExpireAt, rounds < SubscriptionAnnouncement.maxRounds else {
+            guard host.gateway.node.instant >= mayExpireAt, rounds < SubscriptionAnnouncement.maxRounds else {
                 return finish()
             }
             // A hold may have run out while the store had no leader. The read waits until it has one.
@@ -48,6 +48,6 @@ final class SubscriptionAnnouncement {
     /// The first retained message creates the store, of which this node may not have heard yet.
     private func finish() {
         guard !host.store.isInUse else { return done() }
-        host.broker.confirmMetadata { [self] _ in if !session.connection.isClosed { done() } }
+        host.gateway.confirmMetadata { [self] _ in if !session.connection.isClosed { done() } }
     }
 }

@@ -15,12 +15,12 @@ final class TurnScheduler {
     /// The time between two checks of waiters that could not continue.
     private static let idlePause = Interval.milliseconds(2)
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private var spent = 0
     private var waiters: [(isReady: () -> Bool, resume: () -> Void)] = []
     private var isScheduled = false
 
-    init(_ broker: GatewayLoop) { self.broker = broker }
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     var isSpent: Bool { spent >= TurnScheduler.limit }
 
@@ -44,8 +44,8 @@ final class TurnScheduler {
         guard !isScheduled else { return }
         isScheduled = true
         // The pause begins after the rest of this tick, which may take longer than the pause itself.
-        broker.node.schedule(after: .zero) { [weak self] in
-            self?.broker.node.schedule(after: pause) { [weak self] in self?.resumeWaiters() }
+        gateway.node.schedule(after: .zero) { [weak self] in
+            self?.gateway.node.schedule(after: pause) { [weak self] in self?.resumeWaiters() }
         }
     }
 
@@ -61,7 +61,7 @@ final class TurnScheduler {
         }
         waiters.insert(contentsOf: skipped, at: 0)
         isScheduled = false
-        broker.askForFlush()
+        gateway.askForFlush()
         guard !waiters.isEmpty else { return }
         // Checking many waiters must not take most of the loop's time.
         let hasContinued = skipped.count < due.count

@@ -8,11 +8,11 @@ import QuorumQueue
 /// The MQTT clients that one gateway has in one virtual host, and the routes of messages to all of its subscribers.
 final class VirtualHostRouter {
     unowned let router: MQTTRouter
-    unowned let broker: GatewayLoop
+    unowned let gateway: GatewayLoop
     let name: String
     private let nameBytes: Bytes
     var interests = InterestTable()
-    private(set) lazy var store = MQTTStoreClient(self, broker)
+    private(set) lazy var store = MQTTStoreClient(self, gateway)
     private(set) lazy var wills = WillForwarder(self)
     /// By client identifier.
     private(set) var sessions: [Bytes: MQTTSession] = [:]
@@ -24,7 +24,7 @@ final class VirtualHostRouter {
 
     init(_ name: Bytes, _ router: MQTTRouter) {
         self.router = router
-        broker = router.broker
+        gateway = router.gateway
         self.name = String(decoding: name)
         nameBytes = name
     }
@@ -47,7 +47,7 @@ final class VirtualHostRouter {
         isDirty = false
         store.flush()
         guard traffic != MessageTraffic() else { return }
-        broker.count(traffic, of: .mqtt, in: name)
+        gateway.count(traffic, of: .mqtt, in: name)
         traffic = MessageTraffic()
     }
 
@@ -61,9 +61,9 @@ final class VirtualHostRouter {
         router.mesh.broadcast(.claim(vhost: nameBytes, clientID: session.clientID, stamp: session.stamp))
     }
 
-    func claimed(_ clientID: Bytes, stamp: UInt64, by gateway: GatewayID) {
+    func claimed(_ clientID: Bytes, stamp: UInt64, by gatewayID: GatewayID) {
         router.observe(stamp: stamp)
-        guard let own = sessions[clientID], (own.stamp, broker.gateway) < (stamp, gateway),
+        guard let own = sessions[clientID], (own.stamp, gateway.id) < (stamp, gatewayID),
             !router.planted(.ignoresClaims)
         else { return }
         own.closedByStore(.takenOver)
@@ -161,7 +161,7 @@ final class VirtualHostRouter {
         _ message: MQTTMessage, _ targets: MessageTargets, for connection: GatewayConnection?
     ) throws(Refusal) -> PooledPublisher.Route {
         let route = try router.queues.route(
-            to: broker.configuration.mqtt.exchange, in: name, key: Bytes(message.withTopic(Topic.routingKey)),
+            to: gateway.configuration.mqtt.exchange, in: name, key: Bytes(message.withTopic(Topic.routingKey)),
             for: connection, hasSubscribers: targets.hasSubscribers
         ) { MQTTConversion.properties(of: message) }
         router.turns.charge(max(16, 4 * route.work))
@@ -212,7 +212,7 @@ final class VirtualHostRouter {
             router.queues.publish(
                 message.payload, properties: MQTTConversion.properties(of: message), on: route,
                 id: origin.map { PublishingID(publisher: $0.publisher, number: $0.number) },
-                from: session?.connection.gateway, isAnswered: session != nil && message.qos != .atMostOnce
+                from: session?.connection.gatewayConnection, isAnswered: session != nil && message.qos != .atMostOnce
             ) { confirmation?.answer($0) }
         }
         deliver(message, to: targets.local, from: session, origin: origin)

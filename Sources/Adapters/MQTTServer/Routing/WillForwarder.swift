@@ -24,7 +24,7 @@ final class WillForwarder {
     /// an unavailable queue delays that, the client is accepted all the same, and only its messages wait.
     func admit(_ session: MQTTSession, waited: Interval = .zero, _ accept: @escaping () -> Void) {
         guard !session.connection.isClosed else { return }
-        guard host.broker.node.topology.isEnabled(.mqttStore2), !host.router.planted(.acceptsBeforeWill) else {
+        guard host.gateway.node.topology.isEnabled(.mqttStore2), !host.router.planted(.acceptsBeforeWill) else {
             return accept()
         }
         session.host.store.ask(.hasPendingWill(clientID: session.clientID)) { [self] answer in
@@ -34,7 +34,7 @@ final class WillForwarder {
             if !wasAccepted && (!isPending || session.isBehindWill) { accept() }
             guard isPending else { return }
             let pause = min(max(waited, .milliseconds(2)), WillForwarder.connackDelay)
-            host.broker.node.schedule(after: pause) { [self] in admit(session, waited: waited + pause, accept) }
+            host.gateway.node.schedule(after: pause) { [self] in admit(session, waited: waited + pause, accept) }
         }
     }
 
@@ -57,9 +57,9 @@ final class WillForwarder {
         isPreparing = true
         let count = waiting.count
         let before = detachments
-        host.broker.confirmMetadata { [self, host] isCurrent in
+        host.gateway.confirmMetadata { [self, host] isCurrent in
             guard isCurrent else {
-                return host.broker.node.schedule(after: .milliseconds(100)) { [self, host] in
+                return host.gateway.node.schedule(after: .milliseconds(100)) { [self, host] in
                     withExtendedLifetime(host) { finish(count: 0) }
                 }
             }
@@ -102,7 +102,7 @@ final class WillForwarder {
     /// A gateway without subscribers may have some by the time that an earlier leader's copy of the will arrives.
     private func announce(_ origin: MessageOrigin, _ confirmation: Confirmation) {
         _ = host.router.forwarded.admit(origin)
-        guard host.broker.node.topology.isEnabled(.mqttStore2) else { return }
+        guard host.gateway.node.topology.isEnabled(.mqttStore2) else { return }
         let mesh = host.router.mesh
         for peer in mesh.peers { mesh.send(.forwarded(origin), to: peer, isReliable: false) }
         confirmation.expect()

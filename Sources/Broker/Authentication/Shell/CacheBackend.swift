@@ -36,35 +36,35 @@ final class CacheBackend: Authenticator {
 
     var name: String { "cache(\(backend.name))" }
 
-    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
-        logIn(request, authorizing: nil, on: broker, answer) { backend.authenticate(request, on: broker, $0) }
+    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
+        logIn(request, authorizing: nil, on: gateway, answer) { backend.authenticate(request, on: gateway, $0) }
     }
 
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
-        logIn(request, authorizing: user, on: broker, answer) { backend.authorize(user, request, on: broker, $0) }
+        logIn(request, authorizing: user, on: gateway, answer) { backend.authorize(user, request, on: gateway, $0) }
     }
 
     private func logIn(
-        _ request: LoginRequest, authorizing user: String?, on broker: GatewayLoop,
+        _ request: LoginRequest, authorizing user: String?, on gateway: GatewayLoop,
         _ answer: @escaping GatewayLoop.LoginAnswer, ask: (@escaping GatewayLoop.LoginAnswer) -> Void
     ) {
         guard let key = key(of: request, authorizing: user) else { return ask(answer) }
-        if let known = logins.value(for: key, now: broker.now), known.isCurrent(in: broker.node.topology) {
+        if let known = logins.value(for: key, now: gateway.now), known.isCurrent(in: gateway.node.topology) {
             return answer(known.result.map { fresh($0, key, request) })
         }
         ask { [self] result in
-            let login = Login(result, in: broker.node.topology)
+            let login = Login(result, in: gateway.node.topology)
             switch result {
             case .success(let principal):
                 let left = principal.expiry.map {
-                    $0.milliseconds - min($0.milliseconds, broker.node.wallTime.milliseconds)
+                    $0.milliseconds - min($0.milliseconds, gateway.node.wallTime.milliseconds)
                 }
                 let lifetime = left.map { min(self.lifetime, .milliseconds(min($0, 1 << 40))) } ?? self.lifetime
-                logins.set(login, for: key, until: broker.now + lifetime)
+                logins.set(login, for: key, until: gateway.now + lifetime)
             case .failure(let refusal) where cachesRefusals && !refusal.isUnavailable:
-                logins.set(login, for: key, until: broker.now + lifetime)
+                logins.set(login, for: key, until: gateway.now + lifetime)
             case .failure: break
             }
             answer(result.map { fresh($0, key, request) })
@@ -119,18 +119,18 @@ private struct CachedPolicy: AccessPolicy {
     }
 
     func ask(
-        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         guard request.size <= CachedPolicy.sizeLimit else {
-            return policy.ask(request, for: client, on: broker, answer)
+            return policy.ask(request, for: client, on: gateway, answer)
         }
         let isEntry = if case .virtualHost = request { true } else { false }
         let key = Key(login: login, request: request, address: isEntry ? client.address : nil)
-        if let known = decisions.value(for: key, now: broker.now) { return answer(.success(known)) }
-        policy.ask(request, for: client, on: broker) { result in
+        if let known = decisions.value(for: key, now: gateway.now) { return answer(.success(known)) }
+        policy.ask(request, for: client, on: gateway) { result in
             if case .success(let isAllowed) = result, isAllowed || cachesRefusals {
-                decisions.set(isAllowed, for: key, until: broker.now + lifetime)
+                decisions.set(isAllowed, for: key, until: gateway.now + lifetime)
             }
             answer(result)
         }

@@ -27,7 +27,7 @@ final class HTTPBackend: Authenticator {
 
     var name: String { "http" }
 
-    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         var password: [UInt8]?
         if case .password(_, let given) = request.credentials { password = given }
         logIn(request.credentials.user, password: password, request.client, answer)
@@ -35,7 +35,7 @@ final class HTTPBackend: Authenticator {
 
     /// As in RabbitMQ, the service gets a user request without a password.
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         logIn(user, password: nil, request.client, answer)
     }
@@ -111,7 +111,7 @@ private struct HTTPPolicy: AccessPolicy {
     func decision(on request: PermissionRequest, for client: LoginClient) -> Bool? { nil }
 
     func ask(
-        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         let path: HTTPBackendOptions.Path

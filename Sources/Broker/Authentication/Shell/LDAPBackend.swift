@@ -25,13 +25,13 @@ final class LDAPBackend: Authenticator {
 
     var name: String { "ldap" }
 
-    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         logIn(request.credentials.user, password: LDAPBackend.password(of: request), request.client, answer)
     }
 
     /// Without `other_bind`, queries run as the user, so the directory must accept the same password.
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         let password = options.otherAccount.identity == nil ? LDAPBackend.password(of: request) : nil
         logIn(user, password: password, request.client, answer)
@@ -81,7 +81,7 @@ private struct LDAPPolicy: AccessPolicy {
     }
 
     func ask(
-        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         if password?.isRejected == true { return answer(.failure(.unavailable(LDAPPasswords.rejection))) }

@@ -24,14 +24,14 @@ final class OAuth2Backend: Authenticator {
 
     var name: String { "oauth2" }
 
-    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
+    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer) {
         guard case .password(_, let password) = request.credentials, WebToken.isCandidate(password) else {
             let hint = request.credentials.hasBearerPrefix ? "; leave out 'Bearer '" : ""
             return answer(.failure(.refused("the password is not a token" + hint)))
         }
         // A token that was read from a file or from a command's output often ends with a line break.
         let text = password.dropLast(password.reversed().prefix { $0 == 10 || $0 == 13 }.count).map(\.self)
-        let now = broker.node.wallTime
+        let now = gateway.node.wallTime
         let began = NIODeadline.now()
         BackendLoop.eventLoop.flatSubmit { [self] in verify(text, for: request.client, now: now, began: began) }
             .answerOnCurrentLoop { answer($0.flatMap { $0 }) }
@@ -39,9 +39,9 @@ final class OAuth2Backend: Authenticator {
 
     /// As in RabbitMQ, the permissions come from the token that the client gave to the other backend.
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
-        authenticate(request, on: broker, answer)
+        authenticate(request, on: gateway, answer)
     }
 
     /// - Parameter now: the time of day at the moment `began`.

@@ -19,7 +19,7 @@ extension GatewayConnection {
     /// Makes sure that the connection gets the next tick.
     @inline(__always)
     func wake() {
-        if deadlines.tickSlot > broker.schedule.nextSlot { broker.reschedule(self, at: .zero) }
+        if deadlines.tickSlot > gateway.schedule.nextSlot { gateway.reschedule(self, at: .zero) }
     }
 
     /// Enforces the time limits of the connection, its channels and its adapter.
@@ -28,7 +28,7 @@ extension GatewayConnection {
     func tick(now: Instant) -> Instant? {
         guard !output.isFinished else { return nil }
         if phase == .handshake && now - connectedAt > deadlines.handshake {
-            broker.logger.warning("handshake timeout", metadata: ["connection": "\(endpoints.name)"])
+            gateway.logger.warning("handshake timeout", metadata: ["connection": "\(endpoints.name)"])
             return expire(.handshake)
         }
         // This may resume the adapter's input, which can start the time limits that are checked next.
@@ -52,7 +52,7 @@ extension GatewayConnection {
         // A client that waits for a confirm may send no heartbeats.
         if readingHolds > 0 || output.hasLostSocket || heldInput.isWaiting { deadlines.lastReceived = now }
         if let limit = deadlines.silenceLimit, now - deadlines.lastReceived > limit {
-            broker.logger.warning(
+            gateway.logger.warning(
                 "missed heartbeats from client",
                 metadata: ["connection": "\(endpoints.name)", "timeout": "\(limit.seconds / 2)s"])
             return expire(.heartbeat)
@@ -77,7 +77,7 @@ extension GatewayConnection {
     /// Closes the connection if its credentials have expired. Otherwise returns when to check again.
     private func checkExpiry(now: Instant) -> Instant? {
         guard let expiry = principal.expiry?.milliseconds else { return nil }
-        let time = broker.node.wallTime.milliseconds
+        let time = gateway.node.wallTime.milliseconds
         // The wall clock may be set in the meantime, so it is read at least once a minute.
         guard time >= expiry else { return now + .milliseconds(min(expiry - time, 60_000)) }
         shutDown("the credentials of user '\(user)' have expired")

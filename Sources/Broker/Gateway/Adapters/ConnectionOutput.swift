@@ -36,7 +36,7 @@ package final class ConnectionOutput {
     private let socket: SocketQueue
     /// The connection owns this object, and everything that holds the output also holds the connection.
     private unowned(unsafe) let connection: GatewayConnection
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
     private var holdsMemory = false
     private var waitsForClientToClose = false
     /// The connection is to be flushed when the socket accepts output again.
@@ -48,9 +48,9 @@ package final class ConnectionOutput {
 
     init(_ connection: GatewayConnection, transport: any ConnectionTransport) {
         self.connection = connection
-        broker = connection.broker
-        socket = SocketQueue(transport, broker)
-        lastSent = broker.now
+        gateway = connection.gateway
+        socket = SocketQueue(transport, gateway)
+        lastSent = gateway.now
     }
 
     var transport: any ConnectionTransport { socket.transport }
@@ -111,7 +111,7 @@ package final class ConnectionOutput {
         waitsForClientToClose = afterClient
         // A client that does not read must not keep a large body in memory.
         if !socket.isEmpty {
-            broker.node.schedule(after: broker.configuration.closeTimeout) { [connection] in
+            gateway.node.schedule(after: gateway.configuration.closeTimeout) { [connection] in
                 connection.output.socket.removeAll()
                 connection.markDirty()
             }
@@ -133,7 +133,7 @@ package final class ConnectionOutput {
         sentBytes &+= UInt64(count)
         if bytes.count > ConnectionOutput.keptSize { bytes = ByteWriter() } else { bytes.removeAll() }
         holdsMemory = true
-        lastSent = broker.now
+        lastSent = gateway.now
         noteGrowth(count)
         checkBacklog()
     }
@@ -167,7 +167,7 @@ package final class ConnectionOutput {
     private func checkBacklog() {
         isBackedUp =
             !socket.isWritable
-            && (socket.waitingBytes >= broker.configuration.backlogLimit || broker.clientBudget.isTight)
+            && (socket.waitingBytes >= gateway.configuration.backlogLimit || gateway.clientBudget.isTight)
     }
 
     private func settleAutoAcks() {
@@ -217,7 +217,7 @@ package final class ConnectionOutput {
     package func noteGrowth(_ count: Int) { if charge.isOutdated(after: count) { updateCharge() } }
 
     func updateCharge() {
-        let budget = broker.clientBudget
+        let budget = gateway.clientBudget
         var own = 0
         var waiting = 0
         if connection.phase != .disconnected {
@@ -230,7 +230,7 @@ package final class ConnectionOutput {
         let wasWaiting = charge.hasUnread
         charge.update(
             own: own, unread: connection.phase == .disconnected ? 0 : waiting + interruptedBytes, accepted: accepted,
-            now: broker.now)
+            now: gateway.now)
         if charge.bytes != old { budget.charge(connection, from: old, to: charge.bytes) }
         if charge.hasUnread && !wasWaiting { connection.wake() }
     }
@@ -239,7 +239,7 @@ package final class ConnectionOutput {
 
     /// Returns whether the client has read nothing for too long while clients like it keep the memory alarm raised.
     func hasOutputExpired(now: Instant) -> Bool {
-        charge.isStalled(now: now) && broker.clientMemory.isShort && broker.clientBudget.isTight
+        charge.isStalled(now: now) && gateway.clientMemory.isShort && gateway.clientBudget.isTight
     }
 
     // MARK: Unread stream records
@@ -248,7 +248,7 @@ package final class ConnectionOutput {
     var position: Int { Int(truncatingIfNeeded: sentBytes) + bytes.count }
 
     /// Counts what was written since `position` was `start` as messages from a stream.
-    func noteRecords(from start: Int) { records.add(start..<position, now: broker.now) }
+    func noteRecords(from start: Int) { records.add(start..<position, now: gateway.now) }
 
     /// Returns whether more messages from streams may be written. If not, the connection is flushed when they may.
     ///
@@ -258,7 +258,7 @@ package final class ConnectionOutput {
         guard !isBackedUp else { return false }
         guard !socket.isWritable else { return true }
         countRecords()
-        guard records.bytes >= broker.configuration.outputHighWater else { return true }
+        guard records.bytes >= gateway.configuration.outputHighWater else { return true }
         awaitsWritability = true
         return false
     }
@@ -269,12 +269,12 @@ package final class ConnectionOutput {
     func haveRecordsExpired(now: Instant) -> Bool {
         guard hasUnreadRecords else { return false }
         countRecords()
-        return broker.clientMemory.isShort && records.isStalled(now: now)
+        return gateway.clientMemory.isShort && records.isStalled(now: now)
     }
 
     private func countRecords() {
         let waiting = hasLostSocket ? 0 : socket.waitingBytes
-        records.noteAccepted(Int(truncatingIfNeeded: sentBytes) - waiting, now: broker.now)
+        records.noteAccepted(Int(truncatingIfNeeded: sentBytes) - waiting, now: gateway.now)
     }
 
     // MARK: Unread replies
@@ -288,14 +288,14 @@ package final class ConnectionOutput {
     /// Returns whether the client has read nothing for too long while the node needs the memory of its replies.
     func haveRepliesExpired(now: Instant) -> Bool {
         if hasUnreadReplies { countReplies() }
-        let isBlocking = replies.isBehind || (replies.reported > 0 && broker.clientMemory.isShort)
+        let isBlocking = replies.isBehind || (replies.reported > 0 && gateway.clientMemory.isShort)
         return isBlocking && now - replies.lastProgress > UnreadReplies.timeout
     }
 
     private func countReplies() {
         guard connection.isOpen else { return }
         let accepted = Int(truncatingIfNeeded: sentBytes) - (hasLostSocket ? 0 : socket.waitingBytes)
-        if accepted > replies.accepted || replies.reported == 0 { replies.lastProgress = broker.now }
+        if accepted > replies.accepted || replies.reported == 0 { replies.lastProgress = gateway.now }
         replies.accepted = accepted
         replies.bytes = max(0, min(replies.bytes, replies.end - accepted))
         let wasBehind = replies.isBehind
@@ -307,15 +307,15 @@ package final class ConnectionOutput {
     /// until its socket keeps up again.
     private func reportReplies(_ count: Int, socketKeepsUp: Bool) {
         precondition(count >= 0)
-        if count != replies.reported { broker.clientMemory.addReplyBytes(count - replies.reported) }
+        if count != replies.reported { gateway.clientMemory.addReplyBytes(count - replies.reported) }
         replies.reported = count
-        let isOverShare = broker.clientMemory.replyBytes > broker.configuration.resourceLimits.unreadReplies
+        let isOverShare = gateway.clientMemory.replyBytes > gateway.configuration.resourceLimits.unreadReplies
         let isBehind = count > 0 && !socketKeepsUp && (replies.isBehind || isOverShare)
         guard isBehind != replies.isBehind else { return }
         replies.isBehind = isBehind
         if isBehind { connection.holdReading() } else { connection.releaseReading() }
         // A commit may be waiting for this.
-        broker.askForFlush()
+        gateway.askForFlush()
     }
 }
 

@@ -32,7 +32,7 @@ package final class GatewayChannel {
     /// Unique on this node in this incarnation. Other nodes address the channel by it.
     let serial: UInt64
     package let connection: GatewayConnection
-    let broker: GatewayLoop
+    let gateway: GatewayLoop
     package let access: Access
     package var adapter: (any AdapterChannel)?
     package private(set) lazy var publisher = Publisher(self)
@@ -63,15 +63,15 @@ package final class GatewayChannel {
     init(_ connection: GatewayConnection, number: UInt16) {
         self.number = number
         self.connection = connection
-        broker = connection.broker
-        serial = broker.nextSerial()
+        gateway = connection.gateway
+        serial = gateway.nextSerial()
         access = Access(connection)
     }
 
     /// Returns the channel's session with a queue, and opens it on first use.
     func session(for group: GroupID) -> QueueSession {
         if let known = sessions[group] { return known }
-        let handle = broker.handle(for: group)
+        let handle = gateway.handle(for: group)
         let session = handle.open { QueueSession(handle: handle, channel: self, id: $0) }
         sessions[group] = session
         return session
@@ -90,7 +90,7 @@ package final class GatewayChannel {
     /// a publish has no time limit, and a commit fails only when it makes no progress.
     package func stall(since: Instant, now: Instant) -> Refusal? {
         if publisher.isWaiting && transaction == nil { return nil }
-        guard now - max(since, publisher.lastProgress) > broker.configuration.operationTimeout else { return nil }
+        guard now - max(since, publisher.lastProgress) > gateway.configuration.operationTimeout else { return nil }
         return .unavailable("the queue has no leader, or the leader did not respond in time")
     }
 
@@ -112,7 +112,7 @@ package final class GatewayChannel {
                 session.settle(0, number...number)
             case .requeue(let reason): session.requeue(0, number...number, reason)
             case .postpone(let reason, let time): session.postpone(0, number...number, reason, until: time)
-            case .nack: session.requeue(0, number...number, broker.nackReason(at: queue))
+            case .nack: session.requeue(0, number...number, gateway.nackReason(at: queue))
             case .discard: session.discard(0, number...number)
             }
         }
@@ -134,7 +134,7 @@ package final class GatewayChannel {
         guard !hasEnded else { return }
         if !hasLostClient {
             (hasLostClient, adapter, replyNames) = (true, nil, [])
-            broker.usage.leave(Usage(.channels, of: .user(access.user)))
+            gateway.usage.leave(Usage(.channels, of: .user(access.user)))
         }
         if commit?.outlivesClient() == true { return releaseAllButCommit(isOrderly: isOrderly) }
         subscriptions.requeueAll(isOrderly: isOrderly)
@@ -143,8 +143,8 @@ package final class GatewayChannel {
         hasEnded = true
         streams?.end()
         let traffic = traffic
-        broker.statistics.endedTraffic[connection.clientProtocol] += traffic
-        broker.noteEnded(in: access.vhost) { $0.messages += traffic }
+        gateway.statistics.endedTraffic[connection.clientProtocol] += traffic
+        gateway.noteEnded(in: access.vhost) { $0.messages += traffic }
         subscriptions.end()
         namedTransactions.end()
         transaction = nil
@@ -154,7 +154,7 @@ package final class GatewayChannel {
         sessions.removeAll()
         for session in open { close(session) }
         for session in streamSessions.values.sorted(by: { $0.id < $1.id }) { session.close() }
-        broker.unregister(self)
+        gateway.unregister(self)
         commit?.end()
     }
 
@@ -172,7 +172,7 @@ package final class GatewayChannel {
 
     /// Makes the reply to a close wait for the session's commands so far.
     private func delayReply(until goal: PendingCloses.Goal?, _ session: QueueSession) {
-        guard let goal, !connection.output.hasLostSocket, !broker.planted(.confirmsCloseEarly) else { return }
+        guard let goal, !connection.output.hasLostSocket, !gateway.planted(.confirmsCloseEarly) else { return }
         let countdowns = [closing, connection.closing]
         for countdown in countdowns { countdown.beginStep() }
         session.handle.whenClosed(goal) { for countdown in countdowns { countdown.endStep() } }

@@ -17,7 +17,7 @@ extension GatewayConnection {
     ///     log, and is not for the client unless the refusal is temporary.
     package func logIn(_ credentials: Credentials, vhost: String? = nil, _ done: @escaping (Refusal?) -> Void) {
         guard !logInByTransport() else { return done(nil) }
-        broker.authenticate(request(credentials, vhost: vhost)) { [self] result in
+        gateway.authenticate(request(credentials, vhost: vhost)) { [self] result in
             guard phase == .handshake else { return }
             switch result {
             case .success(let principal):
@@ -38,7 +38,7 @@ extension GatewayConnection {
             return done(refusal("", "connection peer presented no TLS (x.509) certificate"))
         }
         let name: String? =
-            switch broker.configuration.logins.certificateName {
+            switch gateway.configuration.logins.certificateName {
             case .commonName: subject.commonName
             case .distinguishedName: subject.distinguishedName
             }
@@ -74,7 +74,7 @@ extension GatewayConnection {
         }
         guard principal.expiry != nil else { return renew(principal) }
         let credentials = Credentials.password(user: user, secret)
-        broker.authenticate(request(credentials, vhost: vhost)) { [self] result in
+        gateway.authenticate(request(credentials, vhost: vhost)) { [self] result in
             guard isOpen else { return }
             switch result {
             case .success(let renewed) where renewed.name.hasSameBytes(as: user):
@@ -87,7 +87,7 @@ extension GatewayConnection {
     }
 
     private func refusal(_ user: String, _ reason: String) -> Refusal {
-        broker.logger.warning(
+        gateway.logger.warning(
             "login refused: \(reason)", metadata: ["connection": "\(endpoints.name)", "user": "\(user)"])
         announceLogin(of: user, problem: reason)
         return .forbidden(reason)
@@ -95,7 +95,7 @@ extension GatewayConnection {
 
     /// Opens the connection for a principal that the HTTP API has authenticated.
     package func open(_ vhost: String, as principal: Principal) throws(Refusal) {
-        if principal.grants == .stored && broker.node.topology.user(principal.name) == nil {
+        if principal.grants == .stored && gateway.node.topology.user(principal.name) == nil {
             throw refusal(principal.name, "no such user")
         }
         self.principal = principal
@@ -109,9 +109,9 @@ extension GatewayConnection {
     }
 
     private func whenDecided(_ principal: Principal, entering vhost: String, _ done: @escaping () -> Void) {
-        let topology = broker.node.topology
+        let topology = gateway.node.topology
         guard topology.virtualHost(vhost) != nil else { return done() }
-        Access(broker, principal, vhost: vhost).whenDecided({ _ = principal.mayEnter(vhost, topology) }, done)
+        Access(gateway, principal, vhost: vhost).whenDecided({ _ = principal.mayEnter(vhost, topology) }, done)
     }
 
     /// Lets the authenticated user enter a virtual host.
@@ -120,13 +120,13 @@ extension GatewayConnection {
     package func open(_ name: String) throws(Refusal) {
         guard phase == .handshake else { throw .notAllowed("the connection is already open") }
         guard !isRefusedInMinority else { throw .unavailable(GatewayConnection.minorityReason) }
-        guard !broker.isOverConnectionLimit else {
+        guard !gateway.isOverConnectionLimit else {
             throw .notAllowed(
-                "connection refused: node connection limit (\(broker.configuration.connectionLimit)) is reached")
+                "connection refused: node connection limit (\(gateway.configuration.connectionLimit)) is reached")
         }
-        guard broker.node.topology.virtualHost(name) != nil else { throw .notAllowed("vhost \(name) not found") }
+        guard gateway.node.topology.virtualHost(name) != nil else { throw .notAllowed("vhost \(name) not found") }
         try checkAccess(of: principal, to: name)
-        try broker.admit(user, to: name)
+        try gateway.admit(user, to: name)
         vhost = name
         phase = .open
         announce("connection.created")
@@ -134,7 +134,7 @@ extension GatewayConnection {
     }
 
     private func checkAccess(of principal: Principal, to name: String) throws(Refusal) {
-        guard !principal.mayEnter(name, broker.node.topology) else { return }
+        guard !principal.mayEnter(name, gateway.node.topology) else { return }
         let accessRequest = PermissionRequest.virtualHost(name)
         guard principal.authorization?.decision(on: accessRequest, now: nil) != .unavailable else {
             throw .unchecked(accessRequest.description)
@@ -146,9 +146,9 @@ extension GatewayConnection {
     /// - Throws: if the connection is not open, or the user's channel limit is reached.
     package func openChannel(number: UInt16 = 1) throws(Refusal) -> GatewayChannel {
         guard isOpen else { throw .notAllowed("the connection is not open") }
-        try broker.admitChannel(of: user)
+        try gateway.admitChannel(of: user)
         let channel = GatewayChannel(self, number: number)
-        broker.register(channel)
+        gateway.register(channel)
         return channel
     }
 }

@@ -10,7 +10,7 @@ extension GatewayConnection {
     private var canUseOtherNode: Bool { !isOperatorRequest && clientProtocol != .mqtt && !isAuthenticatedByTransport }
 
     /// Whether the client has to be told that its node cannot serve it.
-    package var isInMinority: Bool { broker.lease.status.isInMinority && canUseOtherNode }
+    package var isInMinority: Bool { gateway.lease.status.isInMinority && canUseOtherNode }
 
     /// Whether the client is a shovel or a federation link of another Warren cluster. These wait for a blocked broker
     /// without a time limit, but try their next address when they are disconnected.
@@ -23,7 +23,7 @@ extension GatewayConnection {
     package func announceMinority() {
         guard canUseOtherNode else { return }
         heldInput.review()
-        if isInMinority && broker.configuration.closesConnectionsInMinority || isRefusedInMinority {
+        if isInMinority && gateway.configuration.closesConnectionsInMinority || isRefusedInMinority {
             shutDown(GatewayConnection.minorityReason)
         } else if limitsPublishersByCredit {
             announceAlarm()

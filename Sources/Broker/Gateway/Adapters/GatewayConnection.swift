@@ -29,7 +29,7 @@ package final class GatewayConnection {
 
     /// Unique on this node in this incarnation.
     package let id: UInt64
-    package let broker: GatewayLoop
+    package let gateway: GatewayLoop
     package var endpoints: ConnectionEndpoints
     package let connectedAt: Instant
     package internal(set) var clientProtocol: ClientProtocol
@@ -77,15 +77,15 @@ package final class GatewayConnection {
     var reservedBytes = 0
 
     init(
-        _ broker: GatewayLoop, _ clientProtocol: ClientProtocol, transport: any ConnectionTransport,
+        _ gateway: GatewayLoop, _ clientProtocol: ClientProtocol, transport: any ConnectionTransport,
         endpoints: ConnectionEndpoints
     ) {
-        id = broker.nextSerial()
-        self.broker = broker
+        id = gateway.nextSerial()
+        self.gateway = gateway
         self.clientProtocol = clientProtocol
         self.endpoints = endpoints
-        connectedAt = broker.now
-        deadlines = ConnectionDeadlines(handshake: broker.configuration.handshakeTimeout, lastReceived: broker.now)
+        connectedAt = gateway.now
+        deadlines = ConnectionDeadlines(handshake: gateway.configuration.handshakeTimeout, lastReceived: gateway.now)
         output = ConnectionOutput(self, transport: transport)
         heldInput = HeldInput(self)
     }
@@ -110,14 +110,14 @@ package final class GatewayConnection {
 
     /// The connection as the owner of exclusive queues.
     var owner: ConnectionOwner {
-        ConnectionOwner(node: broker.node.nodeID, incarnation: broker.node.incarnation, connection: id)
+        ConnectionOwner(node: gateway.node.nodeID, incarnation: gateway.node.incarnation, connection: id)
     }
 
     var channelsInOrder: [GatewayChannel] { channels.values.sorted { $0.number < $1.number } }
 
     /// Logs a routine event. HTTP requests have log lines of their own, so theirs are at the debug level.
     package func log(_ message: Logger.Message, level: Logger.Level = .info) {
-        broker.logger.log(
+        gateway.logger.log(
             level: isOperatorRequest ? .debug : level, message,
             metadata: ["connection": "\(endpoints.name)", "user": "\(user)", "vhost": "\(vhost)"])
     }
@@ -125,7 +125,7 @@ package final class GatewayConnection {
     /// Logs that the client's first bytes are not those of `expected`, and what they look like instead.
     package func logForeignProtocol(expected: String, _ firstBytes: some Collection<UInt8>) {
         let guess = ForeignProtocol.name(of: firstBytes).map { "; the client seems to speak \($0)" } ?? ""
-        broker.logger.warning(
+        gateway.logger.warning(
             "connection refused: not \(expected)\(guess)",
             metadata: ["connection": "\(endpoints.name)", "octets": "\(Array(firstBytes.prefix(8)))"])
     }
@@ -134,7 +134,7 @@ package final class GatewayConnection {
 
     /// Includes the connection in the next flush.
     package func markDirty() {
-        if !isDirty { broker.enlist(self) }
+        if !isDirty { gateway.enlist(self) }
     }
 
     func flush() {
@@ -148,7 +148,7 @@ package final class GatewayConnection {
 
     func noteReceived(_ count: Int) {
         receivedBytes &+= UInt64(count)
-        deadlines.lastReceived = broker.now
+        deadlines.lastReceived = gateway.now
         wake()
     }
 
@@ -163,19 +163,19 @@ package final class GatewayConnection {
         readingHolds -= 1
         guard readingHolds == 0 else { return }
         // The client's heartbeats were not read in the meantime.
-        deadlines.lastReceived = broker.now
+        deadlines.lastReceived = gateway.now
         if !output.isFinished { output.transport.setReading(true) }
     }
 
     /// Counts a message of a client without a channel.
-    package func notePublish(bodySize: Int) { broker.statistics.messageSizes[clientProtocol].note(UInt64(bodySize)) }
+    package func notePublish(bodySize: Int) { gateway.statistics.messageSizes[clientProtocol].note(UInt64(bodySize)) }
 
     /// Whether the client has tried to publish during the present alarm.
     package var isAlarmed: Bool { alarmState != .none }
 
     /// Whether the next publish has to wait for the end of an alarm.
     @inline(__always)
-    package var mustAwaitAlarm: Bool { (broker.alarms.reason != nil || alarmedQueue != nil) && alarmReason != nil }
+    package var mustAwaitAlarm: Bool { (gateway.alarms.reason != nil || alarmedQueue != nil) && alarmReason != nil }
 
     /// Calls `resume` once there is no alarm and `isReady` holds, unless the connection ends first. The connection is
     /// still read; see ``HeldInput``.
@@ -199,25 +199,25 @@ package final class GatewayConnection {
 
     /// The reason of the alarm that applies to this connection.
     var alarmReason: String? {
-        applicable(broker.alarms.reason)
-            ?? alarmedQueue.flatMap { applicable(broker.queueAlarms.scoped(of: $0).reason) }
+        applicable(gateway.alarms.reason)
+            ?? alarmedQueue.flatMap { applicable(gateway.queueAlarms.scoped(of: $0).reason) }
     }
 
     /// A link is exempt from memory alarms only while all publishers are blocked, because its intake is then closed.
     private func applicable(_ reason: String?) -> String? {
-        guard broker.alarms.reason != nil else { return reason }
+        guard gateway.alarms.reason != nil else { return reason }
         return output.transport.freesMemoryByPublishing && reason == ResourceAlarms.memory.reason ? nil : reason
     }
 
     /// Whether one of the queues of a message has a replica on an alarmed node. From then on, the alarm applies to all
     /// publishes of this connection.
     package func meetsAlarm(at queues: @autoclosure () -> [GroupID]) -> Bool {
-        guard !broker.alarms.active.scoped.isEmpty,
-            let queue = queues().first(where: { applicable(broker.queueAlarms.scoped(of: $0).reason) != nil })
+        guard !gateway.alarms.active.scoped.isEmpty,
+            let queue = queues().first(where: { applicable(gateway.queueAlarms.scoped(of: $0).reason) != nil })
         else { return false }
         // The adapter is in the middle of a message, so its credit is withdrawn in a later turn.
         if limitsPublishersByCredit, alarmReason == nil {
-            broker.node.schedule(after: .zero) { [self] in announceAlarm() }
+            gateway.node.schedule(after: .zero) { [self] in announceAlarm() }
         }
         alarmedQueue = queue
         return true
@@ -265,7 +265,7 @@ package final class GatewayConnection {
         guard !waitsForPeerLink else { return }
         waitsForPeerLink = true
         holdReading()
-        broker.flushing.waitingForPeerLink.append(self)
+        gateway.flushing.waitingForPeerLink.append(self)
     }
 
     func peerLinkDrained() {
@@ -304,13 +304,13 @@ package final class GatewayConnection {
         let wasOpen = isOpen
         if phase != .disconnected { phase = .closing }
         guard wasOpen else { return done() }
-        broker.usage.leave(Usage(.connections, of: .virtualHost(vhost)))
-        broker.usage.leave(Usage(.connections, of: .user(user)))
+        gateway.usage.leave(Usage(.connections, of: .virtualHost(vhost)))
+        gateway.usage.leave(Usage(.connections, of: .user(user)))
         announce("connection.closed")
         if ownsExclusiveQueues {
             ownsExclusiveQueues = false
             closing.beginStep()
-            broker.connectionGone(owner, completion: closing.endStep)
+            gateway.connectionGone(owner, completion: closing.endStep)
         }
         closing.whenDone(done)
     }
@@ -319,7 +319,7 @@ package final class GatewayConnection {
     package func disconnected() {
         close()
         if adapter != nil {
-            broker.noteEnded(in: vhost) { traffic in
+            gateway.noteEnded(in: vhost) { traffic in
                 traffic.receivedBytes += receivedBytes
                 traffic.sentBytes += output.sentBytes
             }
@@ -328,6 +328,6 @@ package final class GatewayConnection {
         socketAdapter = nil
         phase = .disconnected
         output.release()
-        broker.forget(self)
+        gateway.forget(self)
     }
 }

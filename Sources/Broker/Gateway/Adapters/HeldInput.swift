@@ -24,9 +24,9 @@ package final class HeldInput {
         guard count != 0 else { return }
         bytes += count
         connection.output.noteGrowth(count)
-        let broker = connection.broker
-        let isShort = isWaiting && (broker.clientMemory.isShort || broker.clientBudget.isTight)
-        let isFull = bytes > min(broker.configuration.deferredLimit, isShort ? HeldInput.narrowLimit : .max)
+        let gateway = connection.gateway
+        let isShort = isWaiting && (gateway.clientMemory.isShort || gateway.clientBudget.isTight)
+        let isFull = bytes > min(gateway.configuration.deferredLimit, isShort ? HeldInput.narrowLimit : .max)
         guard isFull != holdsReading else { return }
         holdsReading = isFull
         if isFull { connection.holdReading() } else { connection.releaseReading() }
@@ -44,7 +44,7 @@ package final class HeldInput {
     /// Rechecks the waiters, because an alarm has ended, a queue has caught up or a channel has closed.
     func review() {
         guard isWaiting else { return }
-        connection.broker.node.schedule(after: .zero) { [self, connection] in
+        connection.gateway.node.schedule(after: .zero) { [self, connection] in
             defer { withExtendedLifetime(connection) {} }
             while let index = waiters.firstIndex(where: { $0.isOver() }) {
                 let waiter = waiters.remove(at: index)
@@ -61,13 +61,13 @@ package final class HeldInput {
         guard isWaiting, connection.output.hasLostSocket else { return false }
         // A commit has to reach all of its queues.
         guard connection.channels.values.allSatisfy({ $0.publisher.pace.distribution == nil }) else { return false }
-        let broker = connection.broker
+        let gateway = connection.gateway
         let isLimited = [UsageOwner.virtualHost(connection.vhost), .user(connection.user)].contains { owner in
-            let limit = broker.node.topology.limits(of: owner).maximum(.connections)
-            return limit.map { Int64(broker.usage.total(Usage(.connections, of: owner))) > $0 / 2 } ?? false
+            let limit = gateway.node.topology.limits(of: owner).maximum(.connections)
+            return limit.map { Int64(gateway.usage.total(Usage(.connections, of: owner))) > $0 / 2 } ?? false
         }
-        return isLimited || broker.connectionCount.isAbove(broker.configuration.connectionLimit / 2)
-            || broker.clientBudget.isTight || connection.ownsExclusiveQueues
+        return isLimited || gateway.connectionCount.isAbove(gateway.configuration.connectionLimit / 2)
+            || gateway.clientBudget.isTight || connection.ownsExclusiveQueues
             || connection.channels.values.contains { $0.subscriptions.holdsDeliveries || $0.streams != nil }
     }
 

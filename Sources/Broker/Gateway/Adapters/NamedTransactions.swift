@@ -78,7 +78,7 @@ package final class NamedTransactions {
         if case .publish(let exchange, let key, let properties, let body, _) = step {
             try channel.publisher.checkSize(UInt64(body.count))
             size += exchange.utf8.count + key.utf8.count + properties.count + body.count
-            if let alarm = channel.broker.alarms.reason { channel.connection.blockForAlarm(alarm, size: size) }
+            if let alarm = channel.gateway.alarms.reason { channel.connection.blockForAlarm(alarm, size: size) }
         }
         try reserve(size + (receipt?.count ?? 0), in: recording)
         var hadTarget = hadQueue
@@ -182,20 +182,20 @@ package final class NamedTransactions {
 
     private func isTooLate(_ tags: ClosedRange<UInt64>, _ settlement: Settlement) -> Bool {
         settlement.removesMessage && channel.subscriptions.wasRevoked(tags)
-            && !channel.broker.planted(.commitsRevokedDeliveries)
+            && !channel.gateway.planted(.commitsRevokedDeliveries)
     }
 
     private func reserve(_ size: Int, in recording: Recording) throws(Refusal) {
         try channel.publisher.checkTransaction(messages: recording.steps.count, bytes: recording.size, adding: size)
         recording.size += size
         countedBytes += size
-        channel.broker.clientMemory.addTransactionBytes(size)
+        channel.gateway.clientMemory.addTransactionBytes(size)
     }
 
     private func release(_ size: Int, of recording: Recording) {
         recording.size -= size
         countedBytes -= size
-        channel.broker.clientMemory.addTransactionBytes(-size)
+        channel.gateway.clientMemory.addTransactionBytes(-size)
     }
 
     func end() {

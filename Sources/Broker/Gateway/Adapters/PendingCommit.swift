@@ -6,33 +6,33 @@ final class PendingCommit {
     private static let checkInterval = Interval.milliseconds(500)
 
     private var channels: [GatewayChannel]
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
     private let since: Instant
     /// Whether it counts in `ConnectionCount`, because a channel has lost its client.
     private var isCounted = false
 
-    init(of channels: [GatewayChannel], on broker: GatewayLoop) {
+    init(of channels: [GatewayChannel], on gateway: GatewayLoop) {
         self.channels = channels
-        self.broker = broker
-        since = broker.now
+        self.gateway = gateway
+        since = gateway.now
         for channel in channels { channel.commit = self }
     }
 
-    private var hasStalled: Bool { channels.contains { $0.stall(since: since, now: broker.now) != nil } }
+    private var hasStalled: Bool { channels.contains { $0.stall(since: since, now: gateway.now) != nil } }
 
     /// Returns whether a channel has to stay although its client is gone.
     func outlivesClient() -> Bool {
-        guard !hasStalled, !broker.planted(.abandonsCommits),
+        guard !hasStalled, !gateway.planted(.abandonsCommits),
             channels.contains(where: { $0.transaction?.settlements.isEmpty == false || $0.publisher.holdsMessages })
         else { return false }
         guard !isCounted else { return true }
-        isCounted = broker.connectionCount.admitCommit(limit: broker.configuration.connectionLimit)
+        isCounted = gateway.connectionCount.admitCommit(limit: gateway.configuration.connectionLimit)
         if isCounted { watchTime() }
         return isCounted
     }
 
     private func watchTime() {
-        broker.node.schedule(after: PendingCommit.checkInterval) { [weak self] in
+        gateway.node.schedule(after: PendingCommit.checkInterval) { [weak self] in
             guard let self, isCounted else { return }
             if hasStalled { end() } else { watchTime() }
         }
@@ -42,7 +42,7 @@ final class PendingCommit {
     func end() {
         let released = channels
         channels = []
-        if isCounted { broker.connectionCount.endCommit() }
+        if isCounted { gateway.connectionCount.endCommit() }
         isCounted = false
         for channel in released { channel.commit = nil }
         for channel in released where channel.hasLostClient { channel.end() }

@@ -38,9 +38,9 @@ package protocol ProtocolAdapter: AdapterConnection, SendableMetatype {
     /// - Returns: nil if more bytes are needed. Eight bytes must be enough.
     static func recognizes(_ firstBytes: UnsafeRawBufferPointer) -> Bool?
 
-    init(_ gateway: GatewayConnection)
+    init(_ gatewayConnection: GatewayConnection)
 
-    var gateway: GatewayConnection { get }
+    var gatewayConnection: GatewayConnection { get }
 
     /// Parses and executes input, beginning at the first byte that is not consumed yet.
     ///
@@ -65,20 +65,20 @@ package protocol ProtocolAdapter: AdapterConnection, SendableMetatype {
 extension ProtocolAdapter {
     /// Takes input from the socket, and returns the number of bytes consumed.
     package func receive(_ buffer: UnsafeRawBufferPointer) -> Int {
-        let gateway = gateway
-        gateway.broker.lease.noteInput()
-        let consumed = gateway.output.isFinished ? buffer.count : consume(buffer)
-        gateway.noteReceived(consumed)
+        let gatewayConnection = gatewayConnection
+        gatewayConnection.gateway.lease.noteInput()
+        let consumed = gatewayConnection.output.isFinished ? buffer.count : consume(buffer)
+        gatewayConnection.noteReceived(consumed)
         return consumed
     }
 
     package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
 
     /// The socket accepts output again. This is often called in the middle of a write.
-    package func becameWritable() { gateway.output.becameWritable() }
+    package func becameWritable() { gatewayConnection.output.becameWritable() }
 
     package func disconnected() {
-        gateway.noteSocketClosed()
+        gatewayConnection.noteSocketClosed()
         socketClosed()
     }
 }

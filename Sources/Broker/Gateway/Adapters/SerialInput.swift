@@ -47,7 +47,7 @@ package final class SerialInput {
     /// Holds further frames back until `unpause`.
     package func pause() {
         precondition(pausedSince == nil, "one operation is pending at a time")
-        pausedSince = connection.broker.now
+        pausedSince = connection.gateway.now
         connection.wake()
     }
 

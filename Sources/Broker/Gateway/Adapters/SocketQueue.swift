@@ -46,16 +46,16 @@ final class SocketQueue {
     private static let overhead = 160
 
     let transport: any ConnectionTransport
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
     private var segments = Ring<Segment>()
     /// The bytes of all segments, and those of their heads.
     private var queuedBytes = 0
     private var headBytes = 0
     private var isNarrow = false
 
-    init(_ transport: any ConnectionTransport, _ broker: GatewayLoop) {
+    init(_ transport: any ConnectionTransport, _ gateway: GatewayLoop) {
         self.transport = transport
-        self.broker = broker
+        self.gateway = gateway
     }
 
     var isEmpty: Bool { segments.isEmpty }
@@ -78,7 +78,7 @@ final class SocketQueue {
             head = UnsafeRawBufferPointer(start: nil, count: 0)
         }
         guard !range.isEmpty else { return }
-        append(Segment(head: Bytes(copying: head), body: body.share(in: broker.clientBudget), range: range))
+        append(Segment(head: Bytes(copying: head), body: body.share(in: gateway.clientBudget), range: range))
     }
 
     private func append(_ segment: Segment) {
@@ -87,15 +87,15 @@ final class SocketQueue {
         headBytes += segment.head.count
     }
 
-    private var mayWrite: Bool { broker.flushing.sliceAllowance > 0 && transport.isWritable }
+    private var mayWrite: Bool { gateway.flushing.sliceAllowance > 0 && transport.isWritable }
 
     /// - Returns: the rest of the range.
     private func writeSlice(
         _ head: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer, _ range: Range<Int>
     ) -> Range<Int> {
-        let slice = range.prefix(broker.clientBudget.isTight ? SocketQueue.narrowSize : SocketQueue.sliceSize)
+        let slice = range.prefix(gateway.clientBudget.isTight ? SocketQueue.narrowSize : SocketQueue.sliceSize)
         transport.write(head, followedBy: UnsafeRawBufferPointer(rebasing: body[slice]))
-        broker.flushing.sliceAllowance -= slice.count
+        gateway.flushing.sliceAllowance -= slice.count
         if !isNarrow && slice != range && transport.waitingBytes > 0 { setNarrow(true) }
         return slice.upperBound..<range.upperBound
     }
@@ -128,7 +128,7 @@ final class SocketQueue {
     func setNarrow(_ isNarrow: Bool) {
         guard isNarrow != self.isNarrow else { return }
         self.isNarrow = isNarrow
-        transport.setHighWater(isNarrow ? SocketQueue.narrowSize : broker.configuration.outputHighWater)
+        transport.setHighWater(isNarrow ? SocketQueue.narrowSize : gateway.configuration.outputHighWater)
     }
 
     func removeAll() {

@@ -61,14 +61,14 @@ package final class Transaction {
     ///
     /// - Parameter answer: called at most once. If the adapter ends one channel before, it must end the others too.
     static func commit(_ parts: [Transaction], _ answer: @escaping (Refusal?) -> Void) {
-        let pending = PendingCommit(of: parts.map(\.channel), on: parts[0].channel.broker)
+        let pending = PendingCommit(of: parts.map(\.channel), on: parts[0].channel.gateway)
         let done = { (refusal: Refusal?) in
             pending.end()
             answer(refusal)
         }
         // The acknowledgements may share an entry with the messages, and could not be taken back later.
         guard parts.contains(where: { !$0.unleasedRoutes.isEmpty }) else { return send(parts, done) }
-        parts[0].channel.broker.lease.whenHeld(for: parts[0].channel) { [channels = parts.map(\.channel)] in
+        parts[0].channel.gateway.lease.whenHeld(for: parts[0].channel) { [channels = parts.map(\.channel)] in
             if channels.allSatisfy({ !$0.hasEnded }) { send(parts, done) }
         }
     }
@@ -105,7 +105,7 @@ package final class Transaction {
         if parts.contains(where: \.removesRevokedDelivery) { return revokedDelivery }
         let connection = parts[0].channel.connection
         let routes = parts.flatMap(\.unleasedRoutes)
-        if routes.contains(where: { $0.hasMissedTarget(on: connection.broker) }) {
+        if routes.contains(where: { $0.hasMissedTarget(on: connection.gateway) }) {
             connection.log("refused a commit: \(PublishOutcome.Reason.staleRoute)", level: .warning)
             return .invalid("the transaction was not committed: \(PublishOutcome.Reason.staleRoute)")
         }
@@ -117,14 +117,14 @@ package final class Transaction {
 
     private var removesRevokedDelivery: Bool {
         let table = channel.subscriptions
-        guard !table.revoked.isEmpty, !channel.broker.planted(.commitsRevokedDeliveries) else { return false }
+        guard !table.revoked.isEmpty, !channel.gateway.planted(.commitsRevokedDeliveries) else { return false }
         return removals.contains { table.unacked.heldTags[$0].contains { table.wasRevoked($0...$0) } }
     }
 
     private var addressesDeletedQueue: Bool { hasLostQueue || isAnyDeleted(Array(channel.publisher.held.namedQueues)) }
 
     private func isAnyDeleted(_ queues: [GroupID]) -> Bool {
-        let topology = channel.broker.node.topology
+        let topology = channel.gateway.node.topology
         return queues.contains { topology.queue(group: $0) == nil }
     }
 

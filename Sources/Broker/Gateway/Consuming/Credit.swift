@@ -91,7 +91,7 @@ package final class Credit {
         remaining = count
         drain = drains ? .wanted : .none
         if drains { subscription?.feed?.drainBegan() }
-        if count > 0, subscription?.channel.broker.planted(.ignoresCredit) == true { remaining += 1 }
+        if count > 0, subscription?.channel.gateway.planted(.ignoresCredit) == true { remaining += 1 }
         resume()
     }
 
@@ -117,8 +117,8 @@ package final class Credit {
 
     private func keep(_ number: UInt64, _ history: DeliveryRecord, _ message: UnsafeRawBufferPointer) {
         guard let subscription else { return }
-        let limit = subscription.channel.broker.configuration.backlogLimit
-        if output.waitingForCredit >= limit || subscription.channel.broker.clientBudget.isTight { setOverfull(true) }
+        let limit = subscription.channel.gateway.configuration.backlogLimit
+        if output.waitingForCredit >= limit || subscription.channel.gateway.clientBudget.isTight { setOverfull(true) }
         // Each subscription of the connection could otherwise add a large message before its pause takes effect.
         guard output.waitingForCredit < 4 * limit || subscription.feed != nil else {
             return subscription.requeue(number...number, .unused)
@@ -164,7 +164,7 @@ package final class Credit {
         guard let subscription, subscription.state == .active else { return }
         if case .none = drain {} else if remaining == 0 { return finishDrain(available: drain.ready) }
         guard let session = subscription.session else { return }
-        let configuration = subscription.channel.broker.configuration
+        let configuration = subscription.channel.gateway.configuration
         let isHeld = isHeld()
         if waiting.isEmpty && !isHeld { setOverfull(false) }
         var ahead = min(remaining, UInt64(configuration.autoAckWindow))
@@ -182,7 +182,7 @@ package final class Credit {
             guard waiting.isEmpty, !isHeld, subscription.throttle.flow == .full, !subscription.awaitsSocket else {
                 return
             }
-            if subscription.channel.broker.planted(.drainsEarly) { return finishDrain(available: 0) }
+            if subscription.channel.gateway.planted(.drainsEarly) { return finishDrain(available: 0) }
             askForDrain(limit: limit, in: session, consumer: subscription.consumer)
         case .asked: return
         case .answered(let through, let ready, let hasMore):

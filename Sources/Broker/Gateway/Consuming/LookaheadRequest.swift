@@ -44,7 +44,7 @@ extension Subscription {
         else { return }
         let isAllowed =
             queueRecord.map(channel.access.topology.deliversAhead) == true
-            || channel.broker.planted(.alwaysDeliversAhead)
+            || channel.gateway.planted(.alwaysDeliversAhead)
         let allowed = isAllowed ? limit : 0
         guard allowed != pace.lookahead.requested else { return }
         pace.lookahead.requested = allowed

@@ -16,7 +16,7 @@ extension Operations {
 
     /// Whether a node became unreachable so recently that queues still protect its consumers from takeover.
     private var isTakeoverPending: Bool {
-        broker.messaging.silentSince.values.contains { broker.now - $0 < TakeoverRetry.limit }
+        gateway.messaging.silentSince.values.contains { gateway.now - $0 < TakeoverRetry.limit }
     }
 
     private func subscribe(
@@ -39,7 +39,7 @@ extension Operations {
                 return try channel.subscriptions.subscribe(
                     to: record, try options.forQueue(), for: subscriber, attached, ifGone: ifGone)
             }
-            let arguments = try StreamArguments(options, for: record, now: broker.node.wallTime)
+            let arguments = try StreamArguments(options, for: record, now: gateway.node.wallTime)
             read(name, from: arguments.position) { result in
                 switch result {
                 case .success(let cursor):

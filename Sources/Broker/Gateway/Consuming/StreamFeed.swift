@@ -87,7 +87,7 @@ final class StreamFeed {
     func wake(after delay: Interval = .zero) {
         guard !isTurnPending, let subscription else { return }
         isTurnPending = true
-        subscription.channel.broker.node.schedule(after: delay) { [self] in runTurn() }
+        subscription.channel.gateway.node.schedule(after: delay) { [self] in runTurn() }
     }
 
     /// Continues after the client has read its backlog.
@@ -206,7 +206,7 @@ final class StreamFeed {
     private func isSelected(_ message: UnsafeRawBufferPointer) -> Bool {
         guard let selection else { return true }
         budget -= selection.cost(forMessageOf: message.count)
-        let now = subscription.map { Int64(clamping: $0.channel.broker.node.wallTime.milliseconds) }
+        let now = subscription.map { Int64(clamping: $0.channel.gateway.node.wallTime.milliseconds) }
         return (try? AMQP10Message(message)).map { selection.matches($0, now: now) } ?? false
     }
 
@@ -259,7 +259,7 @@ final class StreamFeed {
         }
         guard !hasReportedSkip else { return }
         hasReportedSkip = true
-        subscription.channel.broker.logger.warning(
+        subscription.channel.gateway.logger.warning(
             "a consumer skips compressed or malformed sub-batches, which only stream protocol clients can receive",
             metadata: [
                 "connection": "\(subscription.channel.connection.endpoints.name)", "queue": "\(subscription.queue)",

@@ -51,7 +51,7 @@ extension Subscription {
     /// all consumers of the connection are paused, because each could otherwise add one large message.
     func pauseAfterDelivery() {
         guard !throttle.isPaused, session?.canPause == true else { return }
-        guard output.waitingBytes >= 2 * channel.broker.configuration.backlogLimit else { return pause() }
+        guard output.waitingBytes >= 2 * channel.gateway.configuration.backlogLimit else { return pause() }
         for channel in channel.connection.channelsInOrder {
             for subscription in channel.subscriptions.consumers { subscription.pause() }
         }
@@ -78,11 +78,11 @@ extension Subscription {
     /// Requeues the unsent messages once the queue has nothing else for its other consumers. Without such consumers
     /// they stay assigned, because a requeued message is marked as redelivered.
     private func awaitIdleConsumers(during pause: UInt32) {
-        channel.broker.node.schedule(after: Subscription.holdTime) { [weak self] in
-            guard let self, isStillPaused(pause), let queue = queueRecord, !channel.broker.isOrdered(queue) else {
+        channel.gateway.node.schedule(after: Subscription.holdTime) { [weak self] in
+            guard let self, isStillPaused(pause), let queue = queueRecord, !channel.gateway.isOrdered(queue) else {
                 return
             }
-            channel.broker.counts(of: queue) { [self] answer in
+            channel.gateway.counts(of: queue) { [self] answer in
                 guard isStillPaused(pause) else { return }
                 // The ready messages of a work queue may be waiting for the unsent ones.
                 let mayBlock = session?.handle.workQueue?.mayBlock == true
@@ -106,7 +106,7 @@ extension Subscription {
     /// - Returns: whether it did.
     func requeuesExcess(_ number: UInt64) -> Bool {
         if throttle.flow == .full, !throttle.isPaused, let session, outstandingLimit != 1,
-            !session.canPause || channel.broker.clientBudget.isExhausted, mayRequeue
+            !session.canPause || channel.gateway.clientBudget.isExhausted, mayRequeue
         {
             narrow()
         }
@@ -116,7 +116,7 @@ extension Subscription {
     }
 
     private var queueArguments: TopologyArguments? {
-        queueRecord.map { channel.broker.effectiveArguments(of: $0) }
+        queueRecord.map { channel.gateway.effectiveArguments(of: $0) }
     }
 
     private static func isLimited(_ arguments: TopologyArguments) -> Bool {

@@ -76,7 +76,7 @@ package final class Subscription: QueueConsumer {
         self.options = options
         isAutoAck = options.acknowledgement == .automatic
         isClassic = queue.hasClassicRules
-        nackReason = channel.broker.nackReason(at: queue)
+        nackReason = channel.gateway.nackReason(at: queue)
         if queue.declaredType != .quorum && !options.usesCredit { slidingLimit = Subscription.headroom }
         self.timeout = timeout
         self.state = state
@@ -90,7 +90,7 @@ package final class Subscription: QueueConsumer {
 
     /// How many messages the queue may send before they are settled; 0 leaves the limit to the queue.
     var outstandingLimit: UInt32 {
-        if isAutoAck { return channel.broker.configuration.autoAckWindow }
+        if isAutoAck { return channel.gateway.configuration.autoAckWindow }
         if options.usesCredit { return UInt32(Int32.max) }
         return options.prefetch != 0 ? options.prefetch : slidingLimit ?? 0
     }
@@ -141,7 +141,7 @@ package final class Subscription: QueueConsumer {
         deliveredCount &+= 1
         if options.usesCredit { credit?.spend() }
         if isRedelivered { redeliveredCount &+= 1 }
-        if envelope.hasHeaders || channel.broker.tracing.isCopying {
+        if envelope.hasHeaders || channel.gateway.tracing.isCopying {
             channel.noteDelivery(envelope, from: queue, tag: isAutoAck ? nil : tag, redelivered: isRedelivered)
         }
         return tag
@@ -152,14 +152,14 @@ package final class Subscription: QueueConsumer {
     func track(_ number: UInt64) -> UInt64 {
         guard isAutoAck else {
             outstanding += 1
-            return table.unacked.append(source: slot, number: number, time: channel.broker.deliveryTime)
+            return table.unacked.append(source: slot, number: number, time: channel.gateway.deliveryTime)
         }
         if let open = written, open.upperBound + 1 == number {
             written = open.lowerBound...number
         } else {
             settleWritten()
             written = number...number
-            throttle.unreadSince = channel.broker.deliveryTime
+            throttle.unreadSince = channel.gateway.deliveryTime
             output.autoAcks.append(self)
         }
         return table.unacked.skip()
@@ -183,7 +183,7 @@ package final class Subscription: QueueConsumer {
     /// Requeues auto-acknowledged deliveries that the socket has not accepted in time. Returns whether it did.
     func expireWritten() -> Bool {
         guard let numbers = written, let timeout,
-            UInt64(channel.broker.deliveryTime &- throttle.unreadSince) * GatewayLoop.deliveryTimeUnit >= timeout
+            UInt64(channel.gateway.deliveryTime &- throttle.unreadSince) * GatewayLoop.deliveryTimeUnit >= timeout
         else { return false }
         written = nil
         requeue(numbers, .unused)

@@ -75,7 +75,7 @@ extension SubscriptionTable {
                 subscription.apply(.requeue(isForgiven(subscription) ? .unused : .failed), to: run.numbers)
             } else if handled.insert(run.slot).inserted {
                 let oldest = run.numbers.lowerBound
-                if topology.isEnabled(.orderedRetries) || channel.broker.planted(.ignoresFeatureLevel) {
+                if topology.isEnabled(.orderedRetries) || channel.gateway.planted(.ignoresFeatureLevel) {
                     subscription.requeue(oldest...CommandLimits.number, .lost)
                 } else {
                     subscription.requeue(oldest...oldest, .failed)

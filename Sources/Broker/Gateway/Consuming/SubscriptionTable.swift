@@ -17,7 +17,7 @@ package final class SubscriptionTable {
 
     /// The channel owns the table, and everything that holds the table also holds the channel.
     unowned(unsafe) let channel: GatewayChannel
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
     var unacked = UnackedRing()
     var revoked = RevokedDeliveries()
     /// The subscriptions that are active or have unsettled deliveries, by slot.
@@ -31,7 +31,7 @@ package final class SubscriptionTable {
 
     init(_ channel: GatewayChannel) {
         self.channel = channel
-        broker = channel.broker
+        gateway = channel.gateway
     }
 
     package subscript(tag: String) -> Subscription? { byTag[tag] }
@@ -102,7 +102,7 @@ package final class SubscriptionTable {
     /// Returns the options with a consumer tag that is not in use.
     private func checked(_ requested: SubscriptionOptions) throws(Refusal) -> SubscriptionOptions {
         var options = requested
-        if options.tag.isEmpty { options.tag = broker.uniqueName("amq.ctag-") }
+        if options.tag.isEmpty { options.tag = gateway.uniqueName("amq.ctag-") }
         guard byTag[options.tag] == nil else { throw .notAllowed("attempt to reuse consumer tag '\(options.tag)'") }
         return options
     }
@@ -111,7 +111,7 @@ package final class SubscriptionTable {
         _ queue: QueueRecord, _ options: SubscriptionOptions, for subscriber: any Subscriber,
         _ answer: @escaping Operations.Answer<Subscription>
     ) throws(Refusal) -> Subscription {
-        if let limit = broker.configuration.consumersPerChannel, byTag.count >= limit {
+        if let limit = gateway.configuration.consumersPerChannel, byTag.count >= limit {
             throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
         }
         let subscription = add(queue, options, ownTimeout: try options.number("x-consumer-timeout"), state: .attaching)
@@ -121,7 +121,7 @@ package final class SubscriptionTable {
         return subscription
     }
 
-    var topology: Topology { broker.node.topology }
+    var topology: Topology { gateway.node.topology }
 
     private func exclusiveUse(of queue: String) -> Refusal {
         .forbidden("queue '\(queue)' in vhost '\(channel.access.vhost)' in exclusive use")
@@ -151,7 +151,7 @@ package final class SubscriptionTable {
         let slot = freeSlots.popLast() ?? UInt32(slots.count)
         if Int(slot) == slots.count { slots.append(nil) }
         let timeout = ownTimeout ?? acknowledgementTimeout(of: queue)
-        if state == .attaching { broker.reportIgnoredSettings(of: queue) }
+        if state == .attaching { gateway.reportIgnoredSettings(of: queue) }
         let subscription = Subscription(
             channel, slot: slot, queue: queue, options, timeout: timeout == 0 ? nil : timeout, state: state)
         slots[Int(slot)] = subscription
@@ -166,7 +166,7 @@ package final class SubscriptionTable {
             return UInt64(milliseconds)
         }
         guard topology.followsConsumerTimeout(queue) else { return 0 }
-        return broker.configuration.consumerTimeout.nanoseconds / 1_000_000
+        return gateway.configuration.consumerTimeout.nanoseconds / 1_000_000
     }
 
     /// Frees the slot of an ended subscription that has no unsettled deliveries.
@@ -230,7 +230,7 @@ package final class SubscriptionTable {
             try settle(tag: tag, multiple: false, settlement)
             return subscription
         }
-        let scope = broker.planted(.settlesOtherSubscriptions) ? nil : subscription
+        let scope = gateway.planted(.settlesOtherSubscriptions) ? nil : subscription
         settle(tags: min(subscription.settledThrough + 1, tag)...tag, of: scope, settlement)
         subscription.settledThrough = max(subscription.settledThrough, tag)
         return subscription
@@ -305,7 +305,7 @@ package final class SubscriptionTable {
             if subscription.state == .active { stop(subscription) }
             done()
         }
-        cancellations[slot] = (broker.now + SubscriptionTable.cancelTimeout, finish)
+        cancellations[slot] = (gateway.now + SubscriptionTable.cancelTimeout, finish)
         channel.connection.wake()
         session.detach(subscription.consumer, finish)
     }
@@ -390,7 +390,7 @@ package final class SubscriptionTable {
     private func expireDeliveries() {
         guard unacked.count > 0, let least = slots.lazy.compactMap({ $0?.timeout }).min() else { return }
         var overdue: [AcknowledgedRun] = []
-        unacked.expire(now: broker.deliveryTime, least: UInt32(clamping: least / GatewayLoop.deliveryTimeUnit)) {
+        unacked.expire(now: gateway.deliveryTime, least: UInt32(clamping: least / GatewayLoop.deliveryTimeUnit)) {
             [slots] slot, age in
             guard let timeout = slots[Int(slot)]?.timeout else { return false }
             return UInt64(age) * GatewayLoop.deliveryTimeUnit >= timeout
@@ -409,7 +409,7 @@ package final class SubscriptionTable {
 
     private func timedOut(_ subscription: Subscription) {
         let timeout = subscription.timeout ?? 0
-        broker.logger.warning(
+        gateway.logger.warning(
             "a delivery was not acknowledged in time",
             metadata: [
                 "connection": "\(channel.connection.endpoints.name)", "channel": "\(channel.number)",

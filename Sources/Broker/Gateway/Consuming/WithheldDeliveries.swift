@@ -35,7 +35,7 @@ struct WithheldDeliveries {
 extension Subscription {
     func withhold(_ number: UInt64, _ obstacle: UndeliverableReason) {
         session?.logUndeliverable(obstacle, in: queue)
-        if withheld.isEmpty { withheld.due = channel.broker.now + withheld.delay }
+        if withheld.isEmpty { withheld.due = channel.gateway.now + withheld.delay }
         withheld.numbers.append(number)
         session?.setPrefetch(consumer, window) {}
     }

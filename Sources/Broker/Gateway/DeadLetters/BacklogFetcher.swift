@@ -31,7 +31,7 @@ final class BacklogFetcher {
     func add(_ source: DeadLetterSource) {
         guard !source.isAtFetcher else { return }
         source.isAtFetcher = true
-        let topology = source.handle.broker.node.topology
+        let topology = source.handle.gateway.node.topology
         if source.routes?.changedIn != topology.generation {
             source.routes = DeadLetterRoutes(of: source.handle.group, in: topology)
         }
@@ -48,7 +48,7 @@ final class BacklogFetcher {
             source.isAtFetcher = !source.backlog.isEmpty
         }
         sources.removeAll { !$0.isAtFetcher }
-        let now = publisher.broker.now
+        let now = publisher.gateway.now
         var claimed = sources.compactMap(\.fetch).filter { now - $0.startedAt < BacklogFetcher.timeout }.map(\.target)
         let limit = BacklogFetcher.batchLimit - publisher.drainingOutboxCount
         for source in sources where claimed.count < limit && source.fetch == nil && now >= source.nextFetch {
@@ -64,14 +64,14 @@ final class BacklogFetcher {
     private func nextBatch(
         of source: DeadLetterSource, besides claimed: [GroupID?], _ publisher: DeadLetterPublisher
     ) -> (target: GroupID?, numbers: [UInt64])? {
-        let topology = publisher.broker.node.topology
+        let topology = publisher.gateway.node.topology
         let waiting = source.backlog.waiting
         let letters = source.backlog.numbers
         let hasDeletedTarget = waiting.keys.contains { topology.queue(group: $0) == nil }
         let isOutdated = hasDeletedTarget || source.backlog.scan.routedIn < (source.routes?.changedIn ?? 0)
         source.backlog.scan.advance(
             over: letters, targets: waiting.keys, isOutdated: isOutdated, generation: topology.generation,
-            now: publisher.broker.now)
+            now: publisher.gateway.now)
         var due = waiting.filter { target, numbers in
             !claimed.contains(target) && topology.queue(group: target) != nil
                 && publisher.outbox(for: target).demand(from: source) > 0

@@ -29,7 +29,7 @@ final class DeadLetterOutbox {
 
     private let group: GroupID
     private unowned let publisher: DeadLetterPublisher
-    private var broker: GatewayLoop { publisher.broker }
+    private var gateway: GatewayLoop { publisher.gateway }
 
     private var waiting = Ring<Item>()
     private var inFlight = Ring<Item>()
@@ -51,20 +51,21 @@ final class DeadLetterOutbox {
     init(_ group: GroupID, publisher: DeadLetterPublisher) {
         self.group = group
         self.publisher = publisher
-        lastUse = publisher.broker.now
+        lastUse = publisher.gateway.now
     }
 
     /// Dead letters wait while a node that stores only the target has an alarm. That alarm does not block the source's
     /// publishers, so their dead letters would keep filling the node.
     private func isOpen(to source: DeadLetterSource) -> Bool {
-        !isHalted && broker.now >= nextOffer && broker.queueAlarms.scoped(of: group, from: source.handle.group).isEmpty
+        !isHalted && gateway.now >= nextOffer
+            && gateway.queueAlarms.scoped(of: group, from: source.handle.group).isEmpty
     }
 
     /// How many blocked letters are worth fetching now.
     func demand(from source: DeadLetterSource) -> Int {
         guard isOpen(to: source), fetchedBytes == 0 else { return 0 }
         // While unanswered letters take up memory, none are fetched for a queue that would not answer either.
-        return publisher.stalledBytes == 0 || publisher.targets.target(group, broker).hasReachableLeader ? window : 0
+        return publisher.stalledBytes == 0 || publisher.targets.target(group, gateway).hasReachableLeader ? window : 0
     }
 
     /// Whether the queue is storing letters from a backlog.
@@ -87,8 +88,8 @@ final class DeadLetterOutbox {
     }
 
     func tick() {
-        guard !inFlight.isEmpty, broker.now - lastUse >= DeadLetterOutbox.stallTimeout else { return send() }
-        lastUse = broker.now
+        guard !inFlight.isEmpty, gateway.now - lastUse >= DeadLetterOutbox.stallTimeout else { return send() }
+        lastUse = gateway.now
         isStalled = true
         halt()
         // Sent letters cannot be recalled. If memory allows, mark them blocked so that they delay no other target.
@@ -106,8 +107,8 @@ final class DeadLetterOutbox {
     /// Sends as many letters as the window and the queue's client allow.
     private func send() {
         while inFlight.count < window, let item = waiting.first {
-            guard broker.node.topology.queue(group: group) != nil else { return halt() }
-            let target = publisher.targets.target(group, broker)
+            guard gateway.node.topology.queue(group: group) != nil else { return halt() }
+            let target = publisher.targets.target(group, gateway)
             // One letter may always be in flight, so that busy publishers cannot starve the dead letters.
             if !inFlight.isEmpty && (target.isBlocked || !target.hasReachableLeader) { return }
             // A letter that is sent now could overtake the refused one.
@@ -123,18 +124,18 @@ final class DeadLetterOutbox {
             return
         }
         var options = PublishOptions(priority: routed.priority, expiration: routed.expiration)
-        options.isDeadLetter = broker.node.topology.isEnabled(.queueBacklogBytes)
+        options.isDeadLetter = gateway.node.topology.isEnabled(.queueBacklogBytes)
         var floor: DeadLetterFloor?
         if let id = routed.publishingID {
             // A target would shorten its record of the publisher as it does for a source of dead letters.
             (options.publishingID, options.isDeadLetter) = (id, false)
         } else if var number = letter.identity {
-            if broker.planted(.renumbersLetters) { number &+= item.letter.source.session.number << 20 }
+            if gateway.planted(.renumbersLetters) { number &+= item.letter.source.session.number << 20 }
             options.publishingID = PublishingID(publisher: item.letter.source.publisherID, number: number)
             floor = item.letter.source.floor.latest
         }
         // A message that has waited elsewhere must not replace a newer job.
-        let checksKey = !routed.isDeadLetter && !broker.node.topology.replacesJobs(in: group)
+        let checksKey = !routed.isDeadLetter && !gateway.node.topology.replacesJobs(in: group)
         let size = routed.bodyLength
         let isSent = routed.withParts(of: letter.message) { head, body in
             target.publish(head, body, options, checksKey: checksKey, floor: floor, trace: item.trace) {
@@ -146,7 +147,7 @@ final class DeadLetterOutbox {
             fetchedBytes -= item.weight
             return refused(item.letter, size: size)
         }
-        if inFlight.isEmpty { lastUse = broker.now }
+        if inFlight.isEmpty { lastUse = gateway.now }
         inFlight.append(item)
     }
 
@@ -154,8 +155,8 @@ final class DeadLetterOutbox {
         precondition(!inFlight.isEmpty, "each letter in flight is answered once")
         inFlight.popFirst()
         fetchedBytes -= item.weight
-        lastUse = broker.now
-        if isStored || broker.planted(.settlesRefusedLetters) {
+        lastUse = gateway.now
+        if isStored || gateway.planted(.settlesRefusedLetters) {
             window = min(window + 1, DeadLetterOutbox.windowLimit)
             backoff = DeadLetterOutbox.backoff.lowerBound
             publisher.stored(item.letter, by: group)
@@ -193,15 +194,15 @@ final class DeadLetterOutbox {
 
     /// Every offer writes the letter to the queue's log, so the longest wait grows with the letter's size.
     private func backOff(size: Int) {
-        nextOffer = broker.now + backoff
+        nextOffer = gateway.now + backoff
         let longest = DeadLetterOutbox.backoff.upperBound.nanoseconds * UInt64(min(max(size >> 20, 1), 8))
         backoff = min(backoff + backoff, Interval(nanoseconds: longest))
     }
 
     /// A letter that is larger than the queue's byte limit must not block those behind it.
     private func canEverFit(_ size: Int) -> Bool {
-        guard let record = broker.node.topology.queue(group: group),
-            case .int(let limit)? = broker.effectiveArguments(of: record)["max-length-bytes"]
+        guard let record = gateway.node.topology.queue(group: group),
+            case .int(let limit)? = gateway.effectiveArguments(of: record)["max-length-bytes"]
         else { return true }
         return size <= limit
     }

@@ -26,7 +26,7 @@ final class DeadLetterPublisher {
     /// A placeholder for the topic bridge among a letter's target queues.
     static let bridge = GroupID.topology
 
-    unowned let broker: GatewayLoop
+    unowned let gateway: GatewayLoop
     let targets = PublishTargets()
     let fetcher = BacklogFetcher()
     let moves = MoveFinisher()
@@ -49,17 +49,17 @@ final class DeadLetterPublisher {
     private var nextCycleWarning = Instant.zero
     private var nextUnreadableWarning = Instant.zero
 
-    init(_ broker: GatewayLoop) { self.broker = broker }
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     /// Starts consuming the dead letters of a queue.
     func serve(_ group: GroupID) {
         if let known = sources[group] {
             // The queue requests a consumer although this node has one. Replace that consumer if it is stale.
-            guard broker.now - known.lastUse >= DeadLetterPublisher.timeout else { return }
+            guard gateway.now - known.lastUse >= DeadLetterPublisher.timeout else { return }
             end(known)
         }
-        let handle = broker.handle(for: group)
-        let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: broker.now) }
+        let handle = gateway.handle(for: group)
+        let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: gateway.now) }
         // The answer precedes the first letter.
         source.floor.readIfDue(from: handle, in: source.session)
         let options = ConsumerOptions(
@@ -70,7 +70,7 @@ final class DeadLetterPublisher {
 
     func receive(_ bodies: MessageBodies, from first: UInt64, _ history: DeliveryRecord, of source: DeadLetterSource) {
         guard isCurrent(source) else { return }
-        source.lastUse = broker.now
+        source.lastUse = gateway.now
         source.adaptPrefetch(to: bodies.map(\.count).max() ?? 0)
         for (offset, body) in bodies.enumerated() { source.add(body, number: first + UInt64(offset), history) }
         regulate(source)
@@ -119,7 +119,7 @@ final class DeadLetterPublisher {
 
     private func yieldTurn() {
         if let source = busy.popFirst() { busy.append(source) }
-        broker.node.schedule(after: DeadLetterPublisher.routingBreak) { [weak self] in
+        gateway.node.schedule(after: DeadLetterPublisher.routingBreak) { [weak self] in
             self?.allowance = DeadLetterPublisher.routingTurn
             self?.routeSome()
         }
@@ -132,10 +132,10 @@ final class DeadLetterPublisher {
         let source = id.source
         guard let known = id.unsettled else { return }
         // The local metadata may not contain the queue yet.
-        guard let record = broker.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
+        guard let record = gateway.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
         let letter: OutgoingDeadLetter
         do throws(OutgoingDeadLetter.Obstacle) {
-            letter = try OutgoingDeadLetter(known, of: record, on: broker)
+            letter = try OutgoingDeadLetter(known, of: record, on: gateway)
         } catch {
             switch error {
             case .noExchange: return end(source)
@@ -153,7 +153,7 @@ final class DeadLetterPublisher {
         }
         if isUnsent {
             let knowsNames = !letter.usesDefaultExchange || keys.count == 1 || routing.queues.count >= Set(keys).count
-            let knowsRoutes = record.isTransient || knowsNames && (letter.usesDefaultExchange || broker.lease.isHeld)
+            let knowsRoutes = record.isTransient || knowsNames && (letter.usesDefaultExchange || gateway.lease.isHeld)
             guard isSynced || knowsRoutes && routing.hasKnownTarget && source.awaitingSync.isEmpty else {
                 return publishAfterSync(id)
             }
@@ -167,7 +167,7 @@ final class DeadLetterPublisher {
         source.noteRouted(id.number, isIncomplete: false)
         if routing.isAccountedFor { source.letters[id.number]?.isAccountedFor = true }
         if let cycleQueue = routing.cycleQueue, isFirstRoute {
-            broker.statistics.deadLetters.circled += 1
+            gateway.statistics.deadLetters.circled += 1
             logCycle(from: record.name, to: cycleQueue, vhost: record.vhost)
         }
         let trace = letter.trace.flatMap { isFirstRoute && source.isNew($0, id.number) ? $0 : nil }
@@ -183,8 +183,8 @@ final class DeadLetterPublisher {
                     id, message, in: record.vhost, isFetched: isFetched, keys: letter.needsTarget ? keys : nil)
                 continue
             }
-            if broker.planted(.buriesEarly) {
-                letter.routed.withParts(of: known.message) { _ = targets.target(queue, broker).publish($0, $1) }
+            if gateway.planted(.buriesEarly) {
+                letter.routed.withParts(of: known.message) { _ = targets.target(queue, gateway).publish($0, $1) }
                 continue
             }
             source.letters[id.number]?.expectAnswer(of: queue)
@@ -201,12 +201,12 @@ final class DeadLetterPublisher {
         _ id: DeadLetterID, _ message: Bytes, in vhost: String, isFetched: Bool, keys: [Bytes]?
     ) {
         let source = id.source
-        let generation = broker.node.topology.generation
+        let generation = gateway.node.topology.generation
         let size = isFetched ? message.count : 0
         source.letters[id.number]?.expectAnswer(of: DeadLetterPublisher.bridge)
         source.bridgedBytes += size
         bridgedBytes += size
-        broker.publishToBridge(message, in: vhost, from: nil) { [self] outcome in
+        gateway.publishToBridge(message, in: vhost, from: nil) { [self] outcome in
             source.bridgedBytes -= size
             bridgedBytes -= size
             switch outcome {
@@ -218,7 +218,7 @@ final class DeadLetterPublisher {
                 guard let keys, let letter = id.unsettled, letter.storedIn.isEmpty, letter.pending.count == 1,
                     !letter.isIncomplete, source.backlog.targets(of: id.number).isEmpty
                 else { break }
-                if generation == broker.node.topology.generation {
+                if generation == gateway.node.topology.generation {
                     source.letters[id.number]?.isIncomplete = true
                     source.backlog.noteUnroutable(id.number, keys: keys)
                 } else {
@@ -233,11 +233,11 @@ final class DeadLetterPublisher {
     func isNext(_ number: UInt64, of source: DeadLetterSource, for queue: GroupID) -> Bool {
         // The topology may change shortly before the changes are announced.
         source.backlog.isEmpty
-            || notedGeneration == broker.node.topology.generation && source.backlog.isNext(number, for: queue)
+            || notedGeneration == gateway.node.topology.generation && source.backlog.isNext(number, for: queue)
     }
 
     func topologyChanged(_ changes: [TopologyChange]) {
-        let topology = broker.node.topology
+        let topology = gateway.node.topology
         notedGeneration = topology.generation
         for source in fetcher.sources {
             source.routes?.note(changes, in: topology, backlog: &source.backlog)
@@ -264,7 +264,7 @@ final class DeadLetterPublisher {
     /// Runs a metadata check for the letters waiting so far. Only one runs at a time, as answers can be reordered.
     private func syncMetadata(of source: DeadLetterSource) {
         let asked = source.awaitingSync
-        broker.confirmMetadata { [self] isKnown in
+        gateway.confirmMetadata { [self] isKnown in
             guard isCurrent(source) else { return }
             for number in asked {
                 if isKnown {
@@ -284,25 +284,25 @@ final class DeadLetterPublisher {
     /// Leaves an unreadable letter in its queue, because a node with a newer release may be able to read it.
     private func keepUnreadable(_ letter: DeadLetterID, in queue: QueueRecord) {
         noteIncomplete(letter)
-        guard broker.now >= nextUnreadableWarning else { return }
-        nextUnreadableWarning = broker.now + DeadLetterPublisher.warningInterval
-        broker.logger.error(
+        guard gateway.now >= nextUnreadableWarning else { return }
+        nextUnreadableWarning = gateway.now + DeadLetterPublisher.warningInterval
+        gateway.logger.error(
             "cannot read dead-lettered messages; they stay in their queue",
             metadata: ["queue": "\(queue.name)", "vhost": "\(queue.vhost)"])
     }
 
     private func logCycle(from queue: String, to target: String, vhost: String) {
-        guard broker.now >= nextCycleWarning else { return }
-        nextCycleWarning = broker.now + DeadLetterPublisher.warningInterval
-        broker.logger.warning(
+        guard gateway.now >= nextCycleWarning else { return }
+        nextCycleWarning = gateway.now + DeadLetterPublisher.warningInterval
+        gateway.logger.warning(
             "dropping messages in a dead-letter cycle that has no consumer",
             metadata: ["queue": "\(queue)", "back_to": "\(target)", "vhost": "\(vhost)"])
     }
 
     private func note(_ step: TraceStep, of trace: String, at queue: QueueRecord) {
-        broker.tracing.journal.note(
+        gateway.tracing.journal.note(
             TraceRecord(
-                trace: trace, at: broker.node.instant, step: step, vhost: queue.vhost, queue: queue.name))
+                trace: trace, at: gateway.node.instant, step: step, vhost: queue.vhost, queue: queue.name))
     }
 
     // MARK: Answers
@@ -320,11 +320,11 @@ final class DeadLetterPublisher {
             return source.block(letter.number)
         }
         if !known.storedIn.isEmpty {
-            if known.routed?.isDeadLetter ?? true { broker.statistics.deadLetters.deadLettered += 1 }
+            if known.routed?.isDeadLetter ?? true { gateway.statistics.deadLetters.deadLettered += 1 }
         } else if !known.isAccountedFor {
-            broker.statistics.deadLetters.unroutableDeadLetters += 1
+            gateway.statistics.deadLetters.unroutableDeadLetters += 1
         }
-        known.routed?.storeInHistories(known.message, broker.notices)
+        known.routed?.storeInHistories(known.message, gateway.notices)
         source.settled(letter.number)
         regulate(source)
         source.handle.client.settle(
@@ -368,7 +368,7 @@ final class DeadLetterPublisher {
     /// Retries blocked letters, and releases idle sources, outboxes and targets.
     func tick(now: Instant) {
         guard !sources.isEmpty || !outboxes.isEmpty || !targets.isEmpty || !fetcher.sources.isEmpty else { return }
-        notedGeneration = broker.node.topology.generation
+        notedGeneration = gateway.node.topology.generation
         if now - lastSweep >= DeadLetterPublisher.sweepInterval { sweep(now: now) }
         for (_, outbox) in outboxes.sorted(by: { $0.key < $1.key }) { outbox.tick() }
         fetcher.run(for: self)

@@ -59,7 +59,7 @@ final class DeadLetterSource {
     private var recalledEarly: Set<UInt64> = []
     /// Names the queue to the targets of its letters. It is read once the metadata has the queue.
     private(set) lazy var publisherID: UInt64 = {
-        let created = handle.broker.node.topology.queue(group: handle.group)?.createdAt ?? .zero
+        let created = handle.gateway.node.topology.queue(group: handle.group)?.createdAt ?? .zero
         return Bytes("dead letters of \(handle.group.rawValue) \(created.milliseconds)").withUnsafeBytes {
             JobKey(hashing: $0, seed: 0).low
         }
@@ -89,7 +89,7 @@ final class DeadLetterSource {
     func adaptPrefetch(to size: Int) {
         largest = max(largest, size)
         let fitting = UInt32(clamping: DeadLetterSource.targetBytesInFlight / largest)
-        let wanted = min(max(fitting, DeadLetterSource.minPrefetch), handle.broker.configuration.deadLetterWindow)
+        let wanted = min(max(fitting, DeadLetterSource.minPrefetch), handle.gateway.configuration.deadLetterWindow)
         guard wanted != prefetch else { return }
         prefetch = wanted
         _ = handle.client.setPrefetch(session, consumer: DeadLetterSource.consumer, wanted)
@@ -102,7 +102,7 @@ final class DeadLetterSource {
     func regulate(isNodeFull: Bool) {
         let limit = isPaused ? DeadLetterSource.pauseBytes / 2 : DeadLetterSource.pauseBytes
         let isFull = bytes >= limit || isNodeFull && bytes > 0
-        guard isFull != isPaused, handle.broker.node.topology.isEnabled(.pausedDeliveries) else { return }
+        guard isFull != isPaused, handle.gateway.node.topology.isEnabled(.pausedDeliveries) else { return }
         isPaused = isFull
         handle.client.setPaused(session, consumer: DeadLetterSource.consumer, isFull)
         handle.markDirty()
@@ -143,7 +143,7 @@ final class DeadLetterSource {
     // MARK: Blocked letters
 
     /// Until all nodes can send a letter again, blocked letters stay in memory and count against the prefetch.
-    private var canReread: Bool { handle.broker.node.topology.isEnabled(.orderedRetries) }
+    private var canReread: Bool { handle.gateway.node.topology.isEnabled(.orderedRetries) }
 
     /// Adds a letter to the backlog, and drops it from memory unless it is being routed or sent.
     func block(_ number: UInt64) {
@@ -161,7 +161,7 @@ final class DeadLetterSource {
         guard backlog.count + reported.count > 0, canReread else { return }
         let report = BlockedDeadLetters(
             count: backlog.count, bytes: backlog.bodyBytes,
-            queue: backlog.blockingQueue.flatMap { handle.broker.node.topology.queue(group: $0)?.name },
+            queue: backlog.blockingQueue.flatMap { handle.gateway.node.topology.queue(group: $0)?.name },
             routingKey: backlog.unroutable?.key)
         guard report != reported else { return }
         reported = report
@@ -171,7 +171,7 @@ final class DeadLetterSource {
 
     /// Routes blocked letters again, after fetching those that are not in memory from the queue.
     func beginFetch(of numbers: [UInt64], for target: GroupID?) {
-        var fetch = BacklogFetch(target: target, startedAt: handle.broker.now, numbers: Set(numbers))
+        var fetch = BacklogFetch(target: target, startedAt: handle.gateway.now, numbers: Set(numbers))
         var absent = RangeSet<UInt64>()
         for number in numbers where letters[number] == nil { absent.insert(number) }
         for range in absent.ranges {
@@ -204,7 +204,7 @@ final class DeadLetterSource {
         for number in fetched.numbers.sorted() {
             guard var letter = letters[number] ?? fetched.copies[number] else {
                 // The copy was lost in a leader change. The letter keeps its position and is refetched after a tick.
-                nextFetch = handle.broker.now + .milliseconds(1)
+                nextFetch = handle.gateway.now + .milliseconds(1)
                 continue
             }
             letter.open += 1
@@ -221,7 +221,7 @@ final class DeadLetterSource {
     /// - Parameter isIncomplete: the letter has to wait for a change of the topology.
     func noteRouted(_ number: UInt64, isIncomplete: Bool) {
         letters[number]?.isIncomplete = isIncomplete
-        letters[number]?.routedIn = handle.broker.node.topology.generation
+        letters[number]?.routedIn = handle.gateway.node.topology.generation
         backlog.clearRoute(of: number)
         guard fetch?.sequence == nil else { return }
         fetch?.numbers.remove(number)
@@ -239,7 +239,7 @@ struct DeadLetterID {
 }
 
 extension DeadLetterSource: QueueSessionDelegate {
-    private var publisher: DeadLetterPublisher { handle.broker.deadLetters }
+    private var publisher: DeadLetterPublisher { handle.gateway.deadLetters }
 
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: DeliveryRecord, _ bodies: MessageBodies) {
         defer { identityOffsets[consumer] = nil }

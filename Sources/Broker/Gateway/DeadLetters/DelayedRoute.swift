@@ -31,23 +31,23 @@ package struct DelayedRoute {
     ///
     /// - Parameter route: routes the message from an exchange, with the decisions made so far.
     init?(
-        _ routing: Routing, id: PublishingID?, on broker: GatewayLoop, route: (String, [RouteDecision]) -> Routing?
+        _ routing: Routing, id: PublishingID?, on gateway: GatewayLoop, route: (String, [RouteDecision]) -> Routing?
     ) {
-        let topology = broker.node.topology
+        let topology = gateway.node.topology
         guard topology.isEnabled(.delayedRoutes) else { return nil }
         exchanges = routing.delayedExchanges
         publishingID = id
         let queues = routing.queues.compactMap { topology.queue(group: $0) }
-        if queues.contains(where: { $0.type == .stream }) && !broker.planted(.delaysNothingForStreams) {
+        if queues.contains(where: { $0.type == .stream }) && !gateway.planted(.delaysNothingForStreams) {
             let behind = Set(exchanges.flatMap { route($0, routing.decisions)?.queues ?? [] })
             streams = queues.filter { $0.type == .stream && behind.contains($0.group) }.map(\.group)
         }
         // An older node that takes a backup converts only the marks of temporary queues.
-        let marksAll = topology.isEnabled(.routeMarksByIdentity) && !broker.planted(.marksQueuesByName)
+        let marksAll = topology.isEnabled(.routeMarksByIdentity) && !gateway.planted(.marksQueuesByName)
         for queue in queues where !streams.contains(queue.group) {
             let isTemporary =
                 queue.isTransient
-                || topology.maySet("x-expires", of: queue) && broker.effectiveArguments(of: queue)["expires"] != nil
+                || topology.maySet("x-expires", of: queue) && gateway.effectiveArguments(of: queue)["expires"] != nil
             receivers.insert(DelayedRoute.mark(of: queue, byIdentity: isTemporary || marksAll))
             if isTemporary { temporary.insert(queue.id) }
         }

@@ -16,7 +16,7 @@ struct FloorReader {
 
     mutating func readIfDue(from handle: QueueHandle, in session: SessionID) {
         guard !isReading, settledCount >= FloorReader.lettersPerReading,
-            handle.broker.node.topology.isEnabled(.deadLetterFloors), !handle.broker.planted(.sendsNoFloor)
+            handle.gateway.node.topology.isEnabled(.deadLetterFloors), !handle.gateway.planted(.sendsNoFloor)
         else { return }
         (isReading, settledCount) = (true, 0)
         handle.client.readFloor(session)

@@ -22,30 +22,30 @@ struct OutgoingDeadLetter {
     private(set) var needsTarget = false
     private(set) var trace: String?
 
-    init(_ letter: UnsettledDeadLetter, of queue: QueueRecord, on broker: GatewayLoop) throws(Obstacle) {
+    init(_ letter: UnsettledDeadLetter, of queue: QueueRecord, on gateway: GatewayLoop) throws(Obstacle) {
         self = try letter.message.withUnsafeBytes { buffer throws(Obstacle) in
             guard let envelope = try? MessageView(buffer) else { throw .unreadable }
-            if queue.isDelayQueue { return try OutgoingDeadLetter(due: envelope, in: queue.vhost, broker) }
-            return try OutgoingDeadLetter(dead: envelope, letter.history, in: queue, broker)
+            if queue.isDelayQueue { return try OutgoingDeadLetter(due: envelope, in: queue.vhost, gateway) }
+            return try OutgoingDeadLetter(dead: envelope, letter.history, in: queue, gateway)
         }
     }
 
-    private init(dead envelope: MessageView, _ history: DeliveryRecord, in queue: QueueRecord, _ broker: GatewayLoop)
+    private init(dead envelope: MessageView, _ history: DeliveryRecord, in queue: QueueRecord, _ gateway: GatewayLoop)
         throws(Obstacle)
     {
-        let topology = broker.node.topology
-        let arguments = broker.effectiveArguments(of: queue)
+        let topology = gateway.node.topology
+        let arguments = gateway.effectiveArguments(of: queue)
         guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { throw .noExchange }
         let override = arguments["dead-letter-routing-key"]?.key
         let isMarked = topology.isEnabled(.deathCounts)
         guard let reason = history.death,
             let letter = try? DeadLetter(
                 envelope, queue: queue.name, reason: reason, history: queue.hasClassicRules ? nil : history,
-                time: broker.node.wallTime.milliseconds / 1_000, isMarked: isMarked)
+                time: gateway.node.wallTime.milliseconds / 1_000, isMarked: isMarked)
         else { throw .unreadable }
         let keys = letter.routingKeys(override: override)
         guard exchange.utf8.count <= 255, keys[0].count <= 255 else { throw .nameTooLong }
-        let routing = broker.routeInternally(to: exchange, in: queue.vhost, key: keys[0], otherKeys: Array(keys[1...]))
+        let routing = gateway.routeInternally(to: exchange, in: queue.vhost, key: keys[0], otherKeys: Array(keys[1...]))
         {
             letter.routingProperties(of: envelope)
         }
@@ -69,23 +69,23 @@ struct OutgoingDeadLetter {
         trace = envelope.trace
     }
 
-    private init(due envelope: MessageView, in vhost: String, _ broker: GatewayLoop) throws(Obstacle) {
+    private init(due envelope: MessageView, in vhost: String, _ gateway: GatewayLoop) throws(Obstacle) {
         guard let scan = try? PropertyScan(envelope.properties), let properties = envelope.decodedProperties,
             let delayed = DelayedRoute(in: properties)
         else { throw .unreadable }
         let key = Bytes(copying: envelope.routingKey)
         let otherKeys = (properties.headers?["CC"]?.keys ?? []) + (envelope.furtherKeys?.hidden ?? [])
         keys = [key] + otherKeys
-        route = delayed.remainder(in: broker.node.topology) { exchange, decisions in
-            broker.routeInternally(to: exchange, in: vhost, key: key, otherKeys: otherKeys, keeping: decisions) {
+        route = delayed.remainder(in: gateway.node.topology) { exchange, decisions in
+            gateway.routeInternally(to: exchange, in: vhost, key: key, otherKeys: otherKeys, keeping: decisions) {
                 envelope.routingProperties ?? properties
             }
         }
         // A cancellation was meant for the jobs of its time, and is no message for a queue that understands it.
         if envelope.routingProperties?.headers?["x-cancel"]?.isAffirmative == true {
-            route.queues.removeAll { broker.node.topology.replacesJobs(in: $0) }
+            route.queues.removeAll { gateway.node.topology.replacesJobs(in: $0) }
         }
-        if broker.planted(.dropsDueMessages) { route.queues = [] }
+        if gateway.planted(.dropsDueMessages) { route.queues = [] }
         let head = DelayedRoute.head(of: envelope, scan, with: nil)
         routed = RoutedDeadLetter(
             head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,

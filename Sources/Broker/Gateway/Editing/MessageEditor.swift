@@ -8,11 +8,11 @@ package struct MessageEditor {
     /// The most messages in one call.
     package static let batchLimit = 16 * MessageEdit.idLimit
 
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
     private let group: GroupID
 
-    package init(_ broker: GatewayLoop, queue group: GroupID) {
-        self.broker = broker
+    package init(_ gateway: GatewayLoop, queue group: GroupID) {
+        self.gateway = gateway
         self.group = group
     }
 
@@ -28,7 +28,7 @@ package struct MessageEditor {
     ) {
         precondition(ids.count <= MessageEditor.batchLimit)
         let ids = ids.sorted()
-        let mustFit = mustFit && broker.node.topology.isEnabled(.fittingInsertions)
+        let mustFit = mustFit && gateway.node.topology.isEnabled(.fittingInsertions)
         let edits = stride(from: 0, to: ids.count, by: MessageEdit.idLimit).map { start in
             MessageEdit(action, in: status, ids: Array(ids[start...].prefix(MessageEdit.idLimit)), mustFit: mustFit)
         }
@@ -51,7 +51,7 @@ package struct MessageEditor {
         _ answer: @escaping ([Outcome]?) -> Void
     ) {
         guard !edits.isEmpty else { return answer([]) }
-        guard let handle = broker.existing(group) else { return answer(nil) }
+        guard let handle = gateway.existing(group) else { return answer(nil) }
         BatchSession.run(at: handle, until: .allOutcomes, while: isAwaited) { session in
             edits.map { handle.client.edit(session, $0) } + (readsFloor ? [handle.client.readFloor(session)] : [])
         } answer: {
@@ -63,7 +63,7 @@ package struct MessageEditor {
     package func cancel(
         _ key: JobKey, while isAwaited: @escaping () -> Bool = { true }, _ answer: @escaping (Bool?) -> Void
     ) {
-        guard let handle = broker.existing(group) else { return answer(nil) }
+        guard let handle = gateway.existing(group) else { return answer(nil) }
         let done = { (outcome: Outcome?) in
             if case .edited(let mask)? = outcome { answer(mask != 0) } else { answer(nil) }
         }

@@ -23,7 +23,7 @@ package struct MoveOutcome: Sendable {
 /// Moves one batch of messages to another queue exactly once, however many nodes try it at the same time.
 /// The caller checks the user's permissions and the feature `single_messages`. See <doc:MovingMessages>.
 package struct MessageMover {
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
     private let source: MessageEditor
     private let status: MessageStatus
     private let order: MoveOrder
@@ -32,18 +32,18 @@ package struct MessageMover {
     /// False while some nodes know only receipts.
     package var asksForNumbers: Bool
 
-    package init(_ broker: GatewayLoop, from source: QueueRecord, in status: MessageStatus, _ order: MoveOrder) {
-        self.broker = broker
-        self.source = MessageEditor(broker, queue: source.group)
+    package init(_ gateway: GatewayLoop, from source: QueueRecord, in status: MessageStatus, _ order: MoveOrder) {
+        self.gateway = gateway
+        self.source = MessageEditor(gateway, queue: source.group)
         self.status = status
         self.order = order
         publisher = Bytes("moves from \(source.id) \(source.createdAt.milliseconds)").withUnsafeBytes {
             JobKey(hashing: $0, seed: 0).low
         }
-        asksForNumbers = broker.node.topology.isEnabled(.numberedMoves)
+        asksForNumbers = gateway.node.topology.isEnabled(.numberedMoves)
     }
 
-    private var destination: QueueRecord? { broker.node.topology.queue(group: GroupID(order.destination)) }
+    private var destination: QueueRecord? { gateway.node.topology.queue(group: GroupID(order.destination)) }
 
     /// - Parameters:
     ///   - messages: with their receipts, and at most `MessageEditor.batchLimit`.
@@ -55,14 +55,14 @@ package struct MessageMover {
     ) {
         guard let destination else { return answer(MoveOutcome(obstacle: .destinationGone)) }
         // A move cannot be withdrawn, so nothing is reserved for a destination that does not answer.
-        broker.whenAnswered(by: destination, while: isAwaited) {
-            if let alarm = broker.queueAlarms.reason(for: destination.group) {
+        gateway.whenAnswered(by: destination, while: isAwaited) {
+            if let alarm = gateway.queueAlarms.reason(for: destination.group) {
                 return answer(MoveOutcome(obstacle: .alarm(alarm)))
             }
             let action: MessageEdit.Action =
                 asksForNumbers ? .beginMove(order) : .reserve(destination: order.destination)
             let edits = messages.map { MessageEdit(action, in: status, ids: [$0.id]) }
-            let readsFloor = asksForNumbers && broker.node.topology.isEnabled(.deadLetterFloors)
+            let readsFloor = asksForNumbers && gateway.node.topology.isEnabled(.deadLetterFloors)
             source.send(edits, readsFloor: readsFloor, while: isAwaited) { outcomes in
                 guard let outcomes else { return answer(MoveOutcome(obstacle: .inDoubt)) }
                 var reserved: [MovingMessage] = []
@@ -88,7 +88,7 @@ package struct MessageMover {
         guard !messages.isEmpty else { return answer(MoveOutcome()) }
         // The bodies need not wait for the source's answer.
         let names = messages.map { (id: $0.id, number: $0.number) }
-        guard let destination, let handle = broker.existing(destination.group) else {
+        guard let destination, let handle = gateway.existing(destination.group) else {
             return end(names, areStored: names.map { _ in false }, .destinationGone, answer)
         }
         BatchSession.run(at: handle, until: .allApplied) { session in
@@ -111,7 +111,7 @@ package struct MessageMover {
         var options = message.content.options
         options.isKept = true
         options.mustFit =
-            order.mustFit && !isStream && options.delay == nil && broker.node.topology.isEnabled(.fittingInsertions)
+            order.mustFit && !isStream && options.delay == nil && gateway.node.topology.isEnabled(.fittingInsertions)
         // After refusing one dead letter, a queue refuses those that follow, so none overtakes it.
         options.isDeadLetter = true
         return message.content.message.withUnsafeBytes { bytes in

@@ -14,24 +14,24 @@ final class MoveFinisher {
     /// Each has one batch under way, so that repeated reports do not pile up while one of its queues is unavailable.
     private var busy: Set<Path> = []
 
-    func finish(_ move: OverdueMove, from source: GroupID, on broker: GatewayLoop) {
+    func finish(_ move: OverdueMove, from source: GroupID, on gateway: GatewayLoop) {
         let target = move.order.destination
         let path = Path(source: source, destination: target)
-        guard let record = broker.node.topology.queue(group: source),
+        guard let record = gateway.node.topology.queue(group: source),
             busy.count(where: { $0.destination == target }) < MoveFinisher.batchesPerDestination,
             busy.insert(path).inserted
         else { return }
-        let mover = MessageMover(broker, from: record, in: move.status, move.order)
+        let mover = MessageMover(gateway, from: record, in: move.status, move.order)
         let done = { [self] in _ = busy.remove(path) }
-        guard let destination = broker.node.topology.queue(group: GroupID(target)) else {
+        guard let destination = gateway.node.topology.queue(group: GroupID(target)) else {
             let names = move.messages.map { (id: $0.id, number: $0.number) }
             // The destination may only be too new for this node's metadata.
-            return broker.confirmMetadata { isCurrent in
-                guard isCurrent, broker.node.topology.queue(group: GroupID(target)) == nil else { return done() }
+            return gateway.confirmMetadata { isCurrent in
+                guard isCurrent, gateway.node.topology.queue(group: GroupID(target)) == nil else { return done() }
                 mover.end(names, areStored: names.map { _ in false }, nil) { _ in done() }
             }
         }
-        broker.counts(of: destination) { answer in
+        gateway.counts(of: destination) { answer in
             guard answer != .timeout else { return done() }
             let messages = move.messages.compactMap { stored in
                 var message = MovingMessage(

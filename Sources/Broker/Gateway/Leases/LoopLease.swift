@@ -45,7 +45,7 @@ package final class LoopLease {
         let answer: (Bool) -> Void
     }
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     package private(set) var status = LeaseStatus()
     private var hasHeldCommands = false
     /// The deletions that are not fenced yet.
@@ -61,25 +61,25 @@ package final class LoopLease {
     /// The end of the last lease whose cached routes have been dropped.
     private var droppedRoutesOf = Instant.distantFuture
 
-    init(_ broker: GatewayLoop) {
-        self.broker = broker
-        snapshotIndex = broker.node.topology.lastApplied
+    init(_ gateway: GatewayLoop) {
+        self.gateway = gateway
+        snapshotIndex = gateway.node.topology.lastApplied
     }
 
     package var isInMinority: Bool { status.isInMinority }
 
     /// The nodes of which a majority must be up for this node to serve.
-    package var voters: [NodeID] { status.voters ?? broker.node.members }
+    package var voters: [NodeID] { status.voters ?? gateway.node.members }
 
     /// Whether this loop has applied every fenced barrier. It reads the clock, because the process may have been paused
     /// since the last tick.
-    package var isHeld: Bool { status.expiry == .distantFuture || broker.node.instant < status.expiry }
+    package var isHeld: Bool { status.expiry == .distantFuture || gateway.node.instant < status.expiry }
 
     /// Returns whether the commands that clients have sent so far may go to their queues.
     package func admitsCommands() -> Bool {
         if isHeld { return true }
         hasHeldCommands = true
-        return broker.planted(.ignoresLease)
+        return gateway.planted(.ignoresLease)
     }
 
     func state(of node: NodeID) -> NodeState { status.nodeStates[node] ?? .serving }
@@ -88,19 +88,19 @@ package final class LoopLease {
     func noteInput() {
         guard status.expiry != droppedRoutesOf, !isHeld else { return }
         droppedRoutesOf = status.expiry
-        broker.invalidateRoutes()
+        gateway.invalidateRoutes()
     }
 
     func holdConfirm(_ tag: UInt64, of publisher: Publisher, _ route: UnleasedRoute) {
         missedRoutes.hold(tag, of: publisher, route)
         // A message for many queues is numbered in a later turn than it is routed.
-        if isHeld { broker.node.schedule(after: .zero) { [broker] in broker.lease.resumeIfHeld() } }
+        if isHeld { gateway.node.schedule(after: .zero) { [gateway] in gateway.lease.resumeIfHeld() } }
     }
 
     /// Whether the other nodes have gone on without this one, with a route that such a message can reach.
     func mayHaveMissedRoute(from origin: UnleasedRoute.Origin) -> Bool {
-        status.skippedThrough > origin.applied && !broker.planted(.confirmsStaleRoutes)
-            && lateRoutes.concern(origin, in: broker.node.topology)
+        status.skippedThrough > origin.applied && !gateway.planted(.confirmsStaleRoutes)
+            && lateRoutes.concern(origin, in: gateway.node.topology)
     }
 
     /// Calls `action` once the loop has a lease, unless the channel ends first.
@@ -114,21 +114,21 @@ package final class LoopLease {
         // A confirm can complete a commit, and the client's next publish then follows at once.
         let (routes, waiting) = (missedRoutes, commits)
         (missedRoutes, commits) = (MissedRoutes(), [:])
-        routes.release(on: broker)
+        routes.release(on: gateway)
         for (_, action) in waiting.sorted(by: { $0.key < $1.key }) { action() }
     }
 
     /// Answers true when no node can use an earlier queue of this name any more, or false after a timeout.
     package func whenFenced(_ record: QueueRecord, _ answer: @escaping (Bool) -> Void) {
         let barrier = max(deletions[QueueName(record)] ?? .zero, record.isTransient ? .zero : snapshotIndex)
-        guard barrier > status.fencedThrough, !broker.planted(.declaresUnfenced) else { return answer(true) }
+        guard barrier > status.fencedThrough, !gateway.planted(.declaresUnfenced) else { return answer(true) }
         declarations.append(
-            Declaration(barrier: barrier, deadline: broker.now + LoopLease.fenceTimeout, answer: answer))
+            Declaration(barrier: barrier, deadline: gateway.now + LoopLease.fenceTimeout, answer: answer))
     }
 
     func topologyChanged(_ changes: [TopologyChange]) {
-        lateRoutes.note(changes, in: broker.node.topology, hasLease: isHeld)
-        let index = broker.node.topology.lastApplied
+        lateRoutes.note(changes, in: gateway.node.topology, hasLease: isHeld)
+        let index = gateway.node.topology.lastApplied
         guard index > status.fencedThrough else { return }
         for change in changes {
             switch change {
@@ -144,7 +144,7 @@ package final class LoopLease {
         status = next
         if hasHeldCommands && next.expiry > previous.expiry {
             hasHeldCommands = false
-            broker.peerLinkDrained()
+            gateway.peerLinkDrained()
         }
         resumeIfHeld()
         if next.fencedThrough != previous.fencedThrough {
@@ -155,9 +155,9 @@ package final class LoopLease {
     }
 
     func tick() {
-        commits = commits.filter { broker.channels[$0.key] != nil }
+        commits = commits.filter { gateway.channels[$0.key] != nil }
         answerDeclarations()
-        partitionNotices.review(on: broker)
+        partitionNotices.review(on: gateway)
     }
 
     /// Answers the declarations that are fenced or have timed out.
@@ -166,7 +166,7 @@ package final class LoopLease {
         declarations = []
         for declaration in waiting {
             let isFenced = declaration.barrier <= status.fencedThrough
-            if isFenced || declaration.deadline <= broker.now {
+            if isFenced || declaration.deadline <= gateway.now {
                 declaration.answer(isFenced)
             } else {
                 declarations.append(declaration)
@@ -175,12 +175,12 @@ package final class LoopLease {
     }
 
     private func announceMinority() {
-        if broker.isMainLoop && status.isInMinority {
-            broker.logger.warning("clients cannot be served: \(GatewayConnection.minorityReason)")
-        } else if broker.isMainLoop {
-            broker.logger.notice("clients are served again: this node reaches a majority of the cluster")
+        if gateway.isMainLoop && status.isInMinority {
+            gateway.logger.warning("clients cannot be served: \(GatewayConnection.minorityReason)")
+        } else if gateway.isMainLoop {
+            gateway.logger.notice("clients are served again: this node reaches a majority of the cluster")
         }
-        broker.invalidateRoutes()
-        for connection in broker.connections.values.sorted(by: { $0.id < $1.id }) { connection.announceMinority() }
+        gateway.invalidateRoutes()
+        for connection in gateway.connections.values.sorted(by: { $0.id < $1.id }) { connection.announceMinority() }
     }
 }

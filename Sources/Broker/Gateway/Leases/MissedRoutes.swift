@@ -46,11 +46,11 @@ struct MissedRoutes {
         return route
     }
 
-    func release(on broker: GatewayLoop) {
+    func release(on gateway: GatewayLoop) {
         var refusals: [UInt64: (channel: GatewayChannel, count: Int)] = [:]
         for run in runs {
             guard let channel = run.channel, !channel.hasEnded else { continue }
-            if run.route?.hasMissedTarget(on: broker) ?? broker.lease.mayHaveMissedRoute(from: run.origin) {
+            if run.route?.hasMissedTarget(on: gateway) ?? gateway.lease.mayHaveMissedRoute(from: run.origin) {
                 refusals[channel.serial, default: (channel, 0)].count += run.tags.count
                 channel.publisher.refuse(run.tags, .staleRoute)
             } else {

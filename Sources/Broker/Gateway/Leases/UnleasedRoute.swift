@@ -43,15 +43,15 @@ final class UnleasedRoute {
     var canBeShared: Bool { message == nil }
 
     /// Whether the message has to be refused. The loop must have a lease again.
-    func hasMissedTarget(on broker: GatewayLoop) -> Bool {
-        guard broker.lease.mayHaveMissedRoute(from: address.origin) else { return false }
-        if verdict == nil { verdict = broker.planted(.refusesForAnyRoute) || !isUnchanged(on: broker) }
+    func hasMissedTarget(on gateway: GatewayLoop) -> Bool {
+        guard gateway.lease.mayHaveMissedRoute(from: address.origin) else { return false }
+        if verdict == nil { verdict = gateway.planted(.refusesForAnyRoute) || !isUnchanged(on: gateway) }
         return verdict == true
     }
 
     /// Whether routing the message again proves that it has no further target. In doubt, it does not.
-    private func isUnchanged(on broker: GatewayLoop) -> Bool {
-        let current = broker.routeInternally(
+    private func isUnchanged(on gateway: GatewayLoop) -> Bool {
+        let current = gateway.routeInternally(
             to: String(decoding: address.origin.exchange), in: String(decoding: address.origin.vhost),
             key: address.key, otherKeys: message?.otherKeys ?? []
         ) { message?.properties ?? BasicProperties() }

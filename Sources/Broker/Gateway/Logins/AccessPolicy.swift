@@ -60,7 +60,7 @@ package protocol AccessPolicy: Sendable {
     ///
     /// - Parameter answer: must be called once, on the broker's event loop, either immediately or later.
     func ask(
-        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     )
 }
@@ -68,7 +68,7 @@ package protocol AccessPolicy: Sendable {
 extension AccessPolicy {
     /// For a policy that always decides without waiting.
     package func ask(
-        _ request: PermissionRequest, for client: LoginClient, on broker: GatewayLoop,
+        _ request: PermissionRequest, for client: LoginClient, on gateway: GatewayLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
         answer(.success(decision(on: request, for: client) ?? false))

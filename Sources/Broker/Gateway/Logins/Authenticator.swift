@@ -37,11 +37,11 @@ package protocol Authenticator: Sendable {
     /// Checks credentials without blocking the event loop, and within a time limit.
     ///
     /// - Parameter answer: must be called once, on the broker's event loop, either immediately or later.
-    func authenticate(_ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer)
+    func authenticate(_ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer)
 
     /// Returns the tags and permissions of a user whom another backend has authenticated. It answers as `authenticate`.
     func authorize(
-        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     )
 }
 
@@ -96,20 +96,20 @@ package struct InternalAuthenticator: Authenticator {
     package var name: String { "internal" }
 
     package func authenticate(
-        _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         guard case .password(let name, let password) = request.credentials else {
-            return authorize(request.credentials.user, request, on: broker, answer)
+            return authorize(request.credentials.user, request, on: gateway, answer)
         }
-        let user = broker.node.topology.authenticate(user: name, password: password)
+        let user = gateway.node.topology.authenticate(user: name, password: password)
         answer(user.map { .success(Principal(name: $0.name, tags: $0.tags)) } ?? .failure(.wrongPassword))
     }
 
     package func authorize(
-        _ user: String, _ request: LoginRequest, on broker: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
+        _ user: String, _ request: LoginRequest, on gateway: GatewayLoop, _ answer: @escaping GatewayLoop.LoginAnswer
     ) {
         answer(
-            broker.node.topology.user(user).map { .success(Principal(name: $0.name, tags: $0.tags)) }
+            gateway.node.topology.user(user).map { .success(Principal(name: $0.name, tags: $0.tags)) }
                 ?? .failure(.unknownUser))
     }
 }

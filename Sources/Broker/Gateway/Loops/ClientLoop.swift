@@ -18,7 +18,7 @@ final class ClientLoop {
     private(set) var topology: Topology
     private var peers: PeerStates
     /// Nil only during initialization.
-    private(set) var broker: GatewayLoop?
+    private(set) var gateway: GatewayLoop?
     private let executor: any LoopExecutor
     private let main: LoopConfined<([LoopRequest]) -> Void>
 
@@ -43,18 +43,18 @@ final class ClientLoop {
     ///   - topology: the current state; the main loop sends all later changes.
     ///   - main: handles this loop's requests on the main loop.
     init(
-        gateway: GatewayID, incarnation: Incarnation, topology: Topology, members: [NodeID],
+        gatewayID: GatewayID, incarnation: Incarnation, topology: Topology, members: [NodeID],
         configuration: BrokerConfiguration, connectionCount: ConnectionCount, executor: any LoopExecutor,
         main: LoopConfined<([LoopRequest]) -> Void>, logger: Logger, now: Instant
     ) {
-        nodeID = gateway.node
+        nodeID = gatewayID.node
         self.incarnation = incarnation
         self.topology = topology
-        peers = PeerStates(members: members, up: [gateway.node])
+        peers = PeerStates(members: members, up: [gatewayID.node])
         self.executor = executor
         self.main = main
-        broker = GatewayLoop(
-            node: self, configuration: configuration, logger: logger, loop: gateway.loop,
+        gateway = GatewayLoop(
+            node: self, configuration: configuration, logger: logger, loop: gatewayID.loop,
             connectionCount: connectionCount, seed: executor.newSeed(), now: now)
     }
 
@@ -62,7 +62,7 @@ final class ClientLoop {
     private func flush() {
         isFlushScheduled = false
         isFlushing = true
-        broker?.flush()
+        gateway?.flush()
         isFlushing = false
         guard !requests.isEmpty else { return }
         let batch = requests
@@ -90,37 +90,37 @@ final class ClientLoop {
     func stop() { isStopped = true }
 
     private func receive(_ event: LoopEvent) {
-        guard let broker else { return }
+        guard let gateway else { return }
         switch event {
         // The tick may have waited here. Only this loop's own clock shows that it was stalled.
-        case .node(.tick): broker.receive(.tick(executor.instant))
+        case .node(.tick): gateway.receive(.tick(executor.instant))
         case .node(let event):
             if let node = event.lostPeerLink { peerLinkEpochs[node, default: 0] += 1 }
-            broker.receive(event)
+            gateway.receive(event)
         case .topology(let steps):
-            for step in steps { follow(step, broker) }
+            for step in steps { follow(step, gateway) }
             ask(.topologyApplied)
         case .proposed(let proposal, let result): completions.removeValue(forKey: proposal)?(result)
         case .metadataConfirmed(let checkID, let isCurrent): pendingChecks.removeValue(forKey: checkID)?(isCurrent)
         case .taken(let bytes, let node):
             let before = waiting[node, default: 0]
             waiting[node] = before - bytes
-            if before >= ClientLoop.window { broker.receive(.peerLinkDrained(node)) }
+            if before >= ClientLoop.window { gateway.receive(.peerLinkDrained(node)) }
         case .delivered(let bytes): ask(.received(bytes))
         case .markerPassed(let node): if let done = markers[node]?.popFirst() { done() }
-        case .alarms(let active): broker.alarms.setActive(active)
-        case .lease(let status): broker.lease.update(status)
+        case .alarms(let active): gateway.alarms.setActive(active)
+        case .lease(let status): gateway.lease.update(status)
         case .peers(let states): peers = states
         }
     }
 
-    private func follow(_ step: TopologyStep, _ broker: GatewayLoop) {
+    private func follow(_ step: TopologyStep, _ gateway: GatewayLoop) {
         switch step {
-        case .applied(let version): broker.receive(.topologyApplied(topology.follow(version)))
+        case .applied(let version): gateway.receive(.topologyApplied(topology.follow(version)))
         case .replaced(let newer):
             let changes = topology.changes(to: newer)
             topology = newer
-            broker.topologyChanged(changes)
+            gateway.topologyChanged(changes)
         }
     }
 }
@@ -128,7 +128,7 @@ final class ClientLoop {
 extension ClientLoop: BrokerNode {
     /// Only the main loop knows, and answers with an event. A member that is merely up may be cut off from the leader.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
-        if broker?.planted(.guessesLeader) == true, let members = topology.queue(group: group)?.members,
+        if gateway?.planted(.guessesLeader) == true, let members = topology.queue(group: group)?.members,
             !members.contains(nodeID)
         {
             return (members.first(where: isUp), .zero)
@@ -174,8 +174,8 @@ extension ClientLoop: BrokerNode {
         ask(.confirmMetadata(lastCheckID))
     }
 
-    func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        send(.gateway(payload, loop: gateway.loop), to: gateway.node)
+    func sendToGateway(_ gatewayID: GatewayID, _ payload: Bytes) {
+        send(.gateway(payload, loop: gatewayID.loop), to: gatewayID.node)
     }
 
     func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {

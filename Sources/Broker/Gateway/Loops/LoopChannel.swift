@@ -45,20 +45,20 @@ final class LoopChannel {
         self.loop = loop
         deliveryWindow = max(1, configuration.backlogLimit / 2)
         client = LoopConfined(nil, to: executor)
-        let gateway = GatewayID(node: node.nodeID, loop: loop)
+        let gatewayID = GatewayID(node: node.nodeID, loop: loop)
         let incarnation = node.incarnation
         let (topology, members) = (node.topology, node.members)
         let main = LoopConfined<([LoopRequest]) -> Void>({ [weak self] in self?.receive($0) }, to: mainLoop)
         executor.execute { [client] in
             client.value = ClientLoop(
-                gateway: gateway, incarnation: incarnation, topology: topology, members: members,
+                gatewayID: gatewayID, incarnation: incarnation, topology: topology, members: members,
                 configuration: configuration, connectionCount: connectionCount, executor: executor, main: main,
                 logger: logger, now: now)
         }
     }
 
     /// Returns the client loop's gateway, and must be called on that loop.
-    var accessor: @Sendable () -> GatewayLoop? { { [client] in client.value?.broker } }
+    var accessor: @Sendable () -> GatewayLoop? { { [client] in client.value?.gateway } }
 
     // MARK: Events
 

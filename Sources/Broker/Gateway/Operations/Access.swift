@@ -3,22 +3,22 @@ package import Topology
 
 /// What a principal can find and do in a virtual host. This is the only place that checks permissions for resources.
 package struct Access {
-    let broker: GatewayLoop
+    let gateway: GatewayLoop
     package let vhost: String
     /// The connection whose exclusive queues are accessible; nil for a request without a connection.
     let connection: GatewayConnection?
     private let requester: Principal?
 
     /// For a request without a connection.
-    package init(_ broker: GatewayLoop, _ principal: Principal, vhost: String) {
-        self.broker = broker
+    package init(_ gateway: GatewayLoop, _ principal: Principal, vhost: String) {
+        self.gateway = gateway
         self.vhost = vhost
         connection = nil
         requester = principal
     }
 
     init(_ connection: GatewayConnection) {
-        broker = connection.broker
+        gateway = connection.gateway
         vhost = connection.vhost
         self.connection = connection
         requester = nil
@@ -27,7 +27,7 @@ package struct Access {
     /// A connection's principal is not copied, because the client can renew it.
     private var principal: Principal { connection?.principal ?? requester ?? .nobody }
     package var user: String { principal.name }
-    var topology: Topology { broker.node.topology }
+    var topology: Topology { gateway.node.topology }
 
     // MARK: Lookup
 
@@ -81,7 +81,7 @@ package struct Access {
             return AccessDecision(isAllowed: principal.permissions(in: vhost, topology)?.allows(kind, name) ?? false)
         }
         let name = name.isEmpty && resource == .exchange ? "amq.default" : name
-        return authorization.decision(on: .resource(vhost: vhost, resource, name: name, kind), now: broker.now)
+        return authorization.decision(on: .resource(vhost: vhost, resource, name: name, kind), now: gateway.now)
     }
 
     /// Chooses the permission to check where any of several is enough. Returns nil if all are denied.
@@ -127,8 +127,8 @@ package struct Access {
     func hasTopics(_ exchange: ExchangeRecord) -> Bool {
         exchange.routingType == .topic
             || (!exchange.name.isEmpty
-                && (exchange.name == broker.configuration.mqtt.exchange
-                    || exchange.name == broker.configuration.stomp.topicExchange))
+                && (exchange.name == gateway.configuration.mqtt.exchange
+                    || exchange.name == gateway.configuration.stomp.topicExchange))
     }
 
     /// Checks that the user may publish to an exchange with this key (`.write`), or bind to it (`.read`).
@@ -144,7 +144,7 @@ package struct Access {
         let request = PermissionRequest.topic(vhost: vhost, exchange: exchange, key: key, kind)
         let decision: AccessDecision
         if let authorization = principal.authorization {
-            decision = authorization.decision(on: request, now: broker.now)
+            decision = authorization.decision(on: request, now: gateway.now)
         } else {
             guard let rule = principal.topicPermissions(exchange: exchange, in: vhost, topology) else { return }
             decision = AccessDecision(isAllowed: (connection?.clientID?.permissions(rule) ?? rule).allows(kind, key))
@@ -177,9 +177,9 @@ package struct Access {
     /// - Returns: false, without calling `retry`, if everything was decided.
     package func awaitDecisions(_ retry: @escaping () -> Void) -> Bool {
         guard let authorization = principal.authorization else { return false }
-        let deadline = broker.now + Access.outageTimeout
-        let mayWait = { connection?.isOpen == true && connection?.isOperatorRequest == false && broker.now < deadline }
-        return authorization.askUndecided(for: user, on: broker, retryingWhile: mayWait, retry)
+        let deadline = gateway.now + Access.outageTimeout
+        let mayWait = { connection?.isOpen == true && connection?.isOperatorRequest == false && gateway.now < deadline }
+        return authorization.askUndecided(for: user, on: gateway, retryingWhile: mayWait, retry)
     }
 
     /// How long an operation waits for a backend that fails.
@@ -200,7 +200,7 @@ package struct Access {
         guard let authorization = principal.authorization, rounds > 0 else { return done() }
         checks()
         let retry = { whenDecided(checks, done, rounds: rounds - 1) }
-        if !authorization.askUndecided(for: user, on: broker, retryingWhile: { false }, retry) { done() }
+        if !authorization.askUndecided(for: user, on: gateway, retryingWhile: { false }, retry) { done() }
     }
 
     private func require(

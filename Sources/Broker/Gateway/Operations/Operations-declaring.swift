@@ -53,12 +53,12 @@ extension Operations {
             try Operations.checkNotReserved("queue", request.name)
             let isServerNamed = request.name.isEmpty
             if isServerNamed {
-                request.name = generatedName ?? broker.uniqueName("amq.gen-")
+                request.name = generatedName ?? gateway.uniqueName("amq.gen-")
                 generatedName = request.name
             }
             try access.check(.configure, queue: request.name)
-            if broker.needsTextCheck { try TextCheck.check(request.arguments) }
-            let implied = broker.type(impliedBy: request.arguments, in: vhost)
+            if gateway.needsTextCheck { try TextCheck.check(request.arguments) }
+            let implied = gateway.type(impliedBy: request.arguments, in: vhost)
             var checked = try QueueArguments(
                 request, vhost: vhost, defaultType: isServerNamed && implied == .stream ? nil : implied)
             try checked.checkWorkQueue(
@@ -97,7 +97,7 @@ extension Operations {
     }
 
     private func isOnUnreachableNode(_ queue: QueueRecord) -> Bool {
-        if case .transient(let owner, _, _) = queue.placement { !broker.node.isUp(owner) } else { false }
+        if case .transient(let owner, _, _) = queue.placement { !gateway.node.isUp(owner) } else { false }
     }
 
     /// - Parameter silent: a queue that has just failed to report its counts, and is not asked again.
@@ -107,10 +107,11 @@ extension Operations {
     ) {
         let owner = request.exclusive ? access.connection : nil
         owner?.ownsExclusiveQueues = true
-        let declaration = broker.declaration(request, arguments, vhost: vhost, user: access.user, connection: owner?.id)
+        let declaration = gateway.declaration(
+            request, arguments, vhost: vhost, user: access.user, connection: owner?.id)
         let command = TopologyCommand.declareQueue(declaration)
         if let problem = command.problem { return answer(.failure(.conflict(problem))) }
-        broker.node.propose(command) { result in
+        gateway.node.propose(command) { result in
             guard isAwaited() else { return }
             if case .success(let outcome) = result, !retry.isExhausted, isHeldByLostClient(outcome) {
                 return retry.schedule(for: self) { make(request, arguments, retry: $0, silent: silent, answer) }
@@ -151,10 +152,10 @@ extension Operations {
     ) {
         guard let existing = topology.queue(request.name, vhost: vhost) else { return make(request, arguments, answer) }
         // Asking a queue would restart its expiry.
-        guard existing.autoDelete, broker.hasLiveMajority(existing.group),
+        guard existing.autoDelete, gateway.hasLiveMajority(existing.group),
             topology.effectiveArguments(of: existing)["expires"] == nil
         else { return answer(.failure(refusal)) }
-        broker.counts(of: existing) { counted in
+        gateway.counts(of: existing) { counted in
             guard isAwaited() else { return }
             if counted == .queueGone { make(request, arguments, answer) } else { answer(.failure(refusal)) }
         }
@@ -197,7 +198,7 @@ extension Operations {
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifSilent: (() -> Void)? = nil,
         ifGone: @escaping () -> Void
     ) {
-        broker.counts(of: record) { counted in
+        gateway.counts(of: record) { counted in
             guard isAwaited() else { return }
             switch counted {
             case .queueGone: ifGone()
@@ -212,7 +213,7 @@ extension Operations {
     private func describeSilent(
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
     ) {
-        broker.confirmMetadata { isKnown in
+        gateway.confirmMetadata { isKnown in
             guard isAwaited() else { return }
             guard isKnown, let queue = topology.queue(group: record.group),
                 channel == nil || topology.effectiveArguments(of: queue)["expires"] == nil
@@ -224,12 +225,12 @@ extension Operations {
     private func reply(
         _ record: QueueRecord, _ counts: QueueCounts, isNew: Bool, _ answer: @escaping Answer<DeclaredQueue>
     ) {
-        let leader = broker.queues[record.group]?.client.leader
-        broker.lease.whenFenced(record) { isFenced in
+        let leader = gateway.queues[record.group]?.client.leader
+        gateway.lease.whenFenced(record) { isFenced in
             guard isAwaited() else { return }
             guard isFenced else { return answer(.failure(.noMetadata)) }
-            broker.statistics.churn.queuesDeclared += 1
-            if isNew { broker.reportIgnoredSettings(of: record) }
+            gateway.statistics.churn.queuesDeclared += 1
+            if isNew { gateway.reportIgnoredSettings(of: record) }
             answer(.success(DeclaredQueue(record: record, counts: counts, leader: leader, isNew: isNew)))
         }
     }

@@ -43,7 +43,7 @@ extension Operations {
     {
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             try Operations.checkNotStream(record, for: "browsing")
-            broker.peek(at: record, skipping: skipped, count: count) { seen in
+            gateway.peek(at: record, skipping: skipped, count: count) { seen in
                 guard isAwaited() else { return }
                 if let seen { answer(.success(seen)) } else { ifGone() }
             }

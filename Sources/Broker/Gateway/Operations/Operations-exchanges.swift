@@ -98,7 +98,7 @@ extension Operations {
                 && !topology.bindings(source: binding.source, vhost: vhost).contains(binding)
             propose(.bind(binding), answer) {
                 guard hasHistory, let exchange else { return answer(.success(())) }
-                broker.replayHistory(of: exchange, to: binding.destination) { answer(.success(())) }
+                gateway.replayHistory(of: exchange, to: binding.destination) { answer(.success(())) }
             }
         }
     }

@@ -53,7 +53,7 @@ extension Operations {
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             try Operations.checkNotStream(record, for: "basic.get")
             guard let channel else { throw .invalid("getting messages requires a channel") }
-            guard channel.connection.isOperatorRequest || record.declaredType != .quorum || !broker.isOrdered(record)
+            guard channel.connection.isOperatorRequest || record.declaredType != .quorum || !gateway.isOrdered(record)
             else {
                 throw .locked(
                     "cannot obtain access to locked \(TopologyResource.queue(record.name, vhost: vhost)). basic.get "

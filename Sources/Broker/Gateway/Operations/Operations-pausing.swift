@@ -11,7 +11,7 @@ extension Operations {
     package func pause(queue name: String, until: WallTime, _ answer: @escaping Answer<Void>) {
         withQueue(name, .configure, answer) { record, ifGone throws(Refusal) in
             if !topology.isEnabled(.workQueues) { try checkCurrent() }
-            try QueuePauser(broker).pause(record, until: until, user: access.user, while: isAwaited) { exists in
+            try QueuePauser(gateway).pause(record, until: until, user: access.user, while: isAwaited) { exists in
                 if exists { answer(.success(())) } else { ifGone() }
             }
         }
@@ -20,9 +20,9 @@ extension Operations {
 
 /// Pauses and resumes queues through their logs.
 package struct QueuePauser {
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
 
-    package init(_ broker: GatewayLoop) { self.broker = broker }
+    package init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     /// Like ``Operations/pause(queue:until:_:)``, but the caller has checked the user's permission.
     ///
@@ -32,14 +32,14 @@ package struct QueuePauser {
         _ done: @escaping (Bool) -> Void
     ) throws(Refusal) {
         try Operations.checkNotStream(record, for: "pausing")
-        guard broker.node.topology.isEnabled(.workQueues) else {
+        guard gateway.node.topology.isEnabled(.workQueues) else {
             throw .invalid("upgrade all nodes first: pausing needs the feature '\(ClusterFeature.workQueues.rawValue)'")
         }
         sendPause(to: record, until: until, while: isAwaited) { exists in
             guard exists else { return done(false) }
             var metadata: Logger.Metadata = ["queue": "\(record.name)", "vhost": "\(record.vhost)", "user": "\(user)"]
             if until != .zero && until != QueueMachine.indefinitely { metadata["until"] = "\(until.milliseconds)" }
-            broker.logger.info("a queue was \(until == .zero ? "resumed" : "paused")", metadata: metadata)
+            gateway.logger.info("a queue was \(until == .zero ? "resumed" : "paused")", metadata: metadata)
             done(true)
         }
     }
@@ -49,7 +49,7 @@ package struct QueuePauser {
     private func confirmExistence(
         of record: QueueRecord, while isAwaited: @escaping () -> Bool, _ done: @escaping (Bool) -> Void
     ) {
-        broker.counts(of: record) { answer in
+        gateway.counts(of: record) { answer in
             guard answer == .timeout else { return done(answer != .queueGone) }
             if isAwaited() { confirmExistence(of: record, while: isAwaited, done) }
         }
@@ -58,15 +58,15 @@ package struct QueuePauser {
     private func sendPause(
         to record: QueueRecord, until: WallTime, while isAwaited: @escaping () -> Bool, _ done: @escaping (Bool) -> Void
     ) {
-        broker.whenAnswered(by: record, while: isAwaited) {
-            guard let handle = broker.existing(record.group) else { return done(false) }
+        gateway.whenAnswered(by: record, while: isAwaited) {
+            guard let handle = gateway.existing(record.group) else { return done(false) }
             BatchSession.run(at: handle, until: .allApplied, while: isAwaited) {
                 [handle.client.pause($0, until: until)]
             } answer: {
                 guard let end = $0.end else { return confirmExistence(of: record, while: isAwaited, done) }
                 guard case .lost = end else { return done(false) }
                 // The command may have been applied, but repeating it changes nothing.
-                broker.node.schedule(after: .milliseconds(100)) {
+                gateway.node.schedule(after: .milliseconds(100)) {
                     sendPause(to: record, until: until, while: isAwaited, done)
                 }
             }

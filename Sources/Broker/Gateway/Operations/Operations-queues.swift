@@ -12,9 +12,9 @@ extension Operations {
             let done = { (outcome: Outcome?) in
                 if case .purged(let count)? = outcome { answer(.success(count)) } else { ifGone() }
             }
-            broker.whenAnswered(by: record, while: isAwaited) {
+            gateway.whenAnswered(by: record, while: isAwaited) {
                 if let channel { return channel.session(for: record.group).perform(action, while: isAwaited, done) }
-                guard let handle = broker.existing(record.group) else { return ifGone() }
+                guard let handle = gateway.existing(record.group) else { return ifGone() }
                 handle.ask(while: isAwaited, { $0.perform($1, action) }, done)
             }
         }
@@ -36,13 +36,13 @@ extension Operations {
             if record.type == .stream {
                 // As in RabbitMQ, the conditions do not apply to a stream and no messages are reported.
                 delete(record, ready: 0, answer)
-            } else if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !broker.planted(.deletesUnsealed)
+            } else if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !gateway.planted(.deletesUnsealed)
             {
                 deleteSealed(record, conditions, answer)
             } else if isCounted || !conditions.isEmpty {
                 deleteCounted(record, conditions, answer)
             } else {
-                broker.afterDeadLetters(record) { delete(record, ready: 0, answer) }
+                gateway.afterDeadLetters(record) { delete(record, ready: 0, answer) }
             }
         }
     }
@@ -54,7 +54,7 @@ extension Operations {
         if conditions.contains(.ifEmpty), record.declaredType != .quorum, topology.isEnabled(.queueBacklogBytes) {
             conditions.insert(.ignoringHeld)
         }
-        broker.seal(record, conditions, while: isAwaited) { outcome in
+        gateway.seal(record, conditions, while: isAwaited) { outcome in
             guard isAwaited() else { return }
             switch outcome {
             case .sealed(let ready)?: delete(record, ready: ready, answer)
@@ -69,7 +69,7 @@ extension Operations {
     /// Counts, then deletes. This is not atomic, so it handles conditions only until all nodes support sealing.
     private func deleteCounted(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
     {
-        broker.counts(of: record) { counted in
+        gateway.counts(of: record) { counted in
             guard isAwaited() else { return }
             guard let counts = counted.counts ?? (conditions.isEmpty ? .empty : nil) else {
                 return answer(
@@ -80,7 +80,7 @@ extension Operations {
             guard consumers + ready == 0 else {
                 return answer(.failure(needed(record, ready: ready, consumers: consumers)))
             }
-            broker.afterDeadLetters(record) { delete(record, ready: counts.ready, answer) }
+            gateway.afterDeadLetters(record) { delete(record, ready: counts.ready, answer) }
         }
     }
 

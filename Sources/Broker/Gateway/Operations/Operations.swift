@@ -20,7 +20,7 @@ package struct Operations {
     package init(on channel: GatewayChannel, age: MetadataAge? = nil, while isAwaited: @escaping () -> Bool) {
         access = channel.access
         self.channel = channel
-        self.age = age ?? channel.broker.metadataAge
+        self.age = age ?? channel.gateway.metadataAge
         self.isAwaited = isAwaited
     }
 
@@ -28,19 +28,19 @@ package struct Operations {
     package init(_ access: Access, within timeout: Interval) {
         self.access = access
         channel = nil
-        age = access.broker.metadataAge
-        let deadline = access.broker.node.instant + timeout
-        isAwaited = { access.broker.node.instant < deadline }
+        age = access.gateway.metadataAge
+        let deadline = access.gateway.node.instant + timeout
+        isAwaited = { access.gateway.node.instant < deadline }
     }
 
-    var broker: GatewayLoop { access.broker }
+    var gateway: GatewayLoop { access.gateway }
     var topology: Topology { access.topology }
     var vhost: String { access.vhost }
 
     // MARK: Stale metadata
 
     /// Whether the local metadata replica may be older than the request.
-    var mayBeBehind: Bool { !broker.freshness.covers(age) }
+    var mayBeBehind: Bool { !gateway.freshness.covers(age) }
 
     /// Throws if the metadata may be stale, so that `attempt` retries the step after a metadata check.
     func checkCurrent() throws(Refusal) {
@@ -67,7 +67,7 @@ package struct Operations {
     }
 
     private func afterMetadataSync<Value>(_ answer: @escaping Answer<Value>, _ action: @escaping () -> Void) {
-        broker.confirmMetadata { isCurrent in
+        gateway.confirmMetadata { isCurrent in
             guard isAwaited() else { return }
             if isCurrent { action() } else { answer(.failure(.noMetadata)) }
         }
@@ -98,7 +98,7 @@ package struct Operations {
     /// Proposes a metadata change. Calls `done` on success, and `answer` on failure.
     func propose<Value>(_ command: TopologyCommand, _ answer: @escaping Answer<Value>, done: @escaping () -> Void) {
         if let problem = command.problem { return answer(.failure(.conflict(problem))) }
-        broker.node.propose(command) { result in
+        gateway.node.propose(command) { result in
             guard isAwaited() else { return }
             guard case .success(let outcome) = result else { return answer(.failure(.noMetadata)) }
             if let refusal = Refusal(outcome) { answer(.failure(refusal)) } else { done() }

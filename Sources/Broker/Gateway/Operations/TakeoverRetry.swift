@@ -19,7 +19,7 @@ struct TakeoverRetry {
         let pause = min(max(waited, .milliseconds(50)), .milliseconds(500))
         var next = self
         next.waited = waited + pause
-        operations.broker.node.schedule(after: pause) { [next] in
+        operations.gateway.node.schedule(after: pause) { [next] in
             if operations.isAwaited() && operations.channel?.hasEnded != true { attempt(next) }
         }
     }

@@ -25,7 +25,7 @@ extension Publisher {
             !congestion.hasStalledQueue && !(channel.streams != nil && connection.isInMinority)
         }
         connection.awaitAlarm(holding: size, and: isReady) { [self, channel] in
-            pace.endSuspension(at: broker.now)
+            pace.endSuspension(at: gateway.now)
             if !channel.hasEnded { done() }
         }
     }

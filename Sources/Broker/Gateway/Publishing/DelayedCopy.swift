@@ -32,8 +32,8 @@ final class DelayedCopy {
 }
 
 extension QueueDeclaration {
-    package init(delayQueueOf vhost: String, on broker: GatewayLoop) {
-        let size = broker.configuration.queueDefaults.groupSize
-        self.init(delayQueueOf: vhost, placement: broker.placeQuorumQueue(size: size, isBalanced: false))
+    package init(delayQueueOf vhost: String, on gateway: GatewayLoop) {
+        let size = gateway.configuration.queueDefaults.groupSize
+        self.init(delayQueueOf: vhost, placement: gateway.placeQuorumQueue(size: size, isBalanced: false))
     }
 }

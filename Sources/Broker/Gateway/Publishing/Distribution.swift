@@ -73,16 +73,16 @@ extension Publisher {
         let size = head.count + body.count
         let bytes = size * targets.count
         let work = TurnBudget.copy(of: size) * targets.count
-        guard work <= TurnBudget.limit, bytes < LargeBodies.minSize || broker.largeBodies.hasCapacity(forCopies: bytes)
+        guard work <= TurnBudget.limit, bytes < LargeBodies.minSize || gateway.largeBodies.hasCapacity(forCopies: bytes)
         else {
             precondition(held.messages.isEmpty && pace.distribution == nil, "one message at a time")
             _ = held.append(publish, head, body, to: targets)
             pace.distribution = Distribution(held)
             return
         }
-        broker.flushing.turn.charge(work)
+        gateway.flushing.turn.charge(work)
         // `QueueSession.publish` accounts for large bodies immediately.
-        if body.count < LargeBodies.minSize { broker.largeBodies.unflushed += bytes }
+        if body.count < LargeBodies.minSize { gateway.largeBodies.unflushed += bytes }
         store(targets, body)
     }
 
@@ -95,7 +95,7 @@ extension Publisher {
                     pace.distribution = nil
                     releaseHeld()
                     releaseMemory()
-                } else if broker.flushing.turn.isSpent || !mayContinue() {
+                } else if gateway.flushing.turn.isSpent || !mayContinue() {
                     return
                 } else if distribution.numbered < distribution.messages.count {
                     numberNext(of: distribution)
@@ -109,7 +109,7 @@ extension Publisher {
     private func restore(_ message: HeldPublishes.Message) {
         publish = message.state
         head.restore(message.head, addressEnd: message.addressEnd)
-        broker.flushing.turn.charge(TurnBudget.copy(of: message.size))
+        gateway.flushing.turn.charge(TurnBudget.copy(of: message.size))
     }
 
     private func numberNext(of distribution: Distribution) {
@@ -145,8 +145,8 @@ extension Publisher {
         if distribution.isComplete { distribution.settle?() }
         session.endGroup()
         session.handle.noteUnanswered()
-        broker.flushing.turn.charge(TurnBudget.batch)
-        if broker.largeBodies.isFull { overdraw(batch.bytes, at: session) }
+        gateway.flushing.turn.charge(TurnBudget.batch)
+        if gateway.largeBodies.isFull { overdraw(batch.bytes, at: session) }
     }
 
     private func announce(_ batch: Distribution.Batch, of distribution: Distribution, in session: QueueSession) {
@@ -166,7 +166,7 @@ extension Publisher {
     /// message as one for a deleted queue.
     private func current(_ session: QueueSession) -> QueueSession {
         let group = session.handle.group
-        guard channel.sessions[group] !== session, broker.node.topology.queue(group: group) != nil else {
+        guard channel.sessions[group] !== session, gateway.node.topology.queue(group: group) != nil else {
             return session
         }
         return channel.session(for: group)

@@ -111,14 +111,14 @@ extension Publisher {
 
     func reserveMemory(_ size: Int) {
         // During an alarm not even the rest of the message is read.
-        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
+        if let alarm = gateway.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
         guard reservation.wanted == 0, size > reservation.reserved else { return }
         reservation.wanted = size - reservation.reserved
         // Waiting would stop reading the connection, so another channel's reserved body could not complete.
         let isForced = reservation.isOverdue || connection.reservedBytes > reservation.reserved
-        guard broker.largeBodies.admit(reservation.wanted, for: self, isForced: isForced, now: broker.now) else {
+        guard gateway.largeBodies.admit(reservation.wanted, for: self, isForced: isForced, now: gateway.now) else {
             connection.holdReading()
-            return broker.askForFlush()
+            return gateway.askForFlush()
         }
         noteReserved()
     }
@@ -136,8 +136,8 @@ extension Publisher {
         reservation = BodyReservation()
         if old.wanted > 0 { connection.releaseReading() }
         connection.reservedBytes -= old.reserved
-        broker.largeBodies.release(old.reserved, of: self)
-        broker.admitBodies()
+        gateway.largeBodies.release(old.reserved, of: self)
+        gateway.admitBodies()
     }
 }
 

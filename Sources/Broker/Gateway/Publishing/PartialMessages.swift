@@ -15,7 +15,7 @@ package struct PartialMessages {
     /// - Throws: if the incomplete messages would exceed the limit. The part is then not counted.
     package mutating func add(_ count: Int, on channel: GatewayChannel) throws(Refusal) {
         let publisher = channel.publisher
-        let largest = channel.broker.configuration.maxMessageSize
+        let largest = channel.gateway.configuration.maxMessageSize
         let limit = max(PartialMessages.minLimit, PartialMessages.limitInMessages * largest)
         guard bytes + count <= limit else {
             throw .notAllowed("the incomplete messages of this connection exceed \(limit) bytes")

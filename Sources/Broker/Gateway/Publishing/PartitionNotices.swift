@@ -21,14 +21,15 @@ struct PartitionNotices {
     /// By the connection's ID.
     private var waits: [UInt64: Wait] = [:]
 
-    mutating func review(on broker: GatewayLoop) {
-        let isPartitioned = broker.lease.status.nodeStates.values.contains(.cutOff) && !broker.planted(.hidesPartitions)
-        let hidden = isPartitioned ? Set(broker.queues.values.filter(\.hasHiddenLeader).map(\.group)) : []
+    mutating func review(on gateway: GatewayLoop) {
+        let isPartitioned =
+            gateway.lease.status.nodeStates.values.contains(.cutOff) && !gateway.planted(.hidesPartitions)
+        let hidden = isPartitioned ? Set(gateway.queues.values.filter(\.hasHiddenLeader).map(\.group)) : []
         guard !hidden.isEmpty || !waits.isEmpty else { return }
         let earlier = waits
         waits = [:]
         // An alarm or the lack of a majority has notices of its own.
-        let connections = broker.connections.values.filter {
+        let connections = gateway.connections.values.filter {
             $0.clientProtocol == .amqp091 && $0.isOpen && !$0.isAlarmed && !$0.isInMinority
         }
         for connection in connections.sorted(by: { $0.id < $1.id }) {
@@ -37,10 +38,10 @@ struct PartitionNotices {
             let isWaiting = channels.contains { $0.publisher.waits(forAnyOf: hidden) }
             guard isWaiting, var wait = earlier[connection.id], wait.confirms == confirms else {
                 if earlier[connection.id]?.isAnnounced == true { connection.adapter?.alarmChanged(to: nil) }
-                if isWaiting { waits[connection.id] = Wait(since: broker.now, confirms: confirms) }
+                if isWaiting { waits[connection.id] = Wait(since: gateway.now, confirms: confirms) }
                 continue
             }
-            if !wait.isAnnounced && broker.now - wait.since >= Self.delay {
+            if !wait.isAnnounced && gateway.now - wait.since >= Self.delay {
                 wait.isAnnounced = true
                 connection.log("connection blocked: \(Self.reason)", level: .warning)
                 connection.adapter?.alarmChanged(to: Self.reason)
@@ -54,8 +55,8 @@ extension QueueHandle {
     /// Whether commands wait for a leader, which may be on a node that only this one is cut off from.
     fileprivate var hasHiddenLeader: Bool {
         guard client.needsTick else { return false }
-        if client.isAttached, let leader = client.leader, broker.lease.state(of: leader) == .serving { return false }
-        return broker.node.topology.queue(group: group)?.members.contains { broker.lease.state(of: $0) == .cutOff }
+        if client.isAttached, let leader = client.leader, gateway.lease.state(of: leader) == .serving { return false }
+        return gateway.node.topology.queue(group: group)?.members.contains { gateway.lease.state(of: $0) == .cutOff }
             ?? false
     }
 }

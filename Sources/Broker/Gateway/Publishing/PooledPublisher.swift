@@ -27,15 +27,15 @@ package final class PooledPublisher {
         package var queueCount: Int { queues.count }
     }
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private let targets = PublishTargets(skipsSilentNodes: true)
     private var head = EnvelopeHead()
 
-    package init(_ broker: GatewayLoop) { self.broker = broker }
+    package init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     /// Whether another message with the same key may use a route.
     package func isCurrent(_ route: Route) -> Bool {
-        route.isCacheable && route.generation == broker.topologyGeneration
+        route.isCacheable && route.generation == gateway.topologyGeneration
     }
 
     /// Routes a message that the bridge has already matched against its own subscribers. A key of more than 255 bytes
@@ -48,12 +48,12 @@ package final class PooledPublisher {
         properties: () -> BasicProperties
     ) throws(Refusal) -> Route {
         var route = Route(
-            vhost: vhost, exchange: exchange, key: key, generation: broker.topologyGeneration,
-            routeGeneration: broker.freshness.routeGeneration)
+            vhost: vhost, exchange: exchange, key: key, generation: gateway.topologyGeneration,
+            routeGeneration: gateway.freshness.routeGeneration)
         let routing: Routing
         do throws(Refusal) {
             routing = try key.withUnsafeBytes { key throws(Refusal) in
-                try broker.route(
+                try gateway.route(
                     to: exchange, in: vhost, key: key, checking: connection?.access, isBridged: hasSubscribers,
                     headers: { properties().headers?[$0] }, properties: properties)
             }
@@ -67,8 +67,8 @@ package final class PooledPublisher {
         }
         route.isCacheable = routing.isCacheable
         route.work = routing.work
-        route.tally = broker.statistics.exchanges.slot(
-            of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: broker.node.topology,
+        route.tally = gateway.statistics.exchanges.slot(
+            of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: gateway.node.topology,
             generation: route.generation)
         return route
     }
@@ -77,21 +77,21 @@ package final class PooledPublisher {
     package func count(_ route: Route, hasSubscribers: Bool) {
         guard let tally = route.tally else { return }
         let copies = route.queues.count + (hasSubscribers ? 1 : 0)
-        broker.statistics.exchanges.count(copies: copies, at: tally)
-        if copies == 0 { broker.statistics.exchanges.countUnroutable(at: tally, key: String(decoding: route.key)) }
+        gateway.statistics.exchanges.count(copies: copies, at: tally)
+        if copies == 0 { gateway.statistics.exchanges.countUnroutable(at: tally, key: String(decoding: route.key)) }
     }
 
     /// Whether `publish` has anything to do for a message on this route.
     package func needsEnvelope(_ route: Route) -> Bool {
         !route.queues.isEmpty || !route.histories.isEmpty
-            || (broker.tracing.isCopying && broker.tracing.isCopying(route.vhost) && route.key.count <= 255)
+            || (gateway.tracing.isCopying && gateway.tracing.isCopying(route.vhost) && route.key.count <= 255)
     }
 
     /// Whether publishers on this route must wait, because a queue or the event loop has too many unanswered commands.
     package func isBlocked(_ route: Route) -> Bool {
         route.queues.contains { group in
-            guard let handle = broker.queues[group] else { return false }
-            return handle.client.isBlocked || (broker.largeBodies.isFull && targets.hasUnconfirmed(group))
+            guard let handle = gateway.queues[group] else { return false }
+            return handle.client.isBlocked || (gateway.largeBodies.isFull && targets.hasUnconfirmed(group))
         }
     }
 
@@ -108,7 +108,7 @@ package final class PooledPublisher {
     ) {
         let encoded = properties.encoded()
         // Consumers of AMQP 0-9-1 could not receive it.
-        guard encoded.count <= Int(broker.configuration.frameMax) - 12 else {
+        guard encoded.count <= Int(gateway.configuration.frameMax) - 12 else {
             guard !route.queues.isEmpty else { return done(.unroutable) }
             connection?.log("message refused: its properties exceed what frame_max allows", level: .warning)
             return done(.refused(.unavailable))
@@ -119,8 +119,8 @@ package final class PooledPublisher {
         encoded.withUnsafeBytes { head.finish(properties: $0) }
         var options = PublishOptions(
             expiration: properties.expiration.flatMap { UInt64($0) },
-            delay: properties.headers?["x-opt-delivery-time"]?.delay(from: broker.node.wallTime), publishingID: id)
-        if !isAnswered { options.spareDelayedMessage(in: broker.node.topology) }
+            delay: properties.headers?["x-opt-delivery-time"]?.delay(from: gateway.node.wallTime), publishingID: id)
+        if !isAnswered { options.spareDelayedMessage(in: gateway.node.topology) }
         if options.delay == nil, let headers = properties.headers,
             headers["x-opt-delivery-time"]?.isMistakenTime == true || headers["x-delay"]?.milliseconds ?? 0 > 0
         {
@@ -143,12 +143,12 @@ package final class PooledPublisher {
             }
         }
         body.withUnsafeBytes { body in
-            if broker.tracing.isCopying(route.vhost) {
+            if gateway.tracing.isCopying(route.vhost) {
                 connection?.copyPublish(head, body, to: route.queues, channel: 1)
             }
-            for group in route.histories { broker.notices.store(head, body, in: group) }
+            for group in route.histories { gateway.notices.store(head, body, in: group) }
             for group in route.queues {
-                let target = targets.target(group, broker)
+                let target = targets.target(group, gateway)
                 let finish = { [self, routeGeneration = route.routeGeneration, resend] (result: PublishOutcome) in
                     // Waiting for the answers of the other queues would let later wills overtake this one.
                     if let resend, target.hasExpired { return resend(group) }
@@ -165,8 +165,8 @@ package final class PooledPublisher {
 
     /// Refuses a message if another queue may have taken the deleted one's place, as `Publisher.lost` does.
     private func answerForDeletedQueue(routedAt generation: UInt64, _ answer: @escaping (PublishOutcome) -> Void) {
-        broker.confirmMetadata { [broker] isCurrent in
-            answer(isCurrent && generation == broker.freshness.routeGeneration ? .unroutable : .refused(.queueDeleted))
+        gateway.confirmMetadata { [gateway] isCurrent in
+            answer(isCurrent && generation == gateway.freshness.routeGeneration ? .unroutable : .refused(.queueDeleted))
         }
     }
 

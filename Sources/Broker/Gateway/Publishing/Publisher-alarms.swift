@@ -16,8 +16,8 @@ extension Publisher {
 
     /// Decides on a routed message, and blocks its connection if one of its queues has a replica on an alarmed node.
     func checkAlarms(of queues: [GroupID], reachesBridge: Bool, size: Int) throws(Refusal) -> AlarmVerdict {
-        guard !broker.alarms.active.scoped.isEmpty else { return .unaffected }
-        let store = reachesBridge ? broker.node.topology.mqttStore(vhost: connection.vhost)?.group : nil
+        guard !gateway.alarms.active.scoped.isEmpty else { return .unaffected }
+        let store = reachesBridge ? gateway.node.topology.mqttStore(vhost: connection.vhost)?.group : nil
         guard connection.meetsAlarm(at: queues + [store].compactMap(\.self)), let reason = connection.alarmReason else {
             return .unaffected
         }
@@ -25,8 +25,8 @@ extension Publisher {
         guard connection.socketAdapter != nil else { throw refusal }
         // Waiting would hold up the acknowledgements of a client with credit, or those in a commit.
         guard connection.limitsPublishersByCredit || publish.isComplete else { return .mustWait }
-        guard broker.alarms.toleratedBytes < Self.alarmAllowance else { throw refusal }
-        broker.alarms.toleratedBytes += size
+        guard gateway.alarms.toleratedBytes < Self.alarmAllowance else { throw refusal }
+        gateway.alarms.toleratedBytes += size
         return .tolerated
     }
 

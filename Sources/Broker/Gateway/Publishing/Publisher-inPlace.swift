@@ -47,7 +47,7 @@ extension Publisher {
     /// protocol can receive them.
     func checkSize(ofProperties size: Int) throws(Refusal) {
         // A content header also holds the class, the weight and the body's size.
-        let maxSize = Int(broker.configuration.frameMax) - 12
+        let maxSize = Int(gateway.configuration.frameMax) - 12
         guard size <= maxSize else {
             throw .invalid("message properties of \(size) bytes exceed what frame_max allows (\(maxSize))")
         }

@@ -7,7 +7,7 @@ import Topology
 extension Publisher {
     /// Begins a round. Each target queue learns of it with the round's first message for that queue.
     package func begin(_ round: LinkRound) throws(Refusal) {
-        guard mode == .confirming, broker.node.topology.isEnabled(.links) else {
+        guard mode == .confirming, gateway.node.topology.isEnabled(.links) else {
             throw .invalid("a link needs confirm mode, and a cluster whose nodes all support links")
         }
         linkRound = round
@@ -26,7 +26,7 @@ extension Publisher {
     /// Stores the link's next message as if it had been published with this exchange and routing key.
     package func setOrigin(exchange: Bytes, key: Bytes) throws(Refusal) {
         // Consumers may rely on topic permissions for what a routing key says about the publisher.
-        guard connection.principal.hasTag("impersonator", broker.node.topology) else {
+        guard connection.principal.hasTag("impersonator", gateway.node.topology) else {
             throw .invalid("only a user with the tag impersonator may keep a message's exchange and routing key")
         }
         linkOrigin = (exchange, key)

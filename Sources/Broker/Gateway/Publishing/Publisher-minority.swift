@@ -11,7 +11,7 @@ extension Publisher {
         else { return false }
         // A worker may acknowledge its job without waiting for the confirm of the result. Both would then be gone.
         guard connection.channels.values.allSatisfy({ $0.traffic.deliveries.delivered == 0 }) else { return false }
-        return queues.contains { broker.node.topology.queue(group: $0)?.isTransient == false }
+        return queues.contains { gateway.node.topology.queue(group: $0)?.isTransient == false }
     }
 
     /// Calls `retry` once the node reaches a majority, or `refused` after it has refused the present message. Returns
@@ -23,7 +23,7 @@ extension Publisher {
         connection.heldInput.wait(holding: body.count) { [self, channel] in
             channel.hasEnded || !connection.isInMinority || isLeaving
         } _: { [self, channel] in
-            pace.endSuspension(at: broker.now)
+            pace.endSuspension(at: gateway.now)
             guard !channel.hasEnded else { return }
             guard connection.isInMinority else { return retry() }
             let tag = ledger.publish(targets: 1)

@@ -34,14 +34,14 @@ extension Publisher {
     /// Whether the adapter has to call `whenReady` before the channel's next frame.
     @inline(__always)
     package var mustWait: Bool {
-        pace.distribution != nil || pace.overdraft >= LargeBodies.minSize || broker.flushing.turn.isSpent
+        pace.distribution != nil || pace.overdraft >= LargeBodies.minSize || gateway.flushing.turn.isSpent
     }
 
     /// Whether a call of `whenReady` or `whenResumed` has not been answered yet.
     package var isWaiting: Bool { pace.continuation != nil || pace.isSuspended }
 
     /// When the publisher last began to wait or was resumed. A suspension has no time limit.
-    package var lastProgress: Instant { pace.isSuspended ? broker.now : pace.lastProgress }
+    package var lastProgress: Instant { pace.isSuspended ? gateway.now : pace.lastProgress }
 
     /// Calls `done` when the channel may go on, unless it has ended by then. The connection is not read meanwhile.
     package func whenReady(_ done: @escaping () -> Void) {
@@ -51,13 +51,13 @@ extension Publisher {
             distribute()
             guard !channel.hasEnded else { return }
             guard pace.distribution != nil else { return done() }
-        } else if !broker.flushing.turn.isSpent && mayContinue() {
+        } else if !gateway.flushing.turn.isSpent && mayContinue() {
             return done()
         }
         pace.continuation = done
-        pace.lastProgress = broker.now
+        pace.lastProgress = gateway.now
         connection.holdReading()
-        broker.pause(self)
+        gateway.pause(self)
     }
 
     /// Calls `done` when all targets have been handed the last message.
@@ -76,7 +76,7 @@ extension Publisher {
         // A commit may have to write returned messages to the client.
         if pace.distribution != nil && connection.output.isBehindOnReplies { return false }
         guard pace.overdraft >= LargeBodies.minSize else { return true }
-        if broker.largeBodies.isFull {
+        if gateway.largeBodies.isFull {
             while let last = pace.overdrawn.last,
                 last.mayMissMessages || !last.handle.client.hasUnansweredPublishes(last.id)
             {
@@ -90,9 +90,9 @@ extension Publisher {
 
     fileprivate func resume() {
         precondition(isWaiting)
-        pace.lastProgress = broker.now
+        pace.lastProgress = gateway.now
         distribute()
-        guard pace.distribution == nil else { return broker.pause(self) }
+        guard pace.distribution == nil else { return gateway.pause(self) }
         guard let done = pace.continuation else { return }
         pace.continuation = nil
         done()

@@ -44,12 +44,12 @@ extension Publisher {
             return decoded
         }
         let routing = try head.withParts { exchange, key, _ throws(Refusal) in
-            try broker.route(
+            try gateway.route(
                 to: String(decoding: exchange, as: UTF8.self), in: vhost, key: key, otherKeys: extraKeys,
                 checking: access, amqp10: isAMQP10 ? body : nil,
                 headers: { (isAMQP10 ? properties()?.headers : headers)?[$0] }, properties: properties)
         }
-        broker.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
+        gateway.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
         var queues = routing.queues
         var isCacheable = routing.isCacheable
         (publish.delayedCopy, publish.isReturnedEarly, publish.unleasedRoute) = (nil, false, nil)
@@ -60,7 +60,7 @@ extension Publisher {
                 if !isReturned || keepsReturned(by: route.exchanges) {
                     guard addDelayQueue(for: route, to: &queues, isLast: isLast) else { return nil }
                     publish.isReturnedEarly = isReturned
-                    if isReturned { broker.reportKeptReturn(by: route.exchanges[0], in: vhost) }
+                    if isReturned { gateway.reportKeptReturn(by: route.exchanges[0], in: vhost) }
                 }
             }
         }
@@ -81,14 +81,14 @@ extension Publisher {
             let hidden = topology.isEnabled(.deadLettersBeforeDeletion) ? copies.keys : []
             head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
         }
-        if isRouted { for group in routing.histories { broker.notices.store(head, body, in: group) } }
+        if isRouted { for group in routing.histories { gateway.notices.store(head, body, in: group) } }
         var targets = queues.map { RouteTarget.queue(channel.session(for: $0)) }
         if routing.exchangeName.isEmpty, let requester = requester() { targets.append(requester) }
         if routing.reachesBridge && isRouted { targets.append(.bridge) }
-        let generation = broker.topologyGeneration
-        publish.tally = broker.statistics.exchanges.slot(
+        let generation = gateway.topologyGeneration
+        publish.tally = gateway.statistics.exchanges.slot(
             of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)
-        if !broker.lease.isHeld {
+        if !gateway.lease.isHeld {
             guard mode != .unconfirmed, !targets.isEmpty, !routing.exchangeName.isEmpty else { return targets }
             publish.unleasedRoute = UnleasedRoute(
                 routing, vhost: vhost, key: head.withParts { _, key, _ in Bytes(copying: key) }, otherKeys: extraKeys,
@@ -106,9 +106,9 @@ extension Publisher {
         -> DelayedRoute?
     {
         let id = publish.options.isLinked ? nil : publish.options.publishingID
-        return DelayedRoute(routing, id: id, on: broker) { exchange, decisions in
+        return DelayedRoute(routing, id: id, on: gateway) { exchange, decisions in
             let key = head.withParts { _, key, _ in Bytes(copying: key) }
-            return broker.routeInternally(
+            return gateway.routeInternally(
                 to: exchange, in: connection.vhost, key: key, otherKeys: extraKeys, keeping: decisions
             ) {
                 properties() ?? BasicProperties()
@@ -119,14 +119,14 @@ extension Publisher {
     /// Whether one of the delayed exchanges keeps a copy of a message that is returned to its publisher.
     private func keepsReturned(by exchanges: [String]) -> Bool {
         exchanges.contains {
-            broker.node.topology.exchange($0, vhost: connection.vhost)?.arguments["x-delayed-keep-returned"]?.flag
+            gateway.node.topology.exchange($0, vhost: connection.vhost)?.arguments["x-delayed-keep-returned"]?.flag
                 != false
         }
     }
 
     /// Returns false if the message has to wait for the metadata.
     private func addDelayQueue(for route: DelayedRoute, to queues: inout [GroupID], isLast: Bool) -> Bool {
-        let queue = broker.node.topology.queue(QueueRecord.delayQueueName, vhost: connection.vhost)
+        let queue = gateway.node.topology.queue(QueueRecord.delayQueueName, vhost: connection.vhost)
         // A lagging replica may lack a binding, whose queue should have the message at once.
         guard isLast || !queues.isEmpty else { return false }
         publish.awaitsDelayQueue = queue == nil
@@ -166,7 +166,7 @@ extension Publisher {
 
     /// The requester that the default exchange finds under the message's routing key.
     private func requester() -> RouteTarget? {
-        guard let address = head.withParts({ _, key, _ in ReplyAddress(name: key) }), broker.isMember(address.node)
+        guard let address = head.withParts({ _, key, _ in ReplyAddress(name: key) }), gateway.isMember(address.node)
         else { return nil }
         return .requester(address)
     }

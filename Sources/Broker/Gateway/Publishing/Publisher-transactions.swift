@@ -23,9 +23,9 @@ extension Publisher {
         {
             held.namedQueues.insert(session.handle.group)
         }
-        broker.clientMemory.addTransactionBytes(bytes)
+        gateway.clientMemory.addTransactionBytes(bytes)
         // Recording a target queue is several times cheaper than copying a message for it.
-        broker.flushing.turn.charge(targets.count / 8)
+        gateway.flushing.turn.charge(targets.count / 8)
     }
 
     /// Checks that a transaction of the given size, and all transactions of the node, have room for one more message.
@@ -34,15 +34,15 @@ extension Publisher {
             throw .invalid(
                 "the transaction is larger than \(Publisher.byteLimit) bytes or \(Publisher.countLimit) messages")
         }
-        let share = broker.configuration.resourceLimits.transactions
-        guard broker.clientMemory.transactionBytes + size <= share else {
+        let share = gateway.configuration.resourceLimits.transactions
+        guard gateway.clientMemory.transactionBytes + size <= share else {
             throw .invalid(
                 "the open transactions on this node exceed \(share) bytes, their share of the memory limit")
         }
     }
 
     func releaseHeld() {
-        if held.countedBytes > 0 { broker.clientMemory.addTransactionBytes(-held.countedBytes) }
+        if held.countedBytes > 0 { gateway.clientMemory.addTransactionBytes(-held.countedBytes) }
         held = HeldPublishes()
     }
 
@@ -66,20 +66,20 @@ extension Publisher {
         let shares = held.shares
         func commit(isOne: Bool) {
             if isOne && shares.isEmpty { settle() }
-            if !(isOne && !settlements.isEmpty) && broker.node.topology.isEnabled(.wholeTransactions) {
-                held.announceShares { mayRefuse($0) || broker.node.topology.replacesJobs(in: $0) }
+            if !(isOne && !settlements.isEmpty) && gateway.node.topology.isEnabled(.wholeTransactions) {
+                held.announceShares { mayRefuse($0) || gateway.node.topology.replacesJobs(in: $0) }
             }
             pace.distribution = Distribution(held, settle: isOne && !shares.isEmpty ? settle : nil)
             whenReady(done)
         }
         guard shares.count < 2, !held.messages.contains(where: \.reachesBridge) else {
-            return commit(isOne: broker.planted(.settlesBeforeStored))
+            return commit(isOne: gateway.planted(.settlesBeforeStored))
         }
         guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isOne: true) }
         // Older nodes cannot force a queue to accept the messages that share an entry with the acknowledgements.
-        guard broker.node.topology.isEnabled(.orderedRetries) else { return commit(isOne: false) }
+        guard gateway.node.topology.isEnabled(.orderedRetries) else { return commit(isOne: false) }
         // Settlements must also wait if the queue may reject messages, which stale metadata might not show.
-        broker.confirmMetadata { [self, channel] isKnown in
+        gateway.confirmMetadata { [self, channel] isKnown in
             guard !channel.hasEnded else { return }
             let isOne = isKnown && !shares.contains { mayRefuse($0.session.handle.group) }
             // A policy applied before the entry could otherwise reject the messages while the settlements succeed.
@@ -89,7 +89,7 @@ extension Publisher {
     }
 
     private func mayRefuse(_ group: GroupID) -> Bool {
-        broker.node.topology.queue(group: group).map { broker.refusesWhenFull($0) } ?? true
+        gateway.node.topology.queue(group: group).map { gateway.refusesWhenFull($0) } ?? true
     }
 }
 

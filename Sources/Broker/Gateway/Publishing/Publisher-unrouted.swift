@@ -7,8 +7,8 @@ import Topology
 extension Publisher {
     /// Whether an unroutable message needs a metadata check: the client expects an answer, and the replica may lag.
     func mustVerifyUnroutable(_ age: MetadataAge?) -> Bool {
-        (mode != .unconfirmed || publish.mandatory) && !broker.freshness.covers(age ?? broker.metadataAge)
-            && !broker.planted(.trustsOwnMetadata)
+        (mode != .unconfirmed || publish.mandatory) && !gateway.freshness.covers(age ?? gateway.metadataAge)
+            && !gateway.planted(.trustsOwnMetadata)
     }
 
     /// Routes the message again, once the login backend has answered and the metadata is as recent as the message.
@@ -40,7 +40,7 @@ extension Publisher {
                 || awaitsDelayQueue(holding: body, retry: retry, done)
         }
         guard !isBlocked(), !channel.access.awaitDecisions(retry) else { return }
-        broker.confirmMetadata { [self, channel] isCurrent in
+        gateway.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
                 try body.withUnsafeBytes { bytes throws(Refusal) in
@@ -61,7 +61,7 @@ extension Publisher {
     ) -> Bool {
         guard publish.awaitsDelayQueue else { return false }
         publish.awaitsDelayQueue = false
-        broker.node.propose(.declareQueue(QueueDeclaration(delayQueueOf: connection.vhost, on: broker))) {
+        gateway.node.propose(.declareQueue(QueueDeclaration(delayQueueOf: connection.vhost, on: gateway))) {
             [self, channel] result in
             guard !channel.hasEnded else { return }
             guard case .failure = result, mode != .unconfirmed else { return retry() }
@@ -76,7 +76,7 @@ extension Publisher {
     }
 
     func countUnroutable() {
-        broker.statistics.exchanges.countUnroutable(
+        gateway.statistics.exchanges.countUnroutable(
             at: publish.tally, key: head.withParts { _, key, _ in String(decoding: key, as: UTF8.self) })
     }
 
@@ -99,11 +99,11 @@ extension Publisher {
     /// if a route may have been added since. Otherwise the deleted queue does not count as one of their targets.
     func lost(_ publishes: [ClosedRange<UInt64>], _ routing: RoutingMark?) {
         guard !publishes.isEmpty else { return }
-        broker.confirmMetadata { [self, channel] isCurrent in
+        gateway.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
             let isUnroutable =
                 isCurrent
-                && routing == RoutingMark(routeGeneration: broker.freshness.routeGeneration, isMandatory: false)
+                && routing == RoutingMark(routeGeneration: gateway.freshness.routeGeneration, isMandatory: false)
             for tags in publishes {
                 if isUnroutable { confirm(tags, isStored: false) } else { refuse(tags, .queueDeleted) }
             }

@@ -49,7 +49,7 @@ package final class Publisher {
     /// The channel owns the publisher, so deferred callbacks must capture both.
     unowned let channel: GatewayChannel
     let connection: GatewayConnection
-    let broker: GatewayLoop
+    let gateway: GatewayLoop
     package var mode = Mode.unconfirmed
     /// Whether a message is refused if an exclusive or auto-delete target queue is deleted before it has confirmed it.
     /// A protocol in which a refusal closes the connection turns this off, or every subscriber that leaves a topic
@@ -77,7 +77,7 @@ package final class Publisher {
     init(_ channel: GatewayChannel) {
         self.channel = channel
         connection = channel.connection
-        broker = channel.broker
+        gateway = channel.gateway
     }
 
     func end() {
@@ -131,14 +131,14 @@ package final class Publisher {
         exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool,
         format: MessageFormat = .amqp091
     ) throws(Refusal) {
-        if broker.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
+        if gateway.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
         publish.mandatory = mandatory
         publish.isReturnedEarly = false
         head.begin(exchange: exchange, routingKey: routingKey, format: format)
     }
 
     package func checkSize(_ size: UInt64) throws(Refusal) {
-        let limit = broker.configuration.maxMessageSize
+        let limit = gateway.configuration.maxMessageSize
         guard size <= UInt64(limit) else {
             throw .invalid("message size \(size) is larger than configured max size \(limit)")
         }
@@ -153,9 +153,9 @@ package final class Publisher {
     package func describe(
         _ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int, hasBody: Bool = true
     ) throws(Refusal) {
-        if broker.needsTextCheck { try TextCheck.check(properties: properties) }
+        if gateway.needsTextCheck { try TextCheck.check(properties: properties) }
         publish.bodySize = bodySize
-        broker.statistics.messageSizes[connection.clientProtocol].note(UInt64(bodySize))
+        gateway.statistics.messageSizes[connection.clientProtocol].note(UInt64(bodySize))
         publish.options = PublishOptions()
         publish.hasHeaders = scan.flags.contains(.headers)
         publish.trace = nil
@@ -163,13 +163,13 @@ package final class Publisher {
             var ignoresDelay = false
             publish.options = try PublishOptions(
                 headers: scan, in: properties, trace: &publish.trace, ignoresDelay: &ignoresDelay,
-                now: broker.node.wallTime)
+                now: gateway.node.wallTime)
             if ignoresDelay { connection.noteIgnoredDelay() }
         }
         if scan.flags.contains(.priority) { publish.options.priority = scan.priority }
         if scan.flags.contains(.expiration) { publish.options.expiration = try scan.checkedExpiration(in: properties) }
         if scan.flags.contains(.userID) { try checkUserID(UnsafeRawBufferPointer(rebasing: properties[scan.userID])) }
-        if publish.options.delay == nil && publish.options.publishingID == nil && broker.tracing.interval == 0 {
+        if publish.options.delay == nil && publish.options.publishingID == nil && gateway.tracing.interval == 0 {
             try finishHead(scan, properties)
         } else {
             try finishMarkedHead(scan, properties)
@@ -183,12 +183,12 @@ package final class Publisher {
         // As in RabbitMQ's plugin, the delay is negated, so a message republished with its headers is not delayed
         // again.
         if let delay = publish.options.delay { marks.append(("x-delay", -Int64(clamping: delay))) }
-        if !isAnswered { publish.options.spareDelayedMessage(in: broker.node.topology) }
+        if !isAnswered { publish.options.spareDelayedMessage(in: gateway.node.topology) }
         // The ID is negated too, so a republished message is not dropped as a duplicate.
         if let id = publish.options.publishingID {
             marks.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))
         }
-        if broker.tracing.interval > 0, publish.trace == nil, broker.tracing.isDue() {
+        if gateway.tracing.interval > 0, publish.trace == nil, gateway.tracing.isDue() {
             marks.append(("x-trace", channel.beginTrace()))
         }
         guard !marks.isEmpty else { return try finishHead(scan, properties) }
@@ -212,7 +212,7 @@ package final class Publisher {
 
     private func checkUserID(_ claimed: UnsafeRawBufferPointer) throws(Refusal) {
         let user = connection.user
-        guard !claimed.elementsEqual(user.utf8), !connection.principal.hasTag("impersonator", broker.node.topology)
+        guard !claimed.elementsEqual(user.utf8), !connection.principal.hasTag("impersonator", gateway.node.topology)
         else { return }
         throw .invalid(
             "user_id property set to '\(String(decoding: claimed, as: UTF8.self))' but authenticated user was '\(user)'"
@@ -231,10 +231,10 @@ package final class Publisher {
 
     @inline(__always)
     func route(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
-        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: head.count + body.count) }
+        if let alarm = gateway.alarms.reason { connection.blockForAlarm(alarm, size: head.count + body.count) }
         // A body that is being distributed keeps its memory reservation until the last queue has it.
         defer { if publish.bodySize >= LargeBodies.minSize && pace.distribution == nil { releaseMemory() } }
-        let generation = broker.topologyGeneration
+        let generation = gateway.topologyGeneration
         let known = head.withAddress { routes.find($0, generation: generation) }
         let targets: [RouteTarget]
         if let known, !publish.hasHeaders || !hasExtraKeys() {
@@ -246,7 +246,7 @@ package final class Publisher {
                 targets = resolved
             } catch {
                 if case .forbidden = error, channel.access.isUndecided { return false }
-                guard case .notFound = error, !broker.freshness.covers(age ?? broker.metadataAge) else { throw error }
+                guard case .notFound = error, !gateway.freshness.covers(age ?? gateway.metadataAge) else { throw error }
                 return false
             }
         }
@@ -258,11 +258,11 @@ package final class Publisher {
     /// Routing is final: stores the message in its targets, or holds it for later.
     @inline(__always)
     func dispatch(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
-        publish.routeGeneration = broker.freshness.routeGeneration
-        broker.statistics.exchanges.count(copies: targets.count, at: publish.tally)
+        publish.routeGeneration = gateway.freshness.routeGeneration
+        gateway.statistics.exchanges.count(copies: targets.count, at: publish.tally)
         if targets.isEmpty { countUnroutable() }
         if publish.options.isLinked { restoreOrigin() }
-        if publish.trace != nil || broker.tracing.isCopying { channel.noteReceived(targets, body) }
+        if publish.trace != nil || gateway.tracing.isCopying { channel.noteReceived(targets, body) }
         if mode == .transactional {
             try hold(targets, body)
         } else if targets.count > 1 {
@@ -280,7 +280,7 @@ package final class Publisher {
             switch targets[index] {
             case .queue(let session):
                 session.publish(self, body, tag: tag)
-                if broker.largeBodies.isFull { overdraw(head.count + body.count, at: session) }
+                if gateway.largeBodies.isFull { overdraw(head.count + body.count, at: session) }
             case .requester(let address): reply(body, to: address, tag: tag)
             case .bridge: publishToBridge(body, tag: tag, isOnlyTarget: targets.count == 1)
             }
@@ -295,7 +295,7 @@ package final class Publisher {
         if publish.unleasedRoute != nil { holdConfirm(tag) }
         if timedTag == 0 && mode == .confirming {
             timedTag = tag
-            timedSince = broker.node.instant
+            timedSince = gateway.node.instant
         }
         return tag
     }
@@ -304,7 +304,7 @@ package final class Publisher {
     private func holdConfirm(_ tag: UInt64) {
         // A transaction's routes are checked before its commit.
         guard let route = publish.unleasedRoute.take(), mode == .confirming else { return }
-        broker.lease.holdConfirm(tag, of: self, route)
+        gateway.lease.holdConfirm(tag, of: self, route)
     }
 
     /// Returns or drops the present message, which has no target.
@@ -320,8 +320,8 @@ package final class Publisher {
 
     func reply(_ body: UnsafeRawBufferPointer, to address: ReplyAddress, tag: UInt64) {
         defer { if tag != 0 { confirm(tag...tag) } }
-        broker.deliverReply(head.message(body: body), to: address)
-        guard address.gateway != broker.gateway, broker.node.commandBudget(to: address.node) == nil else { return }
+        gateway.deliverReply(head.message(body: body), to: address)
+        guard address.gateway != gateway.id, gateway.node.commandBudget(to: address.node) == nil else { return }
         connection.waitForPeerLink()
     }
 
@@ -362,7 +362,7 @@ package final class Publisher {
             if channel.traced.hasPublishes { channel.noteAnswer(answer) }
         }
         if timedTag != 0 && ledger.isAnswered(timedTag) {
-            broker.statistics.confirmTimes.note(broker.node.instant - timedSince)
+            gateway.statistics.confirmTimes.note(gateway.node.instant - timedSince)
             timedTag = 0
         }
     }

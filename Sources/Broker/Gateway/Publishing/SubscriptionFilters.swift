@@ -66,9 +66,9 @@ final class SubscriptionFilters {
     }
 
     @inline(never)
-    private func examine(_ queues: [GroupID], _ broker: GatewayLoop) {
+    private func examine(_ queues: [GroupID], _ gateway: GatewayLoop) {
         for group in queues where group.rawValue > knownThrough && !examined.contains(group) {
-            let topology = broker.node.topology
+            let topology = gateway.node.topology
             guard topology.groupCount > Self.scanLimit else {
                 for queue in topology.groups { add(queue) }
                 return
@@ -81,8 +81,8 @@ final class SubscriptionFilters {
 
     /// Whether any of the queues, which are in ascending order, has a filter.
     @inline(__always)
-    func concerns(_ queues: [GroupID], _ broker: GatewayLoop) -> Bool {
-        if let newest = queues.last, newest.rawValue > knownThrough { examine(queues, broker) }
+    func concerns(_ queues: [GroupID], _ gateway: GatewayLoop) -> Bool {
+        if let newest = queues.last, newest.rawValue > knownThrough { examine(queues, gateway) }
         return !filters.isEmpty && queues.contains { filters[$0] != nil }
     }
 

@@ -16,7 +16,7 @@ package enum BridgeSubscribers {
 /// Each event loop has one bridge. The gateway asks it about every message that is routed through
 /// `MQTTOptions.exchange`, but only in virtual hosts in which it is active.
 package protocol TopicBridge: AnyObject, SendableMetatype {
-    init(_ broker: GatewayLoop)
+    init(_ gateway: GatewayLoop)
 
     /// Whether a virtual host may have subscribers. The bridge calls `GatewayLoop.invalidateRoutes` when that begins.
     func isActive(in vhost: String) -> Bool
@@ -59,11 +59,11 @@ extension Publisher {
         let envelope = head.message(body: body)
         let returnable = publish.mandatory && isOnlyTarget ? envelope : nil
         guard tag != 0 || returnable != nil else {
-            return broker.publishToBridge(envelope, in: connection.vhost, from: connection, done: nil)
+            return gateway.publishToBridge(envelope, in: connection.vhost, from: connection, done: nil)
         }
         let bodyStart = envelope.count - body.count
         let addressEnd = head.addressEnd
-        broker.publishToBridge(envelope, in: connection.vhost, from: connection) { [self, channel] outcome in
+        gateway.publishToBridge(envelope, in: connection.vhost, from: connection) { [self, channel] outcome in
             guard !channel.hasEnded else { return }
             if outcome == .unroutable, let returnable {
                 var head = EnvelopeHead()

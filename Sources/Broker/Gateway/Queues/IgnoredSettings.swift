@@ -64,8 +64,8 @@ extension GatewayConnection {
     /// Counts a message that asks for a delay in a form that has no effect, and logs ever fewer of them.
     @inline(never)
     package func noteIgnoredDelay() {
-        broker.statistics.ignoredDelays += 1
-        guard broker.statistics.ignoredDelays.nonzeroBitCount == 1 else { return }
+        gateway.statistics.ignoredDelays += 1
+        guard gateway.statistics.ignoredDelays.nonzeroBitCount == 1 else { return }
         let rule = "x-opt-delivery-time takes milliseconds since 1970, and x-delay milliseconds, but not over MQTT"
         log("a message is not delayed: \(rule)", level: .warning)
     }

@@ -25,17 +25,17 @@ final class OwnerWatch {
     init(_ handle: QueueHandle, owner: NodeID) {
         self.handle = handle
         self.owner = owner
-        memory = handle.broker.clientMemory
+        memory = handle.gateway.clientMemory
     }
 
     deinit { memory.addKeptBytes(-keptBytes) }
 
-    private var broker: GatewayLoop { handle.broker }
+    private var gateway: GatewayLoop { handle.gateway }
 
     /// Follows the silence and the return of the node, and returns whether publishers have just stopped waiting.
     func review() -> Bool {
         if spool?.finish() == true { spool = nil }
-        guard let since = broker.messaging.silentSince[owner] else {
+        guard let since = gateway.messaging.silentSince[owner] else {
             isSilent = false
             if missedCount > 0 { log("a node-local queue has missed messages while its node was silent") }
             missedCount = 0
@@ -43,8 +43,8 @@ final class OwnerWatch {
         }
         // If only this node is cut off, the queue is healthy and must not miss messages.
         let isDue =
-            broker.now - since >= OwnerWatch.silenceLimit && broker.lease.isHeld
-            && broker.lease.state(of: owner) == .down
+            gateway.now - since >= OwnerWatch.silenceLimit && gateway.lease.isHeld
+            && gateway.lease.state(of: owner) == .down
         let wasSilent = isSilent
         isSilent = isDue && !mustAnswerItself
         if isSilent { countKeptBytes() }
@@ -53,14 +53,14 @@ final class OwnerWatch {
 
     /// Whether the queue could refuse the kept messages, replace newer ones by them, or close their sessions early.
     private var mustAnswerItself: Bool {
-        let topology = broker.node.topology
+        let topology = gateway.node.topology
         guard topology.isEnabled(.spools), let record = topology.queue(group: handle.group) else { return true }
-        return broker.refusesWhenFull(record) || topology.deduplication(of: record).replaces
+        return gateway.refusesWhenFull(record) || topology.deduplication(of: record).replaces
             || topology.effectiveArguments(of: record)["consumer-disconnected-timeout"] != nil
     }
 
     /// The bytes that this node can still keep for all queues on silent nodes.
-    private var room: Int { LargeBodies.limit(of: broker.configuration.resourceLimits) / 2 - memory.keptBytes }
+    private var room: Int { LargeBodies.limit(of: gateway.configuration.resourceLimits) / 2 - memory.keptBytes }
 
     /// Whether another message can be kept.
     var hasRoom: Bool { !handle.client.isBlocked && room > 0 }
@@ -89,8 +89,8 @@ final class OwnerWatch {
     }
 
     private func log(_ message: Logger.Message) {
-        guard let record = broker.node.topology.queue(group: handle.group) else { return }
-        broker.logger.warning(
+        guard let record = gateway.node.topology.queue(group: handle.group) else { return }
+        gateway.logger.warning(
             message,
             metadata: [
                 "queue": "\(record.name)", "vhost": "\(record.vhost)", "node": "\(owner)", "missed": "\(missedCount)",

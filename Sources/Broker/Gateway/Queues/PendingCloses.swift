@@ -35,12 +35,12 @@ final class PendingCloses {
 
     init(_ handle: QueueHandle) { self.handle = handle }
 
-    private var broker: GatewayLoop { handle.broker }
+    private var gateway: GatewayLoop { handle.gateway }
 
     /// Calls `done` when the queue client's commands so far have reached the goal, or after the timeout.
     func wait(until goal: Goal, _ done: @escaping () -> Void) {
-        let deadline = (handle.leaderlessSince ?? broker.now) + PendingCloses.timeout
-        guard broker.now < deadline, broker.hasLiveMajority(handle.group) else { return done() }
+        let deadline = (handle.leaderlessSince ?? gateway.now) + PendingCloses.timeout
+        guard gateway.now < deadline, gateway.hasLiveMajority(handle.group) else { return done() }
         let close = Close(goal: goal, batch: handle.client.lastBatch, deadline: deadline, done: done)
         if goal == .sent { sending.append(close) } else { committing.append(close) }
         handle.markDirty()
@@ -52,7 +52,7 @@ final class PendingCloses {
             let leader = handle.client.leader, handle.client.isSent(batch: last.batch)
         {
             askedThrough = last.batch
-            broker.node.whenSent(to: leader) { [self, handle, batch = last.batch] in
+            gateway.node.whenSent(to: leader) { [self, handle, batch = last.batch] in
                 sentThrough = max(sentThrough, batch)
                 withExtendedLifetime(handle) { finishSent() }
             }
@@ -60,7 +60,8 @@ final class PendingCloses {
         finishSent()
         while let first = committing.first, isOver(first) {
             committing.popFirst()
-            guard first.goal == .deletedIfUnused, broker.now < first.deadline, let queue = broker.existing(handle.group)
+            guard first.goal == .deletedIfUnused, gateway.now < first.deadline,
+                let queue = gateway.existing(handle.group)
             else {
                 first.done()
                 continue
@@ -78,6 +79,6 @@ final class PendingCloses {
     }
 
     private func isOver(_ close: Close) -> Bool {
-        handle.client.isGone || handle.client.isAnswered(batch: close.batch) || broker.now >= close.deadline
+        handle.client.isGone || handle.client.isAnswered(batch: close.batch) || gateway.now >= close.deadline
     }
 }

@@ -18,9 +18,9 @@ final class PublishTargets {
     var isEmpty: Bool { targets.isEmpty }
 
     /// The target for a queue, opened when it is first needed.
-    func target(_ group: GroupID, _ broker: GatewayLoop) -> PublishTarget {
+    func target(_ group: GroupID, _ gateway: GatewayLoop) -> PublishTarget {
         if let known = targets[group] { return known }
-        let handle = broker.handle(for: group)
+        let handle = gateway.handle(for: group)
         let target = handle.open { PublishTarget(handle, $0, among: self) }
         targets[group] = target
         return target
@@ -59,14 +59,14 @@ final class PublishTarget: QueueSessionDelegate {
         self.handle = handle
         self.session = session
         self.all = all
-        lastUse = handle.broker.now
+        lastUse = handle.gateway.now
     }
 
     /// Whether the queue client has too many unanswered commands to accept more messages.
     var isBlocked: Bool { handle.client.isBlocked }
     var isTransient: Bool { handle.isTransient }
 
-    var hasReachableLeader: Bool { handle.client.leader.map { handle.broker.node.isUp($0) } ?? false }
+    var hasReachableLeader: Bool { handle.client.leader.map { handle.gateway.node.isUp($0) } ?? false }
 
     /// Whether the queue has refused a message whose sender has yet to be told.
     var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }
@@ -79,7 +79,7 @@ final class PublishTarget: QueueSessionDelegate {
         checksKey: Bool = false, floor: DeadLetterFloor? = nil, trace: String? = nil,
         _ answer: ((PublishOutcome) -> Void)? = nil
     ) -> Bool {
-        lastUse = handle.broker.now
+        lastUse = handle.gateway.now
         let sequence = handle.publish(session, options, head, body, checksKey: checksKey, floor: floor)
         handle.markDirty()
         guard sequence != 0 else {

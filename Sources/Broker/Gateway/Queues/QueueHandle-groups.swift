@@ -28,8 +28,8 @@ final class WorkQueueTraits {
 extension QueueHandle {
     /// Read from the metadata when they are first needed after a change.
     var workQueue: WorkQueueTraits? {
-        if mayBeWorkQueue && knownTraits == nil, let record = broker.node.topology.queue(group: group) {
-            knownTraits = WorkQueueTraits(of: record, in: broker.node.topology)
+        if mayBeWorkQueue && knownTraits == nil, let record = gateway.node.topology.queue(group: group) {
+            knownTraits = WorkQueueTraits(of: record, in: gateway.node.topology)
             mayBeWorkQueue = knownTraits != nil
         }
         return knownTraits

@@ -9,7 +9,7 @@ final class QueueHandle {
     private static let stallTime = Interval.milliseconds(200)
 
     let group: GroupID
-    let broker: GatewayLoop
+    let gateway: GatewayLoop
     var client: QueueClient
     /// Session delegates by session number, excluding sessions that are closing.
     private var delegates: [UInt64: any QueueSessionDelegate] = [:]
@@ -60,13 +60,13 @@ final class QueueHandle {
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
-    init(group: GroupID, broker: GatewayLoop, generation: UInt32) {
+    init(group: GroupID, gateway: GatewayLoop, generation: UInt32) {
         self.group = group
-        self.broker = broker
-        let record = broker.node.topology.queue(group: group)
+        self.gateway = gateway
+        let record = gateway.node.topology.queue(group: group)
         initialOffset = record?.type == .stream ? record?.initialOffset : nil
         client = QueueClient(
-            group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
+            group: group, gateway: gateway.id, incarnation: gateway.node.incarnation, generation: generation)
         if case .transient(let node, _, _)? = record?.placement { ownerWatch = OwnerWatch(self, owner: node) }
     }
 
@@ -74,7 +74,7 @@ final class QueueHandle {
 
     /// Opens a session for the delegate that `make` returns.
     func open<User: QueueSessionDelegate>(_ make: (SessionID) -> User) -> User {
-        let session = client.openSession(number: broker.nextNumber())
+        let session = client.openSession(number: gateway.nextNumber())
         // The leader's metadata may lack the stream's record, in which case it would treat the stream as a queue.
         if let initialOffset { client.perform(session, .create(initialOffset: initialOffset)) }
         let user = make(session)
@@ -112,7 +112,7 @@ final class QueueHandle {
 
     @inline(__always)
     func markDirty() {
-        if !isDirty { broker.enlist(self) }
+        if !isDirty { gateway.enlist(self) }
     }
 
     /// Brings the gateway's sum of unanswered bytes up to date.
@@ -120,7 +120,7 @@ final class QueueHandle {
         var bytes = client.unansweredBytes
         if let ownerWatch { bytes -= ownerWatch.keptBytes(among: bytes) }
         guard bytes != countedBytes else { return }
-        broker.largeBodies.unanswered += bytes - countedBytes
+        gateway.largeBodies.unanswered += bytes - countedBytes
         countedBytes = bytes
     }
 
@@ -205,7 +205,7 @@ final class QueueHandle {
 
     func requestCounts(deadline: Instant, isDemand: Bool = false, _ answer: @escaping (CountsAnswer) -> Void) {
         guard !client.isGone else { return answer(.queueGone) }
-        let request = broker.nextNumber()
+        let request = gateway.nextNumber()
         countRequests[request] = CountRequest(deadline: deadline, answer: answer)
         client.status(requestID: request, isDemand: isDemand)
         markDirty()
@@ -253,6 +253,6 @@ final class QueueHandle {
         let asked = countRequests.sorted { $0.key < $1.key }
         countRequests.removeAll()
         for (_, waiting) in asked { waiting.answer(.queueGone) }
-        broker.forget(self)
+        gateway.forget(self)
     }
 }

@@ -74,7 +74,7 @@ final class QueueSession: QueueSessionDelegate {
         }
         if !consumers.isEmpty || !handle.client.isAnswered(lastRequeue, of: id) { return .committed }
         // The connections of one loop share the queue client, which keeps their commands in order.
-        return channel.broker.configuration.eventLoops > 1 && handle.client.lastUnanswered(id) != nil ? .sent : nil
+        return channel.gateway.configuration.eventLoops > 1 && handle.client.lastUnanswered(id) != nil ? .sent : nil
     }
 
     func close() {
@@ -89,7 +89,7 @@ final class QueueSession: QueueSessionDelegate {
     private var publisher: Publisher { channel.publisher }
 
     /// Whether the queue has a leader, as far as is known.
-    var hasLeader: Bool { handle.client.leader != nil && channel.broker.hasLiveMajority(handle.group) }
+    var hasLeader: Bool { handle.client.leader != nil && channel.gateway.hasLiveMajority(handle.group) }
 
     // MARK: Commands
 
@@ -331,7 +331,7 @@ final class QueueSession: QueueSessionDelegate {
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         if case .rejected = outcome {
             hasRefusedTransaction = true
-            if let tag = publishes.tag(of: sequence), !channel.broker.planted(.forgetsRefusals) {
+            if let tag = publishes.tag(of: sequence), !channel.gateway.planted(.forgetsRefusals) {
                 publisher.ledger.refuse(tag, .queueFull)
             }
             return
@@ -350,7 +350,7 @@ final class QueueSession: QueueSessionDelegate {
         var unused = firstNumber..<firstNumber + UInt64(bodies.count)
         if let source = consumers[consumer] {
             #if TEST_HOOKS
-                if let sabotage = channel.broker.sabotage {
+                if let sabotage = channel.gateway.sabotage {
                     for (number, body) in zip(unused, bodies) {
                         sabotage.deliver(body, number, history, to: source, consumer, at: self)
                     }
@@ -440,8 +440,8 @@ final class QueueSession: QueueSessionDelegate {
 
     /// Logs that a message stays in its queue, at most once a minute.
     func logUndeliverable(_ reason: UndeliverableReason, in queue: String) {
-        guard channel.broker.now >= silentUntil else { return }
-        silentUntil = channel.broker.now + .seconds(60)
-        reason.log(in: queue, for: channel.connection, to: channel.broker.logger)
+        guard channel.gateway.now >= silentUntil else { return }
+        silentUntil = channel.gateway.now + .seconds(60)
+        reason.log(in: queue, for: channel.connection, to: channel.gateway.logger)
     }
 }

@@ -5,7 +5,7 @@ import Topology
 final class SpoolRounds {
     /// One round, of which one command is under way at a time.
     private struct Round {
-        let broker: GatewayLoop
+        let gateway: GatewayLoop
         /// The handles keep their writers alive.
         var handles: [QueueHandle] = []
         var backlogs: [SpoolAppend.Backlog] = []
@@ -13,7 +13,7 @@ final class SpoolRounds {
         var table: [Bytes] = []
 
         var writers: [SpoolWriter] { handles.compactMap { $0.ownerWatch?.spool } }
-        var isShared: Bool { broker.node.topology.isEnabled(.sharedSpools) && !broker.planted(.spoolsEachCopy) }
+        var isShared: Bool { gateway.node.topology.isEnabled(.sharedSpools) && !gateway.planted(.spoolsEachCopy) }
     }
 
     private var due: [QueueHandle] = []
@@ -25,15 +25,15 @@ final class SpoolRounds {
         guard !isWriting else { return }
         isWriting = true
         // The caller may be in the middle of commands that have to share a batch.
-        handle.broker.node.schedule(after: .zero) { [self] in begin() }
+        handle.gateway.node.schedule(after: .zero) { [self] in begin() }
     }
 
     private func begin() {
-        guard let broker = due.first?.broker else {
+        guard let gateway = due.first?.gateway else {
             isWriting = false
             return
         }
-        var round = Round(broker: broker)
+        var round = Round(gateway: gateway)
         var numbers: [Bytes: Int] = [:]
         var size = 0
         let handles = due
@@ -43,7 +43,7 @@ final class SpoolRounds {
             let isShared = round.isShared
             let new = isShared ? Set(pieces.filter { numbers[$0] == nil }).map(\.count) : pieces.map(\.count)
             let needed = new.reduce(0, +) + (isShared ? new.count * Spools.pieceOverhead : 0)
-            guard broker.node.topology.spools.hasRoom(for: size + needed) else {
+            guard gateway.node.topology.spools.hasRoom(for: size + needed) else {
                 writer.endRound()
                 continue
             }
@@ -62,7 +62,7 @@ final class SpoolRounds {
 
     private func writeNext(of round: Round) {
         var rest = round
-        let spools = round.broker.node.topology.spools
+        let spools = round.gateway.node.topology.spools
         // A spool that has missed a piece takes no later one.
         rest.backlogs.removeAll { spools.length(of: $0.spool) != $0.offset }
         let append = SpoolAppend(taking: &rest.backlogs, of: round.table)
@@ -75,7 +75,7 @@ final class SpoolRounds {
         var hasTimedOut = false
         for command in commands {
             answers.beginStep()
-            round.broker.node.propose(command) { result in
+            round.gateway.node.propose(command) { result in
                 if case .failure = result { hasTimedOut = true }
                 answers.endStep()
             }
@@ -84,7 +84,7 @@ final class SpoolRounds {
             guard hasTimedOut else { return writeNext(of: round) }
             for writer in round.writers { writer.noteTimeout() }
             guard !round.writers.allSatisfy(\.isAnswered) else { return end(round) }
-            round.broker.node.schedule(after: .milliseconds(100)) { [self] in propose(commands, of: round) }
+            round.gateway.node.schedule(after: .milliseconds(100)) { [self] in propose(commands, of: round) }
         }
     }
 

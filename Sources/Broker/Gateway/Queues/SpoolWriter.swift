@@ -38,10 +38,10 @@ final class SpoolWriter {
 
     init(_ handle: QueueHandle) {
         self.handle = handle
-        let broker = handle.broker
+        let gateway = handle.gateway
         id = SpoolID(
-            queue: handle.group, writer: broker.gateway.node, incarnation: broker.node.incarnation,
-            loop: broker.gateway.loop, number: broker.nextNumber())
+            queue: handle.group, writer: gateway.id.node, incarnation: gateway.node.incarnation,
+            loop: gateway.id.loop, number: gateway.nextNumber())
     }
 
     /// Calls `confirm` with the number of a session's last command that is in the spool. Only the latest call for a
@@ -51,7 +51,7 @@ final class SpoolWriter {
         waiting[session] = confirm
         guard !isWriting else { return }
         isWriting = true
-        handle.broker.flushing.spools.enlist(handle)
+        handle.gateway.flushing.spools.enlist(handle)
     }
 
     /// Returns the pieces of the messages that are not in the spool yet, and the offset at which they belong.
@@ -78,7 +78,7 @@ final class SpoolWriter {
     func endRound() {
         let finished = round
         round = []
-        guard handle.broker.node.topology.spools.length(of: id) == roundEnd else {
+        guard handle.gateway.node.topology.spools.length(of: id) == roundEnd else {
             return (isRefused, isWriting, waiting) = (true, false, [:])
         }
         length = roundEnd
@@ -87,7 +87,7 @@ final class SpoolWriter {
             confirm(last)
         }
         isWriting = !waiting.isEmpty
-        if isWriting { handle.broker.flushing.spools.enlist(handle) }
+        if isWriting { handle.gateway.flushing.spools.enlist(handle) }
     }
 
     /// Whether the queue has answered for everything that the spool has, or is about to get.
@@ -115,9 +115,9 @@ final class SpoolWriter {
         for session in confirmed.filter(\.value.isClosed).keys.sorted() { handle.client.leaveSession(session) }
         handle.markDirty()
         guard nextBatch != 0 else { return true }
-        let (broker, end) = (handle.broker, TopologyCommand.endSpool(id, isDelivered: isDelivered))
-        broker.cleanUp(end)
-        if mayReappear { broker.node.schedule(after: SpoolWriter.requestLifetime) { broker.cleanUp(end) } }
+        let (gateway, end) = (handle.gateway, TopologyCommand.endSpool(id, isDelivered: isDelivered))
+        gateway.cleanUp(end)
+        if mayReappear { gateway.node.schedule(after: SpoolWriter.requestLifetime) { gateway.cleanUp(end) } }
         return true
     }
 }

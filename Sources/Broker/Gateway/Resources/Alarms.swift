@@ -14,7 +14,7 @@ package final class Alarms {
     private static let reliefInterval = Interval.seconds(2)
 
     /// Set once, by the gateway's initializer. Creating the alarms lazily would cost every publish a check.
-    unowned var broker: GatewayLoop!
+    unowned var gateway: GatewayLoop!
     private(set) var active = ClusterAlarms()
     /// The bytes that were published to alarmed nodes during the present alarm; see `Publisher.AlarmVerdict`.
     var toleratedBytes = 0
@@ -32,7 +32,7 @@ package final class Alarms {
         clientBudget = ClientBudget(clientMemory, configuration)
     }
 
-    private var node: any BrokerNode { broker.node }
+    private var node: any BrokerNode { gateway.node }
 
     /// Why all publishers of this node have to wait; nil without such an alarm.
     package var reason: String? { active.reason }
@@ -40,9 +40,9 @@ package final class Alarms {
     /// Records a measurement of this node, and reports to its peers when due. Call it a few times a second.
     package func observe(_ reading: ResourceReading) {
         let changed = monitor.observe(reading)
-        broker.clientMemory.isShort = monitor.state.alarms.contains(.memory)
+        gateway.clientMemory.isShort = monitor.state.alarms.contains(.memory)
         announce(changed)
-        guard !changed.isEmpty || broker.now - lastReport >= Alarms.reportInterval else { return }
+        guard !changed.isEmpty || gateway.now - lastReport >= Alarms.reportInterval else { return }
         broadcastResources()
     }
 
@@ -60,16 +60,16 @@ package final class Alarms {
         for alarm in changed.resources {
             let isRaised = raised.contains(alarm)
             switch alarm {
-            case .memory: monitor.logMemory(to: broker.logger)
-            case .disk: monitor.logDisk(to: broker.logger)
+            case .memory: monitor.logMemory(to: gateway.logger)
+            case .disk: monitor.logDisk(to: gateway.logger)
             }
             node.alarmChanged(alarm, isRaised: isRaised)
-            broker.announce(isRaised ? "alarm.set" : "alarm.cleared") { ["resource": .string(alarm.rawValue)] }
+            gateway.announce(isRaised ? "alarm.set" : "alarm.cleared") { ["resource": .string(alarm.rawValue)] }
         }
     }
 
     private func broadcastResources() {
-        lastReport = broker.now
+        lastReport = gateway.now
         for other in node.topology.nodes.map(\.id).sorted() where other != node.nodeID { reportResources(to: other) }
         combineAlarms()
     }
@@ -87,7 +87,7 @@ package final class Alarms {
     }
 
     func reportResources(to other: NodeID) {
-        broker.messaging.post(.resources(monitor.state), to: GatewayID(node: other, loop: 0))
+        gateway.messaging.post(.resources(monitor.state), to: GatewayID(node: other, loop: 0))
     }
 
     func receive(_ resources: NodeResources, of sender: NodeID) {
@@ -95,7 +95,7 @@ package final class Alarms {
         // The peer has just become reachable, and may not have this node's report yet.
         if known == nil { reportResources(to: sender) }
         guard known?.alarms ?? [] != resources.alarms else { return }
-        broker.logger.warning(
+        gateway.logger.warning(
             "the resource alarms of another node changed",
             metadata: ["node": "\(sender)", "alarm": "\(resources.alarms.reason ?? "none")"])
         combineAlarms()
@@ -104,7 +104,7 @@ package final class Alarms {
     /// Discards the alarms of an unreachable node.
     func forgetResources(of lost: NodeID) {
         guard let known = peerResources.removeValue(forKey: lost), !known.alarms.isEmpty else { return }
-        broker.logger.warning("cleared the resource alarms of an unreachable node", metadata: ["node": "\(lost)"])
+        gateway.logger.warning("cleared the resource alarms of an unreachable node", metadata: ["node": "\(lost)"])
         combineAlarms()
     }
 
@@ -114,7 +114,7 @@ package final class Alarms {
         node.setAlarmedNodes(alarmedNodes)
         // An older node sends no ceiling, so this one's stands in for it.
         let alarms = node.topology.isEnabled(.keyCeilings) ? [monitor.state.alarms] : Array(all.values)
-        if alarms.contains(where: { $0.contains(.memory) }) { KeyRelief.run(on: broker) }
+        if alarms.contains(where: { $0.contains(.memory) }) { KeyRelief.run(on: gateway) }
         setActive(ClusterAlarms(all, on: node.nodeID, clusterSize: node.topology.nodes.count))
     }
 
@@ -123,10 +123,10 @@ package final class Alarms {
     func setActive(_ next: ClusterAlarms) {
         guard active != next else { return }
         let affectsAll = (reason == nil) != (next.reason == nil)
-        if active.scoped != next.scoped { broker.invalidateRoutes() }
+        if active.scoped != next.scoped { gateway.invalidateRoutes() }
         if next.scoped.isEmpty { toleratedBytes = 0 }
         active = next
-        for connection in broker.connections.values.sorted(by: { $0.id < $1.id })
+        for connection in gateway.connections.values.sorted(by: { $0.id < $1.id })
         where affectsAll || connection.alarmedQueue != nil || connection.output.transport.freesMemoryByPublishing {
             connection.reviewAlarm()
         }
@@ -136,7 +136,7 @@ package final class Alarms {
     /// commits cannot arrive. Each round frees this loop's share of a sixteenth of the memory limit, largest
     /// transaction first. Nothing is aborted if the node's transactions hold less than that sixteenth.
     func relieveMemoryAlarm(now: Instant) {
-        guard broker.clientMemory.isShort else {
+        guard gateway.clientMemory.isShort else {
             nextRelief = nil
             return
         }
@@ -146,13 +146,13 @@ package final class Alarms {
         func size(_ channel: GatewayChannel) -> Int {
             channel.publisher.held.countedBytes + channel.namedTransactions.countedBytes
         }
-        let blocked = broker.channels.values.filter {
+        let blocked = gateway.channels.values.filter {
             ($0.connection.isAlarmed || $0.connection.limitsPublishersByCredit) && size($0) > 0
                 && $0.publisher.pace.distribution == nil && !$0.hasLostClient
         }
-        let relief = broker.configuration.resourceLimits.alarmRelief
-        var wanted = relief / max(1, broker.configuration.eventLoops)
-        guard broker.clientMemory.transactionBytes >= relief, blocked.reduce(0, { $0 + size($1) }) >= wanted else {
+        let relief = gateway.configuration.resourceLimits.alarmRelief
+        var wanted = relief / max(1, gateway.configuration.eventLoops)
+        guard gateway.clientMemory.transactionBytes >= relief, blocked.reduce(0, { $0 + size($1) }) >= wanted else {
             return
         }
         for channel in blocked.sorted(by: { (size($0), $0.serial) > (size($1), $1.serial) }) where wanted > 0 {

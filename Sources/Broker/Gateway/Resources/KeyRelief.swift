@@ -20,15 +20,15 @@ package enum KeyRelief {
     }
 
     /// Runs one round. Only a leader can forget keys, so the other nodes are sent the ceiling too.
-    static func run(on broker: GatewayLoop) {
-        broker.node.countKeys { [weak broker] counts in
-            guard let broker, !counts.isEmpty else { return }
-            let node = broker.node
-            let ceiling = ceiling(of: counts, memoryLimit: broker.configuration.resourceLimits.memory)
-            node.forgetKeys(above: ceiling, for: node.nodeID, logger: broker.logger)
-            guard node.topology.isEnabled(.keyCeilings), !broker.planted(.keepsKeyCeilingToItself) else { return }
+    static func run(on gateway: GatewayLoop) {
+        gateway.node.countKeys { [weak gateway] counts in
+            guard let gateway, !counts.isEmpty else { return }
+            let node = gateway.node
+            let ceiling = ceiling(of: counts, memoryLimit: gateway.configuration.resourceLimits.memory)
+            node.forgetKeys(above: ceiling, for: node.nodeID, logger: gateway.logger)
+            guard node.topology.isEnabled(.keyCeilings), !gateway.planted(.keepsKeyCeilingToItself) else { return }
             for other in node.topology.nodes.map(\.id).sorted() where other != node.nodeID {
-                broker.messaging.post(.keyCeiling(ceiling), to: GatewayID(node: other, loop: 0))
+                gateway.messaging.post(.keyCeiling(ceiling), to: GatewayID(node: other, loop: 0))
             }
         }
     }

@@ -74,7 +74,7 @@ package final class Authorization: Hashable, Sendable {
     ///   - done: called on the broker's event loop when all are decided, but never within this call.
     /// - Returns: false, without calling `done`, if there are none.
     func askUndecided(
-        for user: String, on broker: GatewayLoop, retryingWhile mayWait: @escaping () -> Bool,
+        for user: String, on gateway: GatewayLoop, retryingWhile mayWait: @escaping () -> Bool,
         _ done: @escaping () -> Void
     ) -> Bool {
         let requests = state.withLock { state in
@@ -83,53 +83,54 @@ package final class Authorization: Hashable, Sendable {
             return Array(state.undecided)
         }
         guard !requests.isEmpty else { return false }
-        decide(requests, for: user, on: broker, retryingWhile: mayWait, done)
+        decide(requests, for: user, on: gateway, retryingWhile: mayWait, done)
         return true
     }
 
     private func decide(
-        _ requests: [PermissionRequest], for user: String, on broker: GatewayLoop,
+        _ requests: [PermissionRequest], for user: String, on gateway: GatewayLoop,
         retryingWhile mayWait: @escaping () -> Bool, _ done: @escaping () -> Void
     ) {
-        ask(requests, for: user, on: broker) { [self] decisions in
-            let now = broker.now
+        ask(requests, for: user, on: gateway) { [self] decisions in
+            let now = gateway.now
             let isIncomplete = decisions.contains { request, decision in
                 decision == .unavailable && !state.withLock { $0.answers.isInGracePeriod(request, now: now) }
             }
             guard isIncomplete && mayWait() else {
-                record(decisions, on: broker)
+                record(decisions, on: gateway)
                 return done()
             }
-            record(decisions.filter { $0.decision != .unavailable }, on: broker)
+            record(decisions.filter { $0.decision != .unavailable }, on: gateway)
             // Denied queries are repeated too, because the denials would expire during the wait.
             let remaining = decisions.filter { $0.decision != .allowed }.map(\.request)
-            broker.node.schedule(after: Authorization.retryDelay) { [self] in
-                decide(remaining, for: user, on: broker, retryingWhile: mayWait, done)
+            gateway.node.schedule(after: Authorization.retryDelay) { [self] in
+                decide(remaining, for: user, on: gateway, retryingWhile: mayWait, done)
             }
         }
     }
 
     private func ask(
-        _ requests: [PermissionRequest], for user: String, on broker: GatewayLoop, _ done: @escaping (Decisions) -> Void
+        _ requests: [PermissionRequest], for user: String, on gateway: GatewayLoop,
+        _ done: @escaping (Decisions) -> Void
     ) {
         var decisions = Decisions()
         for request in requests {
-            policy.ask(request, for: client, on: broker) { [self] result in
+            policy.ask(request, for: client, on: gateway) { [self] result in
                 switch result {
                 case .success(let isAllowed): decisions.append((request, AccessDecision(isAllowed: isAllowed)))
                 case .failure(let failure):
                     decisions.append((request, failure.isUnavailable ? .unavailable : .denied))
-                    report(failure, of: request, for: user, on: broker)
+                    report(failure, of: request, for: user, on: gateway)
                 }
-                if decisions.count == requests.count { broker.node.schedule(after: .zero) { done(decisions) } }
+                if decisions.count == requests.count { gateway.node.schedule(after: .zero) { done(decisions) } }
             }
         }
     }
 
     private func report(
-        _ failure: LoginRefusal, of request: PermissionRequest, for user: String, on broker: GatewayLoop
+        _ failure: LoginRefusal, of request: PermissionRequest, for user: String, on gateway: GatewayLoop
     ) {
-        let now = broker.now
+        let now = gateway.now
         let isLogged = state.withLock { state in
             state.lastFailure = failure
             guard failure.isUnavailable else { return true }
@@ -140,16 +141,16 @@ package final class Authorization: Hashable, Sendable {
         }
         guard isLogged else { return }
         let outcome = failure.isUnavailable ? "cannot be checked, because the login backend failed" : "is denied"
-        broker.logger.warning("\(request) \(outcome): \(failure)", metadata: ["user": "\(user)"])
+        gateway.logger.warning("\(request) \(outcome): \(failure)", metadata: ["user": "\(user)"])
     }
 
-    private func record(_ decisions: Decisions, on broker: GatewayLoop) {
-        let now = broker.now
+    private func record(_ decisions: Decisions, on gateway: GatewayLoop) {
+        let now = gateway.now
         // Failures come last, so that a success among them does not end the use of expired answers.
         let failures = decisions.filter { $0.decision == .unavailable }
         for (request, decision) in decisions.filter({ $0.decision != .unavailable }) + failures {
             let expiry = state.withLock { $0.answers.record(decision, on: request, now: now) }
-            if let expiry { broker.refreshRoutes(at: expiry) }
+            if let expiry { gateway.refreshRoutes(at: expiry) }
         }
     }
 }

@@ -15,7 +15,7 @@ extension GatewayLoop {
         let logins = configuration.logins
         let host = request.client.address
         let backends = (request.client.clientProtocol == .http ? logins.httpBackends : nil) ?? logins.backends
-        let chain = BackendChain(backends: backends, request: request, broker: self, observer: observer)
+        let chain = BackendChain(backends: backends, request: request, gateway: self, observer: observer)
         let conclude: LoginAnswer = { [self] result in
             let verdict: Result<Principal, LoginRefusal> = result.flatMap {
                 guard !request.client.isLoopback, let refusal = logins.refusal(ofRemote: $0, in: node.topology) else {
@@ -53,13 +53,13 @@ extension GatewayLoop {
 private struct BackendChain {
     let backends: [any Authenticator]
     let request: LoginRequest
-    let broker: GatewayLoop
+    let gateway: GatewayLoop
     let observer: GatewayLoop.LoginObserver?
 
     /// - Parameter earlier: the refusals of the backends that were asked already.
     func ask(after earlier: [LoginRefusal.BackendRefusal] = [], _ answer: @escaping GatewayLoop.LoginAnswer) {
         guard let backend = backends.dropFirst(earlier.count).first else { return answer(.failure(.byAll(earlier))) }
-        backend.authenticate(request, on: broker) { result in
+        backend.authenticate(request, on: gateway) { result in
             observer?(backend.name, result)
             let isOnlyInternal = backends.count == 1 && backend is InternalAuthenticator
             guard case .failure(let refusal) = result, !isOnlyInternal else { return answer(result) }

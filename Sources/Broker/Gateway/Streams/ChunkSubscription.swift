@@ -117,7 +117,7 @@ package final class ChunkSubscription {
     /// Joins a group. The client is sent no activity change before `answer` is called.
     func join(_ group: String, partition: UInt32?, _ answer: @escaping Operations.Answer<Void>) {
         let writer = owner.writer(for: stream)
-        let consumer = owner.channel.broker.nextNumber()
+        let consumer = owner.channel.gateway.nextNumber()
         writer.join(group, consumer: consumer, partition: partition) { [self] hasJoined in
             guard hasJoined else {
                 return answer(.failure(.unavailable("the stream is not available, or has too many group members")))
@@ -141,7 +141,7 @@ package final class ChunkSubscription {
     }
 
     private func open(at position: StreamPosition) {
-        let attempt = owner.channel.broker.nextNumber()
+        let attempt = owner.channel.gateway.nextNumber()
         state = .opening(attempt)
         let operations = Operations(on: owner.channel) { [self] in
             if case .opening(attempt) = state { true } else { false }
@@ -171,7 +171,7 @@ package final class ChunkSubscription {
 
     private func ask(isActive: Bool) {
         if case .reading(let cursor) = state { cursor.close() }
-        state = .asking(isActive: isActive, since: owner.channel.broker.now)
+        state = .asking(isActive: isActive, since: owner.channel.gateway.now)
         owner.adapter?.activityChanged(of: id, isActive: isActive)
     }
 

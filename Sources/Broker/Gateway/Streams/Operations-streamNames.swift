@@ -29,7 +29,7 @@ extension Operations {
             let found = names.map { name -> Refusal? in
                 do throws(Refusal) {
                     let stream = try stream(named: name, access.best(of: [.read, .write], .queue, name) ?? .write)
-                    return broker.streams.outages.isUnavailable(stream) ? .outage(of: stream) : nil
+                    return gateway.streams.outages.isUnavailable(stream) ? .outage(of: stream) : nil
                 } catch {
                     return error
                 }

@@ -15,9 +15,9 @@ extension Operations {
 
     /// Opens a cursor, if the user may read the stream. No chunk arrives before the answer.
     package func read(_ name: String, from position: StreamPosition, _ answer: @escaping Answer<StreamCursor>) {
-        ask(.resolve(position), of: name, answer) { [broker] reply, record in
+        ask(.resolve(position), of: name, answer) { [gateway] reply, record in
             guard case .position(let offset, let status) = reply else { return nil }
-            return StreamCursor(record, from: offset, status, readers: broker.streams.readers)
+            return StreamCursor(record, from: offset, status, readers: gateway.streams.readers)
         }
     }
 
@@ -34,7 +34,7 @@ extension Operations {
                 }
                 guard start < status.nextOffset else { return answer(.success((start, status.nextOffset, []))) }
                 let request = StreamRequest.read(from: start, byteLimit: StreamRequest.readLimit)
-                broker.streams.ask(request, of: record.group, timeout: timeout) { result in
+                gateway.streams.ask(request, of: record.group, timeout: timeout) { result in
                     switch result {
                     case .success(.chunks(let chunks, let latest)) where !chunks.isEmpty:
                         answer(.success((start, max(status.nextOffset, latest.nextOffset), chunks)))
@@ -90,7 +90,7 @@ extension Operations {
                 guard case .position(let end, let before) = reply else { return }
                 // A mistyped position must not empty the stream.
                 var isBeyondEnd = end > before.nextOffset
-                if case .time(let time) = position { isBeyondEnd = time > broker.node.wallTime }
+                if case .time(let time) = position { isBeyondEnd = time > gateway.node.wallTime }
                 guard !isBeyondEnd else {
                     let text = "the position is beyond the end of the stream, at offset \(before.nextOffset)"
                     return answer(.failure(.invalid(text + "; use 'next' to remove all messages")))
@@ -173,7 +173,7 @@ extension Operations {
     ) {
         afterOwnCommands(to: record) {
             guard isAwaited() else { return }
-            broker.streams.ask(request, of: record.group, timeout: broker.configuration.operationTimeout) { result in
+            gateway.streams.ask(request, of: record.group, timeout: gateway.configuration.operationTimeout) { result in
                 guard isAwaited() else { return }
                 switch result {
                 case .success(let reply): use(reply)
@@ -194,7 +194,7 @@ extension Operations {
         _ command: StreamCommand, on record: QueueRecord, _ answer: @escaping Answer<Value>,
         ifGone: @escaping () -> Void, _ done: @escaping () -> Void
     ) {
-        guard let handle = broker.existing(record.group) else { return ifGone() }
+        guard let handle = gateway.existing(record.group) else { return ifGone() }
         BatchSession.run(at: handle, until: .allApplied, while: isAwaited) {
             [handle.client.perform($0, command)]
         } answer: {

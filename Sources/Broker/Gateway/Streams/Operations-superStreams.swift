@@ -61,7 +61,7 @@ extension Operations {
 
     /// Checks everything that could fail a later step, so that a refused request creates nothing.
     private func checkSuperStream(_ name: String, partitions: [String], bindingKeys: [String]) throws(Refusal) {
-        let limit = broker.configuration.stream.maxSuperStreamPartitions
+        let limit = gateway.configuration.stream.maxSuperStreamPartitions
         guard !partitions.isEmpty, partitions.count <= limit, partitions.count == bindingKeys.count else {
             throw .invalid("a super stream needs 1 to \(limit) partitions, and one binding key for each")
         }

@@ -25,18 +25,18 @@ package struct StreamBackups {
     /// started may lack records only because it has not yet applied the trim that removed them.
     private static let lossDelay = Interval.seconds(3)
 
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
 
-    package init(_ broker: GatewayLoop) { self.broker = broker }
+    package init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
-    private var hasCopies: Bool { broker.node.topology.isEnabled(.streamCopies) }
+    private var hasCopies: Bool { gateway.node.topology.isEnabled(.streamCopies) }
 
     @discardableResult
     private func ask<Value>(
         _ request: StreamRequest, of group: GroupID, _ answer: @escaping Answer<Value>,
         onMissing: ((NodeID, UInt64) -> Void)? = nil, _ use: @escaping (StreamReply) -> Void
     ) -> UInt64 {
-        broker.streams.ask(request, of: group, timeout: broker.configuration.operationTimeout, onMissing: onMissing) {
+        gateway.streams.ask(request, of: group, timeout: gateway.configuration.operationTimeout, onMissing: onMissing) {
             switch $0 {
             case .success(let reply): use(reply)
             case .failure(.streamDeleted): answer(.failure(.streamDeleted))
@@ -95,13 +95,13 @@ package struct StreamBackups {
         var request = UInt64(0)
         var lacking = [NodeID: (until: UInt64, since: Instant)]()
         func note(_ node: NodeID, lacksUntil end: UInt64) {
-            lacking[node] = (end, lacking[node]?.since ?? broker.now)
-            let running = (broker.node.topology.queue(group: group)?.members ?? []).filter(broker.node.isUp)
+            lacking[node] = (end, lacking[node]?.since ?? gateway.now)
+            let running = (gateway.node.topology.queue(group: group)?.members ?? []).filter(gateway.node.isUp)
             let reports = running.compactMap { lacking[$0] }
             guard reports.count == running.count, let end = reports.map(\.until).min(), end > start,
-                reports.allSatisfy({ broker.now - $0.since >= StreamBackups.lossDelay })
+                reports.allSatisfy({ gateway.now - $0.since >= StreamBackups.lossDelay })
             else { return }
-            broker.streams.cancel(request)
+            gateway.streams.cancel(request)
             answer(.success(StreamBackupPart(lost: start..<end, .missing)))
         }
         request = ask(.read(from: start, byteLimit: StreamRequest.readLimit), of: group, answer, onMissing: note) {
@@ -155,13 +155,15 @@ package struct StreamBackups {
         _ first: [StreamCommand], _ chunks: [StreamChunk], from origin: RestoredChunk.Origin, _ last: [StreamCommand],
         to group: GroupID, _ answer: @escaping Answer<Void>
     ) {
-        if !chunks.isEmpty, let alarm = broker.queueAlarms.reason(for: group) { return answer(.failure(.alarm(alarm))) }
-        let limit = broker.configuration.maxMessageSize
+        if !chunks.isEmpty, let alarm = gateway.queueAlarms.reason(for: group) {
+            return answer(.failure(.alarm(alarm)))
+        }
+        let limit = gateway.configuration.maxMessageSize
         // A chunk holds one large message with its properties, or the small messages of one log entry.
         guard chunks.allSatisfy({ $0.data.count <= limit + EntryHeader.sizeLimit }) else {
             return answer(.failure(.tooLarge(limit: limit)))
         }
-        guard let handle = broker.existing(group) else { return answer(.failure(.streamDeleted)) }
+        guard let handle = gateway.existing(group) else { return answer(.failure(.streamDeleted)) }
         BatchSession.run(at: handle, until: .allApplied) { session in
             var sequences = first.map { handle.client.perform(session, $0) }
             for chunk in chunks {

@@ -55,12 +55,14 @@ package final class StreamChannel {
         Operations(on: channel) { [channel] in !channel.hasEnded && isAwaited() }
     }
 
-    private var outages: StreamOutages { channel.broker.streams.outages }
+    private var outages: StreamOutages { channel.gateway.streams.outages }
 
     /// Returns the reason to give up on a request that has been unanswered since `start`.
     package func reasonToGiveUp(onRequestTo name: String?, since start: Instant) -> Refusal? {
-        let waited = channel.broker.now - start
-        if waited > channel.broker.configuration.operationTimeout { return .unavailable("there was no answer in time") }
+        let waited = channel.gateway.now - start
+        if waited > channel.gateway.configuration.operationTimeout {
+            return .unavailable("there was no answer in time")
+        }
         guard let stream = name.flatMap({ channel.access.topology.queue($0, vhost: channel.access.vhost) }),
             waited >= StreamOutages.suspicionTime, operations(while: { true }).hasLog(stream)
         else { return nil }
@@ -117,7 +119,7 @@ package final class StreamChannel {
             return
         }
         isWriteCheckScheduled = true
-        channel.broker.node.schedule(after: Authorization.recheckInterval) { [weak self] in self?.checkWriting() }
+        channel.gateway.node.schedule(after: Authorization.recheckInterval) { [weak self] in self?.checkWriting() }
     }
 
     private func checkWriting() {
@@ -157,7 +159,7 @@ package final class StreamChannel {
     }
 
     func beganBatch(_ publisher: StreamPublisher) {
-        if let alarm = channel.broker.alarms.reason { channel.connection.blockForAlarm(alarm, size: 0) }
+        if let alarm = channel.gateway.alarms.reason { channel.connection.blockForAlarm(alarm, size: 0) }
         if collecting.last !== publisher { collecting.append(publisher) }
         channel.connection.markDirty()
     }
@@ -170,7 +172,8 @@ package final class StreamChannel {
     /// Pauses reading while the event loop has too many unconfirmed bytes and this connection contributes to them.
     func checkMemory() {
         let isOverdrawn =
-            channel.broker.largeBodies.isFull && writers.values.reduce(0) { $0 + $1.activeBytes } >= LargeBodies.minSize
+            channel.gateway.largeBodies.isFull
+            && writers.values.reduce(0) { $0 + $1.activeBytes } >= LargeBodies.minSize
         guard isOverdrawn != holdsReading else { return }
         holdsReading = isOverdrawn
         if isOverdrawn { channel.connection.holdReading() } else { channel.connection.releaseReading() }
@@ -221,7 +224,9 @@ package final class StreamChannel {
     }
 
     private func checkSubscriptionLimit() throws(Refusal) {
-        guard let limit = channel.broker.configuration.consumersPerChannel, subscriptions.count >= limit else { return }
+        guard let limit = channel.gateway.configuration.consumersPerChannel, subscriptions.count >= limit else {
+            return
+        }
         throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
     }
 
@@ -237,7 +242,7 @@ package final class StreamChannel {
         channel.announce("consumer.created", subscription.snapshot)
         // The permission may have been revoked while the request to the stream was in flight.
         if channel.access.isRevoked(.read, queue: subscription.stream.name) {
-            channel.broker.node.schedule(after: .zero) { [self] in endForbidden() }
+            channel.gateway.node.schedule(after: .zero) { [self] in endForbidden() }
         }
         return .success(())
     }
@@ -297,7 +302,7 @@ package final class StreamChannel {
         }
         for publisher in publishers.values where publisher.releaseIdleMemory() { isActive = true }
         guard let asked = subscriptions.values.compactMap(\.askedAt).min() else { return isActive }
-        if now - asked > channel.broker.configuration.operationTimeout {
+        if now - asked > channel.gateway.configuration.operationTimeout {
             channel.adapter?.fail(.notAllowed("a single active consumer did not answer its ConsumerUpdate in time"))
         }
         return true

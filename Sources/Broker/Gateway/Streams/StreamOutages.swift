@@ -10,41 +10,41 @@ final class StreamOutages {
     /// How long a client's request or publish may be unanswered before its stream is probed.
     static let suspicionTime = Interval.milliseconds(500)
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private unowned let requests: StreamRequests
     /// When each unanswered probe was sent.
     private var probes: [GroupID: Instant] = [:]
 
-    init(_ broker: GatewayLoop, _ requests: StreamRequests) {
-        self.broker = broker
+    init(_ gateway: GatewayLoop, _ requests: StreamRequests) {
+        self.gateway = gateway
         self.requests = requests
     }
 
     /// Sends a liveness probe to a stream's leader. A leader that is merely busy still answers.
     func probe(_ group: GroupID) {
         guard probes[group] == nil else { return }
-        probes[group] = broker.now
-        requests.ask(.resolve(.next), of: group, timeout: broker.configuration.operationTimeout) { [self] _ in
+        probes[group] = gateway.now
+        requests.ask(.resolve(.next), of: group, timeout: gateway.configuration.operationTimeout) { [self] _ in
             probes[group] = nil
         }
     }
 
     func isUnavailable(_ stream: QueueRecord) -> Bool {
         guard let since = probes[stream.group] else { return lacksMajority(stream) }
-        return broker.now - since >= StreamOutages.threshold || lacksMajority(stream)
+        return gateway.now - since >= StreamOutages.threshold || lacksMajority(stream)
     }
 
     private func lacksMajority(_ stream: QueueRecord) -> Bool {
-        let node = broker.node
+        let node = gateway.node
         guard let members = node.topology.queue(group: stream.group)?.members else { return false }
         let absent = members.count { member in
             !node.isUp(member)
-                && broker.messaging.silentSince[member].map { broker.now - $0 >= Self.threshold } ?? false
+                && gateway.messaging.silentSince[member].map { gateway.now - $0 >= Self.threshold } ?? false
         }
         guard absent > 0, 2 * absent >= members.count else { return false }
         probe(stream.group)
         // In a partial partition, the leader may reach members that this node does not.
-        return absent == members.count || probes[stream.group].map { broker.now - $0 >= Self.suspicionTime } ?? false
+        return absent == members.count || probes[stream.group].map { gateway.now - $0 >= Self.suspicionTime } ?? false
     }
 }
 

@@ -34,7 +34,7 @@ package final class StreamPublisher {
         self.stream = stream
         self.owner = owner
         writer = owner.writer(for: stream)
-        sizeLimit = owner.channel.broker.configuration.maxMessageSize
+        sizeLimit = owner.channel.gateway.configuration.maxMessageSize
         batch = StreamBatch(reference: Bytes(reference))
         if case .int(let size)? = owner.channel.access.topology.effectiveArguments(of: stream)[
             "stream-filter-size-bytes"]

@@ -58,7 +58,7 @@ final class StreamReaders {
         }
     }
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private unowned let requests: StreamRequests
     private let budget: Int
     private var cache = ChunkCache()
@@ -70,13 +70,13 @@ final class StreamReaders {
     private var failed: [Read] = []
     private var nextStatus = Instant.zero
 
-    init(_ broker: GatewayLoop, _ requests: StreamRequests) {
-        self.broker = broker
+    init(_ gateway: GatewayLoop, _ requests: StreamRequests) {
+        self.gateway = gateway
         self.requests = requests
-        budget = broker.configuration.resourceLimits.streamReaders / max(1, broker.configuration.eventLoops)
+        budget = gateway.configuration.resourceLimits.streamReaders / max(1, gateway.configuration.eventLoops)
     }
 
-    var now: Instant { broker.now }
+    var now: Instant { gateway.now }
 
     /// Whether there is memory for chunks that no cursor needs yet.
     var allowsReadAhead: Bool {
@@ -86,7 +86,7 @@ final class StreamReaders {
 
     // MARK: Cursors
 
-    func nextNumber() -> UInt64 { broker.nextNumber() }
+    func nextNumber() -> UInt64 { gateway.nextNumber() }
 
     func stream(_ group: GroupID, _ status: StreamStatus) -> Stream {
         let stream = streams[group] ?? Stream(group)
@@ -241,7 +241,7 @@ final class StreamReaders {
     private var streamsInOrder: [Stream] { streams.values.sorted { $0.group < $1.group } }
 
     func metadataChanged() {
-        let deleted = streams.values.filter { broker.node.topology.queue(group: $0.group) == nil }
+        let deleted = streams.values.filter { gateway.node.topology.queue(group: $0.group) == nil }
         for stream in deleted.sorted(by: { $0.group < $1.group }) { end(stream) }
     }
 

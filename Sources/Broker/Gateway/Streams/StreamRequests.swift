@@ -35,14 +35,14 @@ final class StreamRequests {
         var backoff = StreamRequests.minBackoff
     }
 
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private var pending: [UInt64: Pending] = [:]
     /// No request is due before this.
     private var nextDue = Instant.distantFuture
-    private(set) lazy var readers = StreamReaders(broker, self)
-    private(set) lazy var outages = StreamOutages(broker, self)
+    private(set) lazy var readers = StreamReaders(gateway, self)
+    private(set) lazy var outages = StreamOutages(gateway, self)
 
-    init(_ broker: GatewayLoop) { self.broker = broker }
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     // MARK: Asking
 
@@ -58,9 +58,9 @@ final class StreamRequests {
         onMissing: ((NodeID, _ until: UInt64) -> Void)? = nil, onPause: (() -> Void)? = nil, _ answer: @escaping Answer
     ) -> UInt64 {
         let query = StreamReplicaRequest(
-            request, from: broker.gateway, broker.node.incarnation, serial: broker.nextNumber())
+            request, from: gateway.id, gateway.node.incarnation, serial: gateway.nextNumber())
         pending[query.id] = Pending(
-            group: group, query: query, deadline: timeout.map { broker.now + $0 } ?? .distantFuture,
+            group: group, query: query, deadline: timeout.map { gateway.now + $0 } ?? .distantFuture,
             onPause: onPause, answer: answer, onMissing: onMissing)
         send(query.id)
         return query.id
@@ -73,8 +73,8 @@ final class StreamRequests {
     /// Asks the next replica of this round: the hinted leader, the local one, and then the others.
     private func send(_ id: UInt64, hint: NodeID? = nil) {
         guard var request = pending[id] else { return }
-        let node = broker.node
-        let here = broker.gateway.node
+        let node = gateway.node
+        let here = gateway.id.node
         let members = node.topology.queue(group: request.group)?.members ?? []
         // Rotated, so that the nodes without a replica spread over those with one.
         let start = members.isEmpty ? 0 : Int(here.rawValue) % members.count
@@ -85,7 +85,7 @@ final class StreamRequests {
             let pollTime = request.query.request.needsLeader ? .zero : StreamRequest.pollTime
             let timeout = request.onPause == nil ? StreamRequests.answerTimeout + pollTime : StreamRequests.readTimeout
             request.tried.append(target)
-            request.repeatAt = broker.now + timeout
+            request.repeatAt = gateway.now + timeout
             nextDue = min(nextDue, request.repeatAt, request.deadline)
             pending[id] = request
             return node.send(.stream(request.query), group: request.group, to: target)
@@ -103,7 +103,7 @@ final class StreamRequests {
         }
     }
 
-    private func isDeleted(_ group: GroupID) -> Bool { broker.node.topology.queue(group: group) == nil }
+    private func isDeleted(_ group: GroupID) -> Bool { gateway.node.topology.queue(group: group) == nil }
 
     private func finish(_ id: UInt64, _ result: Result<StreamReply, Failure>) {
         pending.removeValue(forKey: id)?.answer(result)

@@ -89,18 +89,18 @@ package final class StreamSession: QueueSessionDelegate {
     ///
     /// - Returns: a number for `unwatch`.
     package func watch(group: String, _ changed: @escaping (StreamGroupStatus) -> Void) -> UInt64 {
-        let watch = channel.broker.nextNumber()
+        let watch = channel.gateway.nextNumber()
         if isOpen { poll(watch, group, after: 0, changed) }
         return watch
     }
 
     package func unwatch(_ watch: UInt64) {
-        if let request = watches.removeValue(forKey: watch) { channel.broker.streams.cancel(request) }
+        if let request = watches.removeValue(forKey: watch) { channel.gateway.streams.cancel(request) }
     }
 
     private func poll(_ watch: UInt64, _ group: String, after: UInt64, _ changed: @escaping (StreamGroupStatus) -> Void)
     {
-        watches[watch] = channel.broker.streams.ask(.watch(group: group, after: after), of: handle.group) { [self] in
+        watches[watch] = channel.gateway.streams.ask(.watch(group: group, after: after), of: handle.group) { [self] in
             guard case .success(.group(let status)) = $0 else {
                 watches[watch] = nil
                 return
@@ -138,7 +138,7 @@ package final class StreamSession: QueueSessionDelegate {
         forget()
         handle.close(id)
         guard !channel.hasEnded else { return }
-        for waiter in waiters { channel.broker.node.schedule(after: .zero, waiter.done) }
+        for waiter in waiters { channel.gateway.node.schedule(after: .zero, waiter.done) }
     }
 
     private func forget() {
@@ -156,7 +156,7 @@ extension GatewayChannel {
     /// Returns the channel's session with an existing stream, and opens it on first use. It closes with the channel.
     package func streamSession(for stream: QueueRecord) -> StreamSession {
         if let known = streamSessions[stream.group] { return known }
-        let handle = broker.handle(for: stream.group)
+        let handle = gateway.handle(for: stream.group)
         let session = handle.open { StreamSession(handle, $0, channel: self) }
         streamSessions[stream.group] = session
         return session

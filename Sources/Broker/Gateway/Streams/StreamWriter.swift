@@ -44,7 +44,7 @@ final class StreamWriter {
         pending.append(
             PendingBatch(
                 sequence: sequence == 0 ? .max : sequence, publisher: publisher, ids: ids, records: batch.recordCount,
-                bytes: bytes, sentAt: owner.channel.broker.node.instant))
+                bytes: bytes, sentAt: owner.channel.gateway.node.instant))
         pendingBytes += bytes
         owner.checkMemory()
     }
@@ -58,11 +58,11 @@ final class StreamWriter {
     }
 
     private func applied(through: UInt64) {
-        let broker = owner.channel.broker
+        let gateway = owner.channel.gateway
         while let batch = pending.first, batch.sequence <= through {
             pending.popFirst()
             pendingBytes -= batch.bytes
-            broker.statistics.confirmTimes.note(broker.node.instant - batch.sentAt)
+            gateway.statistics.confirmTimes.note(gateway.node.instant - batch.sentAt)
             batch.publisher.confirm(batch.ids, records: batch.records)
         }
         owner.checkMemory()

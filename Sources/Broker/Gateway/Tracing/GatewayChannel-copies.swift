@@ -28,7 +28,7 @@ extension GatewayConnection {
     func copyPublish(
         _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, to queues: [GroupID], channel: UInt16
     ) {
-        let names = queues.compactMap { broker.node.topology.queue(group: $0).map { FieldValue.string($0.name) } }
+        let names = queues.compactMap { gateway.node.topology.queue(group: $0).map { FieldValue.string($0.name) } }
         head.message(body: body).withUnsafeBytes { bytes in
             (try? MessageView(bytes))?.withAMQP091 { message in
                 let name = String(decoding: message.exchange, as: UTF8.self)
@@ -44,13 +44,13 @@ extension GatewayConnection {
         _ body: UnsafeRawBufferPointer, _ more: FieldTable, channel: UInt16
     ) {
         // A resource alarm blocks publishing, which includes trace copies.
-        guard broker.alarms.active.isEmpty else { return }
-        broker.notices.publish(to: GatewayConnection.traceExchange, in: vhost, key: event, body) {
+        guard gateway.alarms.active.isEmpty else { return }
+        gateway.notices.publish(to: GatewayConnection.traceExchange, in: vhost, key: event, body) {
             var headers: FieldTable = [
                 "exchange_name": .string(exchange),
                 "routing_keys": .array([.longString(Bytes(copying: key))]),
                 "properties": .table((try? BasicProperties(decoding: properties))?.table ?? [:]),
-                "node": .string(self.broker.nodeName), "vhost": .string(self.vhost),
+                "node": .string(self.gateway.nodeName), "vhost": .string(self.vhost),
                 "connection": .string(self.endpoints.name), "channel": .int32(Int32(channel)),
                 "user": .string(self.user),
             ]

@@ -44,14 +44,14 @@ extension GatewayChannel {
     /// - Returns: the trace number, for the header `x-trace`.
     func beginTrace() -> Int64 {
         // The number is below 2^53, so that JSON parsers read it without loss of precision.
-        let number = Int64(broker.randomNumber() >> 11)
+        let number = Int64(gateway.randomNumber() >> 11)
         publisher.publish.trace = String(number)
         return number
     }
 
     /// Records how the current publish was routed, and copies it to the firehose if that is enabled.
     func noteReceived(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
-        if broker.tracing.isCopying(access.vhost) { copyPublish(targets, body) }
+        if gateway.tracing.isCopying(access.vhost) { copyPublish(targets, body) }
         guard let trace = publisher.publish.trace else { return }
         if targets.isEmpty { note(trace, .unrouted) }
         for case .queue(let session) in targets {
@@ -79,7 +79,7 @@ extension GatewayChannel {
     ///
     /// - Parameter tag: the delivery tag; nil if the client will not acknowledge the message.
     package func noteDelivery(_ envelope: MessageView, from queue: String, tag: UInt64?, redelivered: Bool) {
-        if broker.tracing.isCopying(access.vhost) { copyDelivery(envelope, from: queue, redelivered: redelivered) }
+        if gateway.tracing.isCopying(access.vhost) { copyDelivery(envelope, from: queue, redelivered: redelivered) }
         guard let trace = envelope.trace else { return }
         note(trace, .delivered, at: queue)
         if let tag { traced.append(TracedMessages.Delivery(tag: tag, trace: trace, queue: queue)) }
@@ -124,8 +124,8 @@ extension GatewayChannel {
     }
 
     private func note(_ trace: String, _ step: TraceStep, at queue: String = "") {
-        var record = TraceRecord(trace: trace, at: broker.node.instant, step: step, vhost: access.vhost, queue: queue)
+        var record = TraceRecord(trace: trace, at: gateway.node.instant, step: step, vhost: access.vhost, queue: queue)
         record.connection = connection.endpoints.name
-        broker.tracing.journal.note(record)
+        gateway.tracing.journal.note(record)
     }
 }

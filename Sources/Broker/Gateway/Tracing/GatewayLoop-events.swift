@@ -39,7 +39,7 @@ extension GatewayLoop {
 
 extension GatewayConnection {
     func announce(_ event: String) {
-        broker.announce(event) {
+        gateway.announce(event) {
             var headers = details
             headers.fields += [
                 FieldTable.Field("name", .string(endpoints.name)),
@@ -53,7 +53,7 @@ extension GatewayConnection {
 
     /// - Parameter problem: why the user is refused; nil for a login that succeeds.
     func announceLogin(of user: String, problem: String? = nil) {
-        broker.announce(problem == nil ? "user.authentication.success" : "user.authentication.failure") {
+        gateway.announce(problem == nil ? "user.authentication.success" : "user.authentication.failure") {
             var headers = details
             headers.fields += [
                 FieldTable.Field("name", .string(user)), FieldTable.Field("connection_name", .string(endpoints.name)),
@@ -70,7 +70,7 @@ extension GatewayChannel {
     private var name: String { "\(connection.endpoints.name) (\(number))" }
 
     func announce(_ event: String) {
-        broker.announce(event) {
+        gateway.announce(event) {
             [
                 "name": .string(name), "connection": .string(connection.endpoints.name),
                 "number": .int32(Int32(number)), "user": .string(access.user), "vhost": .string(access.vhost),
@@ -79,7 +79,7 @@ extension GatewayChannel {
     }
 
     func announce(_ event: String, _ consumer: @autoclosure () -> ConsumerSnapshot) {
-        broker.announce(event) {
+        gateway.announce(event) {
             let consumer = consumer()
             return [
                 "consumer_tag": .string(consumer.tag), "queue": .string(consumer.queue),

@@ -7,20 +7,20 @@ import Topology
 /// Publishes the broker's own messages: trace copies, the copies that recent-history exchanges keep, and cluster
 /// events. These messages are not confirmed, and are dropped when a target queue is too far behind.
 final class NoticePublisher {
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     private let targets = PublishTargets()
     /// The cached value of `hasEventSubscribers`, and the topology generation for which it is valid.
     private var hadSubscribers = false
     private var checkedGeneration: UInt64 = 0
 
-    init(_ broker: GatewayLoop) { self.broker = broker }
+    init(_ gateway: GatewayLoop) { self.gateway = gateway }
 
     /// Whether the event exchange may route events to any destination.
     var hasEventSubscribers: Bool {
-        if checkedGeneration != broker.topologyGeneration {
-            checkedGeneration = broker.topologyGeneration
-            hadSubscribers = broker.node.topology.hasRoutes(
-                exchange: GatewayLoop.eventExchange, vhost: broker.configuration.eventVirtualHost)
+        if checkedGeneration != gateway.topologyGeneration {
+            checkedGeneration = gateway.topologyGeneration
+            hadSubscribers = gateway.node.topology.hasRoutes(
+                exchange: GatewayLoop.eventExchange, vhost: gateway.configuration.eventVirtualHost)
         }
         return hadSubscribers
     }
@@ -41,7 +41,7 @@ final class NoticePublisher {
             made = new
             return new
         }
-        guard let routing = broker.routeInternally(to: exchange, in: vhost, key: key, properties: message) else {
+        guard let routing = gateway.routeInternally(to: exchange, in: vhost, key: key, properties: message) else {
             return
         }
         let groups = routing.queues + routing.histories
@@ -50,12 +50,12 @@ final class NoticePublisher {
         Bytes(exchange).withUnsafeBytes { name in key.withUnsafeBytes { head.begin(exchange: name, routingKey: $0) } }
         message().encoded().withUnsafeBytes { head.finish(properties: $0) }
         for group in groups { store(head, body, in: group) }
-        if routing.reachesBridge { broker.publishToBridge(head.message(body: body), in: vhost, from: nil, done: nil) }
+        if routing.reachesBridge { gateway.publishToBridge(head.message(body: body), in: vhost, from: nil, done: nil) }
     }
 
     func store(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, in group: GroupID) {
-        guard !broker.handle(for: group).client.isBlocked else { return }
-        targets.target(group, broker).publish(head, body)
+        guard !gateway.handle(for: group).client.isBlocked else { return }
+        targets.target(group, gateway).publish(head, body)
     }
 
     func tick(now: Instant) { targets.endIdle(now: now) }

@@ -15,7 +15,7 @@ struct PendingTrace {
 extension QueueHandle {
     /// Marks the most recently published message as traced.
     func follow(_ trace: String) {
-        guard !client.isGone, broker.node.topology.isEnabled(.messageTracing) else { return }
+        guard !client.isGone, gateway.node.topology.isEnabled(.messageTracing) else { return }
         pendingTraces.append(PendingTrace(trace: trace, batch: client.openBatch))
     }
 
@@ -25,7 +25,7 @@ extension QueueHandle {
         guard let leader = client.leader else { return }
         for index in pendingTraces.indices
         where pendingTraces[index].epoch != client.epoch && client.isSent(batch: pendingTraces[index].batch) {
-            broker.messaging.post(.trace(pendingTraces[index].trace, in: group), to: GatewayID(node: leader, loop: 0))
+            gateway.messaging.post(.trace(pendingTraces[index].trace, in: group), to: GatewayID(node: leader, loop: 0))
             pendingTraces[index].epoch = client.epoch
         }
     }

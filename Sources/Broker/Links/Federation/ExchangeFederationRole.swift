@@ -36,10 +36,10 @@ final class ExchangeFederationRole: LinkRole {
         self.definition = definition
         self.context = context
         options = LinkOptions(id, definition)
-        let name = context.broker.node.topology.federationName(configured: context.broker.configuration.clusterName)
+        let name = context.gateway.node.topology.federationName(configured: context.gateway.configuration.clusterName)
         downstream = FederationSite(cluster: name, vhost: id.vhost)
         state = LinkState(exchangeLink: id)
-        clusterInQueueName = UpstreamNames(state.value(in: context.broker.node.topology))?.cluster ?? name
+        clusterInQueueName = UpstreamNames(state.value(in: context.gateway.node.topology))?.cluster ?? name
         filter = FederationFilter(
             TopologyArguments(FederationNames.exchangeArguments(maxHops: definition.maxHops, downstream: downstream)))
         refreshedAt = context.now
@@ -47,7 +47,7 @@ final class ExchangeFederationRole: LinkRole {
 
     var wantsMessages: Bool { true }
 
-    private var topology: Topology { context.broker.node.topology }
+    private var topology: Topology { context.gateway.node.topology }
     private var storedNames: UpstreamNames? { UpstreamNames(state.value(in: topology)) }
     private var bindings: [Binding] { topology.bindings(source: id.name, vhost: id.vhost) }
 
@@ -92,8 +92,8 @@ final class ExchangeFederationRole: LinkRole {
         if let unfinished, names.exchanges.last == unfinished, names.exchanges.count >= UpstreamNames.exchangeLimit {
             return next(unfinished, names.exchanges.dropLast())
         }
-        let number = names.addExchange(at: context.broker.node.wallTime)
-        state.store(names.stored, on: context.broker.node) { [self] isStored in
+        let number = names.addExchange(at: context.gateway.node.wallTime)
+        state.store(names.stored, on: context.gateway.node) { [self] isStored in
             guard source.isOpen else { return }
             guard isStored else { return source.fail("the names of the link's exchanges could not be stored") }
             unfinished = number
@@ -130,7 +130,7 @@ final class ExchangeFederationRole: LinkRole {
         unfinished = nil
         guard !deleted.isEmpty, var names = storedNames else { return }
         names.exchanges.removeAll(where: deleted.contains)
-        state.store(names.stored, on: context.broker.node) { _ in }
+        state.store(names.stored, on: context.gateway.node) { _ in }
     }
 
     /// An upstream without the federation plugin lacks the exchange type, and gets a fanout instead. RabbitMQ 4 refuses

@@ -34,7 +34,7 @@ final class QueueFederationRole: LinkRole {
     /// Two queues that federate each other must be able to expire, so only a link that is held up keeps its source.
     var needsSource: Bool { demand == nil || wantsMessages }
 
-    private var queue: QueueRecord? { context.broker.node.topology.queue(id.name, vhost: id.vhost) }
+    private var queue: QueueRecord? { context.gateway.node.topology.queue(id.name, vhost: id.vhost) }
 
     // MARK: Declaring
 
@@ -70,7 +70,7 @@ final class QueueFederationRole: LinkRole {
     private func poll() {
         guard let due = nextPoll, due <= context.now, link != nil, let queue else { return }
         nextPoll = nil
-        context.broker.counts(of: queue, asDemand: true) { [weak self] in self?.handle($0.counts) }
+        context.gateway.counts(of: queue, asDemand: true) { [weak self] in self?.handle($0.counts) }
     }
 
     private func handle(_ answer: QueueCounts?) {
@@ -87,7 +87,7 @@ final class QueueFederationRole: LinkRole {
     private func schedulePoll() {
         nextPoll = context.now + interval
         guard interval < Self.longestInterval else { return }
-        context.broker.node.schedule(after: interval) { [weak self] in self?.poll() }
+        context.gateway.node.schedule(after: interval) { [weak self] in self?.poll() }
     }
 
     // MARK: Messages

@@ -11,20 +11,20 @@ package final class StaticShovelInstaller {
     /// A shovel whose new definition is invalid has the value nil, and keeps its stored definition.
     private let configured: [String: TopologyValue?]
     private let keepsRemoved: Bool
-    private unowned let broker: GatewayLoop
+    private unowned let gateway: GatewayLoop
     /// The shovels that are as this node wants them. Another node may change them again.
     private var finished: Set<String> = []
     private var hasReportedWait = false
 
-    @discardableResult package init(_ configured: [String: TopologyValue?], keepsRemoved: Bool, on broker: GatewayLoop)
+    @discardableResult package init(_ configured: [String: TopologyValue?], keepsRemoved: Bool, on gateway: GatewayLoop)
     {
         self.configured = configured
         self.keepsRemoved = keepsRemoved
-        self.broker = broker
+        self.gateway = gateway
         if !configured.isEmpty || !storedNames.isEmpty { start() }
     }
 
-    private var node: any BrokerNode { broker.node }
+    private var node: any BrokerNode { gateway.node }
 
     private var storedNames: [String] {
         node.topology.linkParameters.filter { $0.vhost == StaticShovel.vhost }.map(\.name)
@@ -34,7 +34,7 @@ package final class StaticShovelInstaller {
         node.confirmMetadata { [self] isCurrent in
             guard isCurrent else { return retry() }
             guard !node.topology.isEnabled(.staticShovels) else { return runNextStep() }
-            if !hasReportedWait { broker.logger.info("static shovels start when all nodes support them") }
+            if !hasReportedWait { gateway.logger.info("static shovels start when all nodes support them") }
             hasReportedWait = true
             retry()
         }
@@ -66,17 +66,17 @@ package final class StaticShovelInstaller {
         if configured[name] != nil && !nodes.contains(own) { nodes = (nodes + [own]).sorted() }
         let metadata = LinkID(.shovel, vhost: StaticShovel.vhost, name: name).metadata
         guard !nodes.isEmpty else {
-            broker.logger.info("static shovel is deleted, because no node's configuration has it", metadata: metadata)
+            gateway.logger.info("static shovel is deleted, because no node's configuration has it", metadata: metadata)
             return previous?.removal
         }
         let shovel = StaticShovel(definition: definition, nodes: nodes)
         guard shovel != stored else { return nil }
         if let stored, stored.definition != definition {
-            broker.logger.info("static shovel gets the definition in this node's configuration", metadata: metadata)
+            gateway.logger.info("static shovel gets the definition in this node's configuration", metadata: metadata)
         }
         var next = LinkParameter(
             .shovel, vhost: StaticShovel.vhost, name: name, value: shovel.stored,
-            token: previous?.token ?? max(1, broker.randomNumber()), isPaused: (try? shovel.parse().isPaused) ?? false)
+            token: previous?.token ?? max(1, gateway.randomNumber()), isPaused: (try? shovel.parse().isPaused) ?? false)
         next.hasStarted = next.hasStarted || previous?.hasStarted == true
         return next.put(replacing: previous)
     }

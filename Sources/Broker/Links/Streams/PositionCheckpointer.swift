@@ -28,7 +28,7 @@ final class PositionCheckpointer {
         self.context = context
     }
 
-    private var stored: StreamPosition? { StreamPosition(state.value(in: context.broker.node.topology)) }
+    private var stored: StreamPosition? { StreamPosition(state.value(in: context.gateway.node.topology)) }
 
     /// Whether an earlier runner has moved the position since `load`.
     var isOutdated: Bool {
@@ -64,7 +64,7 @@ final class PositionCheckpointer {
         isWriting = true
         lastWrite = context.now
         let covered = unsavedCount
-        state.store(position?.stored, on: context.broker.node) { [self] isStored in
+        state.store(position?.stored, on: context.gateway.node) { [self] isStored in
             isWriting = false
             hasFailed = !isStored
             guard isStored else { return }

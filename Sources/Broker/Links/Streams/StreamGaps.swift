@@ -137,7 +137,7 @@ final class StreamGaps {
     private func report(_ gap: Gap, _ causes: String) {
         guard gap.isExact, case .offset(let first) = gap.start, first > 0, !hasReported else { return }
         hasReported = true
-        context.broker.logger.warning(
+        context.gateway.logger.warning(
             "the stream did not deliver the offsets \(first) to \(gap.end - 1): \(causes)", metadata: id.metadata)
     }
 }

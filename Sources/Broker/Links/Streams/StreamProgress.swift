@@ -67,7 +67,7 @@ final class StreamProgress {
         self.epoch = epoch
         self.context = context
         startedAt = context.now
-        startWallTime = context.broker.node.wallTime
+        startWallTime = context.gateway.node.wallTime
         slack = max(1, min(2_048, Int(UInt16.max - options.prefetch)))
         reach = UInt16(clamping: Int(options.prefetch) + slack)
         checkpointer = PositionCheckpointer(token: token, epoch: epoch, context)
@@ -103,7 +103,7 @@ final class StreamProgress {
         let now = startWallTime.milliseconds
         let since = source.lookBack.map { (now - min(now, $0 + 1_000)) / 1_000 }
         return StreamPosition(
-            source: source.digest, filter: source.filter, epoch: epoch, pass: context.broker.randomNumber(),
+            source: source.digest, filter: source.filter, epoch: epoch, pass: context.gateway.randomNumber(),
             since: since, isTentative: isTentative)
     }
 
@@ -287,7 +287,7 @@ final class StreamProgress {
         save()
     }
 
-    private func warn(_ text: String) { context.broker.logger.warning("\(text)", metadata: id.metadata) }
+    private func warn(_ text: String) { context.gateway.logger.warning("\(text)", metadata: id.metadata) }
 
     // MARK: Time
 

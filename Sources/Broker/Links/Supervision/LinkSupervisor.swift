@@ -56,13 +56,13 @@ package final class LinkSupervisor {
     private var isStopped = false
 
     /// Starts supervising. The broker keeps the supervisor from then on.
-    @discardableResult package init(on broker: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
-        context = LinkContext(broker, dialer: dialer, adapters: adapters)
-        broker.metadataWork.observer = self
+    @discardableResult package init(on gateway: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
+        context = LinkContext(gateway, dialer: dialer, adapters: adapters)
+        gateway.metadataWork.observer = self
         scheduleUpdate()
     }
 
-    private var node: any BrokerNode { context.broker.node }
+    private var node: any BrokerNode { context.gateway.node }
 
     /// The links that this node runs, or would run if they were not paused.
     package var statuses: [LinkStatus] {
@@ -159,7 +159,7 @@ package final class LinkSupervisor {
     }
 
     private func announceDrain() {
-        let isDrained = context.broker.isShuttingDown
+        let isDrained = context.gateway.isShuttingDown
         guard !slots.isEmpty, !isAssigning, placement.isDrained(node.nodeID, node.incarnation) != isDrained else {
             return
         }
@@ -187,7 +187,7 @@ package final class LinkSupervisor {
     /// Whether a slot's node is silent, but may only be paused and still has its lease. Moving its links would
     /// redeliver the messages that they hold.
     private func mayStillRun(_ slot: Int) -> Bool {
-        guard let runner = placement[slot], let since = context.broker.messaging.silentSince[runner.node] else {
+        guard let runner = placement[slot], let since = context.gateway.messaging.silentSince[runner.node] else {
             return false
         }
         return context.now - since < LinkSupervisor.lease && !node.hasEnded(runner.node)
@@ -200,7 +200,8 @@ package final class LinkSupervisor {
             self.confirmedAt = nil
             needsReconciling = true
             if entries.values.contains(where: { $0.link != nil }) {
-                context.broker.logger.warning("stopping this node's links, because it cannot reach the metadata leader")
+                context.gateway.logger.warning(
+                    "stopping this node's links, because it cannot reach the metadata leader")
             }
         }
         guard isResponsible, !isConfirming, confirmedAt.map({ now - $0 >= .seconds(1) }) ?? true else { return }
@@ -247,7 +248,8 @@ package final class LinkSupervisor {
         let link = Link(plan.id, token: plan.token, epoch: epoch, role: plan.makeRole(context), context)
         link.onFinished = { [weak self, weak entry] in
             entry?.isFinished = true
-            self?.context.broker.logger.info("shovel has moved its messages and is deleted", metadata: plan.id.metadata)
+            self?.context.gateway.logger.info(
+                "shovel has moved its messages and is deleted", metadata: plan.id.metadata)
             self?.scheduleUpdate()
         }
         entry.link = link

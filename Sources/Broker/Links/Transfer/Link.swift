@@ -66,12 +66,12 @@ package final class Link {
         intake = LinkIntake(context.budget, maximum: options.prefetch)
         reporter = LinkReporter(id, context)
         keepAlive = SourceKeepAlive(name: reporter.name, context)
-        let random = context.broker.randomNumber()
+        let random = context.gateway.randomNumber()
         let delay = options.reconnectDelay
         source = LinkEnd(options.sourceURIs, address: options.amqp10Source?.name, longestDelay: delay, random: random)
         target = LinkEnd(options.targetURIs, address: options.amqp10Target, longestDelay: delay, random: random >> 32)
         limit = TransferLimit(options.deleteAfter)
-        lastFingerprint = context.broker.randomNumber() >> 1
+        lastFingerprint = context.gateway.randomNumber() >> 1
         startedAt = context.now
         lastDelivery = context.now
         lastAnswer = context.now
@@ -121,11 +121,11 @@ package final class Link {
     }
 
     private func advance(after delay: Interval) {
-        context.broker.node.schedule(after: delay) { [weak self] in self?.advance() }
+        context.gateway.node.schedule(after: delay) { [weak self] in self?.advance() }
     }
 
     /// An alarm stops a link with a local target before it has published. Any other link may be what ends the alarm.
-    private var alarm: String? { target.uri.host == nil ? context.broker.alarms.reason : nil }
+    private var alarm: String? { target.uri.host == nil ? context.gateway.alarms.reason : nil }
     private var blockedReason: String? { target.connection?.blockedReason ?? alarm }
     private var shortage: String? {
         intake.isStarved(at: context.now) ? "the large messages of other links fill the node's memory for links" : nil
@@ -137,7 +137,7 @@ package final class Link {
         let load = LinkIntake.Load(count: window.count, bytes: window.bytes, partial: connection?.partialBytes ?? 0)
         let isOpen =
             connection != nil && !window.hasKeptMessages && (options.amqp10Source == nil ? alarm == nil : isTargetReady)
-        intake.update(load, isOpen: isOpen, mayBorrow: !context.broker.isShortOfMemory, at: context.now)
+        intake.update(load, isOpen: isOpen, mayBorrow: !context.gateway.isShortOfMemory, at: context.now)
         if phase == .running { connection?.setPrefetch(recovery.limit(prefetch: intake.prefetch)) }
         connection?.setReading(isReading)
     }
@@ -395,7 +395,7 @@ extension Link: LinkConnectionOwner {
                 retries.noteProgress()
                 source.noteProgress()
                 target.noteProgress()
-                reporter.status.lastProgress = context.broker.node.wallTime.milliseconds
+                reporter.status.lastProgress = context.gateway.node.wallTime.milliseconds
             }
         }
         connection.confirms.removeAll(keepingCapacity: true)

@@ -48,7 +48,7 @@ final class LinkCleanUp: LinkConnectionOwner {
 
     func failed(_ connection: any EndConnection, _ reason: String) {
         guard untried.isEmpty else { return connect() }
-        context.broker.logger.warning(
+        context.gateway.logger.warning(
             "the queue of a deleted link may remain at \(connection.uri): \(reason)", metadata: id.metadata)
         abort()
     }

@@ -16,7 +16,7 @@ struct LinkReporter {
     private var isLoggedAsRunning = false
 
     init(_ id: LinkID, _ context: LinkContext) {
-        status = LinkStatus(id, since: context.broker.node.wallTime)
+        status = LinkStatus(id, since: context.gateway.node.wallTime)
         name =
             id.kind == .shovel
             ? "Shovel \(id.name)" : "Federation link (upstream: \(id.upstream), \(id.kind): \(id.name))"
@@ -25,7 +25,7 @@ struct LinkReporter {
 
     mutating func report(_ state: LinkStatus.State, reason: String?) {
         guard state != status.state || reason != status.reason else { return }
-        if state != status.state { status.since = context.broker.node.wallTime.milliseconds }
+        if state != status.state { status.since = context.gateway.node.wallTime.milliseconds }
         status.state = state
         status.reason = reason
         switch state {
@@ -33,7 +33,7 @@ struct LinkReporter {
         case .blocked: warn("link is blocked by an alarm of its target: \(reason ?? "")")
         case .refused: warn("link is backing off, because its target refuses messages")
         case .running, .standby:
-            if !isLoggedAsRunning { context.broker.logger.info("link is running", metadata: status.id.metadata) }
+            if !isLoggedAsRunning { context.gateway.logger.info("link is running", metadata: status.id.metadata) }
             isLoggedAsRunning = true
         case .starting, .paused: break
         }
@@ -45,7 +45,7 @@ struct LinkReporter {
         guard logged[text] == nil, logged.count < 16 else { return }
         logged[text] = now
         isLoggedAsRunning = false
-        context.broker.logger.warning("\(text)", metadata: status.id.metadata)
+        context.gateway.logger.warning("\(text)", metadata: status.id.metadata)
     }
 }
 

@@ -80,7 +80,7 @@ package struct SourceQueue: Hashable, Sendable {
 
 /// What the links of one node share. It is confined to the node's main event loop.
 package final class LinkContext {
-    package unowned let broker: GatewayLoop
+    package unowned let gateway: GatewayLoop
     private let dialer: any LinkDialer
     private let adapters: LocalAdapters
     let budget: LinkBudget
@@ -92,16 +92,16 @@ package final class LinkContext {
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<TransferBug>()
 
-    init(_ broker: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
-        self.broker = broker
+    init(_ gateway: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
+        self.gateway = gateway
         self.dialer = dialer
         self.adapters = adapters
-        budget = LinkBudget(limit: broker.configuration.resourceLimits.links)
+        budget = LinkBudget(limit: gateway.configuration.resourceLimits.links)
     }
 
-    package var now: Instant { broker.node.instant }
+    package var now: Instant { gateway.node.instant }
     /// The name that clients are told.
-    package var clusterName: String { broker.node.topology.clusterName ?? broker.configuration.clusterName }
+    package var clusterName: String { gateway.node.topology.clusterName ?? gateway.configuration.clusterName }
 
     /// A number that is higher than all that this process has given to a link.
     func nextNumber() -> UInt64 {
@@ -112,7 +112,7 @@ package final class LinkContext {
     func dial(_ uri: LinkURI, for delegate: any LinkSocketDelegate) -> any LinkSocket {
         guard uri.host == nil else { return dialer.dial(uri, for: delegate) }
         return LocalSocket(
-            uri, number: Int(truncatingIfNeeded: nextNumber()), adapters: adapters, on: broker, for: delegate)
+            uri, number: Int(truncatingIfNeeded: nextNumber()), adapters: adapters, on: gateway, for: delegate)
     }
 }
 

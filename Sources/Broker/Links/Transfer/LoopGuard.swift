@@ -57,7 +57,7 @@ struct LoopGuard {
 
     /// Lets the window send its messages up to the first one that would loop.
     mutating func screen(_ window: inout TransferWindow) {
-        let version = context.broker.node.topology.lastApplied
+        let version = context.gateway.node.topology.lastApplied
         let hasChanged = version != screenedAt || shovels !== context.localShovels
         if hasChanged {
             harmless = []
@@ -78,7 +78,7 @@ struct LoopGuard {
         for _ in 0..<LoopGuard.trials {
             var isCacheable = true
             let doesReturn = returns(message, sentWith: route) { route, vhost in
-                let routing = context.broker.routeInternally(
+                let routing = context.gateway.routeInternally(
                     to: String(decoding: route.exchange), in: vhost, key: route.key,
                     otherKeys: route.exchange.isEmpty ? [] : otherKeys
                 ) { message.routingProperties }
@@ -110,7 +110,7 @@ struct LoopGuard {
         var steps = queues.map { Step(queue: $0, route: stored, isCopied: queues.count > 1) }
         var visited = Set<Step>()
         while visited.count < LoopGuard.stepLimit, let step = steps.popLast() {
-            guard let hop = shovels.hop(from: step.queue, in: context.broker.node.topology),
+            guard let hop = shovels.hop(from: step.queue, in: context.gateway.node.topology),
                 visited.insert(step).inserted
             else { continue }
             let route = hop.route(ofMessageWith: step.route)
@@ -134,7 +134,7 @@ struct LoopGuard {
     /// The source queue. An AMQP 1.0 source that names an exchange has a queue with an unknown name, which is reached
     /// if all queues with its binding are.
     private var sourceQueues: [GroupID] {
-        let topology = context.broker.node.topology
+        let topology = context.gateway.node.topology
         let vhost = sourceVhost
         guard let (exchange, key) = isSourceAnAddress ? AMQP10Address.route(of: source) : ("", source) else {
             return []

@@ -52,7 +52,7 @@ final class ShovelRole: LinkRole {
     func update(_ link: Link, topologyChanged: Bool) {
         guard definition.asksForDeduplication, !hasWarned else { return }
         hasWarned = true
-        context.broker.logger.warning(
+        context.gateway.logger.warning(
             "'dest-deduplicate' has no effect: a message that another broker redelivers is stored again",
             metadata: id.metadata)
     }
@@ -135,7 +135,7 @@ final class ShovelRole: LinkRole {
             source.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { [self] result in
                 guard case .success(.queueDeclareOk(let queue)) = result else { return done() }
                 guard queue.messageCount > 0 else { return delete() }
-                context.broker.logger.warning(
+                context.gateway.logger.warning(
                     "the shovel's former queue still has messages, and expires in a day",
                     metadata: id.metadata.merging(["queue": "\(name)"]) { $1 })
                 done()
@@ -164,7 +164,7 @@ final class ShovelRole: LinkRole {
         let replaced = definition.publishProperties
         guard definition.addsForwardHeaders || definition.addsTimestampHeader || !replaced.flags.isEmpty else { return }
         let record = definition.addsForwardHeaders ? forwardRecord(from: source, to: target) : nil
-        let seconds = Int64(clamping: context.broker.node.wallTime.milliseconds / 1_000)
+        let seconds = Int64(clamping: context.gateway.node.wallTime.milliseconds / 1_000)
         for index in messages.indices {
             // Properties that cannot be decoded are left for the target to judge.
             guard
@@ -196,7 +196,7 @@ final class ShovelRole: LinkRole {
             annotate("x-opt-shovel-name", .string(id.name))
         }
         if definition.addsTimestampHeader {
-            annotate("x-opt-shovelled-timestamp", .long(Int64(clamping: context.broker.node.wallTime.milliseconds)))
+            annotate("x-opt-shovelled-timestamp", .long(Int64(clamping: context.gateway.node.wallTime.milliseconds)))
         }
         changes.apply(to: &messages)
     }

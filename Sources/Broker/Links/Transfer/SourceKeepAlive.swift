@@ -225,6 +225,6 @@ extension EndConnection {
     /// Closes the connection gracefully, and gives up on a broker that does not answer.
     fileprivate func leave(_ context: LinkContext) {
         close {}
-        context.broker.node.schedule(after: .seconds(2)) { [weak self] in self?.abort() }
+        context.gateway.node.schedule(after: .seconds(2)) { [weak self] in self?.abort() }
     }
 }

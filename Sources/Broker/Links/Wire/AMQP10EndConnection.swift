@@ -41,7 +41,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
 
     init(to uri: LinkURI, address: String, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
         self.address = address
-        linkName = "\(name) \(String(context.broker.randomNumber(), radix: 16))"
+        linkName = "\(name) \(String(context.gateway.randomNumber(), radix: 16))"
         askedAt = context.now
         lastProgress = context.now
         var configuration = uri.amqp10Configuration(containerID: linkName)
@@ -78,7 +78,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
 
     /// Completes a request that needs no answer, in a later turn of the event loop like any other.
     private func complete(_ done: @escaping () -> Void) {
-        context.broker.node.schedule(after: .zero) { [self] in if phase == .open { done() } }
+        context.gateway.node.schedule(after: .zero) { [self] in if phase == .open { done() } }
     }
 
     // MARK: As a source

@@ -50,7 +50,7 @@ final class LocalSocket: LinkSocket {
     /// The unread output at which the adapter is told to wait, and about the most input that it gets in one turn.
     private static let window = 1 << 20
 
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
     private var delegate: (any LinkSocketDelegate)?
     private var adapter: (any ProtocolAdapter)?
     /// Each element holds whole frames, because a link writes nothing else.
@@ -62,17 +62,17 @@ final class LocalSocket: LinkSocket {
     private var isAwake = false
 
     init(
-        _ uri: LinkURI, number: Int, adapters: LocalAdapters, on broker: GatewayLoop,
+        _ uri: LinkURI, number: Int, adapters: LocalAdapters, on gateway: GatewayLoop,
         for delegate: any LinkSocketDelegate
     ) {
-        self.broker = broker
+        self.gateway = gateway
         self.delegate = delegate
         let endpoints = ConnectionEndpoints(
             peerHost: "link", peerPort: number, host: "local", port: 0, isLoopback: true)
-        let transport = Transport(self, principal: LocalSocket.principal(for: uri, broker.node.topology))
+        let transport = Transport(self, principal: LocalSocket.principal(for: uri, gateway.node.topology))
         let type = uri.amqp10 == nil ? adapters.amqp091 : adapters.amqp10
-        adapter = broker.accept(type, transport: transport, endpoints: endpoints)
-        broker.node.schedule(after: .zero) { [self] in
+        adapter = gateway.accept(type, transport: transport, endpoints: endpoints)
+        gateway.node.schedule(after: .zero) { [self] in
             guard adapter == nil else { return self.delegate?.socketConnected() ?? () }
             self.delegate.take()?.socketFailed("this node accepts no more connections")
         }
@@ -106,7 +106,7 @@ final class LocalSocket: LinkSocket {
     private func wake() {
         guard !isAwake, adapter != nil else { return }
         isAwake = true
-        broker.node.schedule(after: .zero) { [self] in exchange() }
+        gateway.node.schedule(after: .zero) { [self] in exchange() }
     }
 
     private func exchange() {
@@ -122,7 +122,7 @@ final class LocalSocket: LinkSocket {
             _ = bytes.withUnsafeBytes { adapter.receive($0) }
             budget -= bytes.count
         }
-        broker.node.setNeedsFlush()
+        gateway.node.setNeedsFlush()
         if delegate == nil || (isClosedByBroker && toLink.isEmpty) {
             self.adapter = nil
             toBroker.removeAll()

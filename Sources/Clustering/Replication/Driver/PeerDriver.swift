@@ -247,7 +247,7 @@ package final class PeerDriver: PeerLinksDelegate {
         guard let links else { return }
         for peer in shard.peerNodes {
             let linked = links.linkedPeer(peer)
-            if let linked, links.isRolledBack(linked) { shard.rollbacks.rewound(linked) }
+            if let linked, links.isRolledBack(linked) { shard.rollbacks.noteRollback(linked) }
             guard case .up = links.liveness(of: peer), let heartbeat = links.lastHeartbeat(of: peer) else { continue }
             if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
                 shard.histories.heard(linked, frame: frame)

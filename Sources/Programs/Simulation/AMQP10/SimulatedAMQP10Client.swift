@@ -51,7 +51,7 @@ final class SimulatedAMQP10Client: SimulatedConnectionClient {
         self.socket = socket
         self.queue = queue
         self.random = random
-        gateway = adapter.gateway
+        gateway = adapter.gatewayConnection
         socket.onRead = { [weak self] in self?.decode($0) }
         sender.onEvent = { [unowned self] in onEvent($0) }
         sender.onRefusal = { [unowned self] in

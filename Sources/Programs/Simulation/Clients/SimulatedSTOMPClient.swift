@@ -45,7 +45,7 @@ final class SimulatedSTOMPClient: SimulatedConnectionClient {
         guard let adapter = socket.connect(to: STOMPConnection.self, port: 61_613) else { return nil }
         self.socket = socket
         random = SeededRandom(seed: seed)
-        gateway = adapter.gateway
+        gateway = adapter.gatewayConnection
         socket.onRead = { [weak self] in self?.decode($0) }
         let offered = STOMPVersion.allCases.prefix(1 + Int(random.next(below: 3)))
         parser.version = offered.last ?? .v1_0

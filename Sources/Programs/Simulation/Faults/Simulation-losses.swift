@@ -22,7 +22,7 @@ extension Simulation {
                 loseAll(except: [first])
             }
         }
-        process.loop(after: .zero) { [unowned self] in dismiss(first, from: group, at: process) }
+        process.loop(after: .zero) { [unowned self] in removeMember(first, from: group, at: process) }
         wait(for: .seconds(1), step: .microseconds(100)) { [unowned self] in
             !votes(first, in: group, as: second)
         } then: { [unowned self] _ in

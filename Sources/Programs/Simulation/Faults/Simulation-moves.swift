@@ -34,7 +34,7 @@ extension Simulation {
         nonisolated(unsafe) unowned let simulation = self
         process.shard.workers.run(for: group) { shard in
             let before = shard.inspector.configurations(of: group).last
-            shard.inspector.removeMember(member, from: group)
+            shard.inspector.dismiss(member, from: group)
             let after = shard.inspector.configurations(of: group).last
             if after != before { simulation.cluster.memberRemovals[group] = after }
         }

@@ -40,7 +40,7 @@ final class AMQP10MoverConnection: MoverConnection {
         keepsJobsAfterRollback = random.oneIn(2)
         self.socket = socket
         self.random = random
-        gateway = adapter.gateway
+        gateway = adapter.gatewayConnection
         socket.onRead = { [weak self] in self?.decode($0) }
         var writer = ByteWriter()
         writer.write(AMQP10ProtocolHeader.amqp.bytes)

@@ -19,7 +19,7 @@ final class STOMPMoverConnection: MoverConnection {
     init?(_ socket: SimulatedSocket, seed: UInt64) {
         guard let adapter = socket.connect(to: STOMPConnection.self, port: 61_613) else { return nil }
         self.socket = socket
-        gateway = adapter.gateway
+        gateway = adapter.gatewayConnection
         random = SeededRandom(seed: seed)
         socket.onRead = { [weak self] in self?.decode($0) }
         parser.version = .v1_2

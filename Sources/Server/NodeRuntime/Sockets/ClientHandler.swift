@@ -14,7 +14,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     /// The largest write buffer that is kept, in bytes.
     private static let keptBuffer = 1 << 20
 
-    private let broker: GatewayLoop
+    private let gateway: GatewayLoop
     private let outgoing: WriteBuffer
     private let adapters: [any ProtocolAdapter.Type]
     private let kind: ListenerKind
@@ -29,8 +29,8 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     private var owesRead = false
     private var isClosing = false
 
-    init(_ listener: ListenerDescription, broker: GatewayLoop, outgoing: WriteBuffer) {
-        self.broker = broker
+    init(_ listener: ListenerDescription, gateway: GatewayLoop, outgoing: WriteBuffer) {
+        self.gateway = gateway
         self.outgoing = outgoing
         adapters = listener.adapters
         kind = listener.kind
@@ -44,7 +44,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     /// connection limit and the handshake timeout.
     func channelActive(context: ChannelHandlerContext) {
         let ends = endpoints(peer: context.channel.remoteAddress, local: context.channel.localAddress)
-        connection = broker.accept(kind.clientProtocol, transport: self, endpoints: ends)
+        connection = gateway.accept(kind.clientProtocol, transport: self, endpoints: ends)
         if connection == nil { context.close(promise: nil) } else if adapters.count == 1 { attach(adapters[0]) }
         context.fireChannelActive()
     }
@@ -140,7 +140,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        broker.logger.debug("socket error: \(error)", metadata: ["connection": "\(connection?.endpoints.name ?? "")"])
+        gateway.logger.debug("socket error: \(error)", metadata: ["connection": "\(connection?.endpoints.name ?? "")"])
         context.close(promise: nil)
     }
 
@@ -208,7 +208,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         if mode == .output { setReading(true) }
         let channel = context.channel
         // A client that neither reads nor closes must not keep the socket.
-        let timeout = TimeAmount.nanoseconds(Int64(clamping: broker.configuration.closeTimeout.nanoseconds))
+        let timeout = TimeAmount.nanoseconds(Int64(clamping: gateway.configuration.closeTimeout.nanoseconds))
         let limit = context.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
         channel.closeFuture.whenComplete { _ in limit.cancel() }
         // An empty write completes when everything before it has been written.

@@ -17,7 +17,7 @@ extension GatewayLoop {
         serve: @escaping @Sendable (any Channel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
         let highWater = configuration.outputHighWater
-        let broker = NIOLoopBound(self, eventLoop: eventLoop)
+        let gateway = NIOLoopBound(self, eventLoop: eventLoop)
         // MQTT devices are numerous and mostly idle, and they reconnect all at once.
         let isForDevices = listener.kind.clientProtocol == .mqtt
         let backlog: Int32 = isForDevices ? 16_384 : 1_024
@@ -48,11 +48,11 @@ extension GatewayLoop {
                 let local = ListenAddress(
                     host: channel.localAddress?.ipAddress ?? address.host,
                     port: channel.localAddress?.port ?? address.port)
-                broker.value.listeners.append(
+                gateway.value.listeners.append(
                     Listener(address: local, configured: listener.address, kind: listener.kind) {
                         channel.close(promise: nil)
                     })
-                broker.value.logger.info(
+                gateway.value.logger.info(
                     "listening for \(listener.kind.displayName) clients", metadata: ["address": "\(address)"])
                 return channel
             }

@@ -31,13 +31,14 @@ package struct ListenerDescription: Sendable {
     /// Builds the pipeline of an accepted socket, on that socket's event loop.
     ///
     /// - Parameter outgoing: the event loop's write buffer.
-    package func addHandlers(to channel: any Channel, broker: GatewayLoop, outgoing: WriteBuffer, logger: Logger) throws
+    package func addHandlers(to channel: any Channel, gateway: GatewayLoop, outgoing: WriteBuffer, logger: Logger)
+        throws
     {
         let pipeline = channel.pipeline.syncOperations
         if expectsProxyHeader { try pipeline.addHandler(ProxyHandler(logger)) }
         try certificates?.addHandlers(to: channel, logger: logger)
         if let webSocket { try WebSocketHandler.add(to: pipeline, webSocket, logger: logger) }
-        try pipeline.addHandler(ClientHandler(self, broker: broker, outgoing: outgoing))
+        try pipeline.addHandler(ClientHandler(self, gateway: gateway, outgoing: outgoing))
     }
 }
 
