@@ -61,6 +61,11 @@ def test_a_user_without_permission_is_refused_before_the_body_has_arrived(node, 
     node.put("users/visitor", {"password": "guest", "tags": "management"})
     node.put("permissions/%2F/visitor", {"configure": "", "write": "", "read": ""})
     assert begin(node, path, LARGEST, "visitor").getresponse().status in (401, 403)
+    # Like urllib, this client closes its connection after one request, and reads only when it has sent all.
+    connection = http.client.HTTPConnection("127.0.0.1", node.http, timeout=60)
+    login = "Basic " + base64.b64encode(b"visitor:guest").decode()
+    connection.request("POST", f"/api/{path}", b" " * LARGEST, {"Authorization": login, "Connection": "close"})
+    assert connection.getresponse().status in (401, 403)
 
 
 def test_uploads_that_stall_early_hold_up_nobody(node):

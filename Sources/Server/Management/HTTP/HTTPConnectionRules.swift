@@ -38,6 +38,9 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
 
     package func handlerRemoved(context: ChannelHandlerContext) { timer.take()?.cancel() }
 
+    /// A request can be refused before its body has arrived. Many clients read no answer until they have sent it all.
+    private var isSkippingBody: Bool { isReadingRequest && exchanges.isEmpty }
+
     private func watch(_ context: ChannelHandlerContext) {
         timer = context.eventLoop.assumeIsolated().scheduleTask(deadline: lastActivity + idleLimit) {
             // The client does not count as idle while the server is computing a response, or is not reading.
@@ -63,7 +66,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
             isReadingRequest = true
             sendContinueIfDue(context)
             context.fireChannelRead(Self.wrapInboundOut(.head(head)))
-        case .body: context.fireChannelRead(data)
+        case .body: if !isSkippingBody { context.fireChannelRead(data) }
         case .end:
             isReadingRequest = false
             context.fireChannelRead(data)
@@ -73,6 +76,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     package func channelReadComplete(context: ChannelHandlerContext) {
         unreadSince = unreadSince ?? context.eventLoop.now
         context.fireChannelReadComplete()
+        if isSkippingBody { read(context: context) }
     }
 
     package func read(context: ChannelHandlerContext) {
@@ -104,6 +108,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
             exchanges.popFirst()
             context.write(data, promise: promise)
             sendContinueIfDue(context)
+            if isSkippingBody { read(context: context) }
         }
     }
 

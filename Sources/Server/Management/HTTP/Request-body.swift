@@ -22,12 +22,12 @@ extension Request {
         let share = size > BodyShare.freeBytes ? context.bodyShare : nil
         if announced != nil { try await share?.grow(toBytes: 0) }
         @Sendable func read() async throws -> [UInt8] {
-            var (bytes, total) = ([UInt8](), 0)
+            var bytes: [UInt8] = []
             for try await part in body {
-                total += part.readableBytes
-                guard total <= limit else { throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes") }
-                // Many clients read no answer before they have sent all, so a body that is too large is skipped.
-                guard size <= limit else { continue }
+                let total = bytes.count + part.readableBytes
+                guard max(size, total) <= limit else {
+                    throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
+                }
                 if let share, total > BodyShare.freeBytes {
                     try await share.grow(toBytes: total)
                     bytes.reserveCapacity(size)

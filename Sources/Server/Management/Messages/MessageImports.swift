@@ -30,7 +30,7 @@ struct MessageImports {
             _ = try await publish([], to: target.queue)
             // JSON takes up to six bytes for a byte of text, and `stored` repeats the body.
             let limit = max(context.maxUploadSize, 8 * min(target.sizeLimit, MessageImports.bodyLimit / 8))
-            let values = try await view.valueLimit(dividingMemoryBy: 3)
+            let values = try await view.valueLimit(dividingMemoryBy: 5)
             let body = try await request.exactJSON(context, upTo: limit, valueLimit: values)
             return try await view.lanes.imports.run { try await run(body, of: request, for: target, context) }
         }
