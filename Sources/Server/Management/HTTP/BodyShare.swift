@@ -1,4 +1,4 @@
-import Glibc
+import Foundation
 import Hummingbird
 
 /// One request's use of the `BodyBudget`.
