@@ -90,7 +90,7 @@ extension Chart {
     private mutating func draw(_ events: [Timeline.Event], x: (Double) -> Double, below top: Double) -> Double {
         var flags: [(pole: Double, text: ClosedRange<Double>, row: Int)] = []
         let places = events.map { event -> (x: Double, row: Double)? in
-            let (pole, room) = (x(event.from), Self.width(of: event.name))
+            let (pole, room) = (x(event.from), Self.boldWidth(of: event.name))
             let sides = [pole + 4, pole - room - 2].filter { $0 >= 0 && $0 + room <= Double(width) }
             let starts = sides.isEmpty ? [max(0, Double(width) - room - 4)] : sides
             let options = (0..<(isForPhone ? 6 : 4)).flatMap { row in starts.map { (text: $0...$0 + room, row: row) } }
@@ -114,7 +114,8 @@ extension Chart {
         }
         for case let (event, place?) in zip(events, places) {
             box(
-                x: place.x, y: bottom - 16 * place.row - 23, width: Self.width(of: event.name) - 4, height: 14, .panel,
+                x: place.x, y: bottom - 16 * place.row - 23, width: Self.boldWidth(of: event.name) - 4, height: 14,
+                .panel,
                 title: event.name)
             label(event.name, x: place.x, y: bottom - 16 * place.row - 12, event.isRepair ? .faint : .ink)
         }

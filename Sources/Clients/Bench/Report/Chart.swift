@@ -66,6 +66,7 @@ package struct Chart: Sendable {
 
     /// An estimate of the width of a label, which SVG cannot measure in advance.
     static func width(of text: String) -> Double { Double(text.count) * 6.8 }
+    static func boldWidth(of text: String) -> Double { width(of: text) * 1.15 }
 
     func wrap(_ text: String, within room: Double) -> [String] {
         text.wrapped(to: Int(room / Self.width(of: "x")), splitsLongWords: true).split(separator: "\n").map(String.init)
