@@ -28,8 +28,7 @@ extension NodeView {
     /// The maximum number of attempts at a change that keeps conflicting with concurrent ones.
     private static let attempts = 100
 
-    /// Proposes a read-modify-write change after this node's earlier ones. The change is rebuilt if another node's
-    /// change commits first.
+    /// Proposes a read-modify-write change after this node's earlier ones, and rebuilds it after a conflict.
     func amend(_ change: @escaping @Sendable (NodeBroker) throws -> ConditionalChange) async throws -> TopologyOutcome {
         try await changeSerializer.perform {
             var outcome = try await propose(change)

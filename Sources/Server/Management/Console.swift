@@ -4,7 +4,7 @@ import NIOCore
 
 /// Serves the web console at `/`: a single page whose files are embedded in the executable and which uses the HTTP API.
 package struct Console {
-    /// Begins the names of the files of `warren local ui`, whose controls a server must not offer.
+    /// The name prefix of the files of `warren local ui`, whose controls a server must not offer.
     private static let localPrefix = "local"
 
     private static let files: [String: ByteBuffer] = {
@@ -29,7 +29,6 @@ package struct Console {
 
     package static func page(_ name: String) throws -> Response { try answer(name, type: "text/html") }
 
-    /// A script or a style sheet.
     package static func asset(_ name: String) throws -> Response {
         guard !name.hasSuffix(".html") else { throw HTTPError(.notFound) }
         return try answer(name, type: name.hasSuffix(".css") ? "text/css" : "text/javascript")

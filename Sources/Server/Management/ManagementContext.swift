@@ -16,7 +16,7 @@ struct ManagementContext: RequestContext {
     var principal = Principal.nobody
     /// Set by `RequestAuthentication`: throws 401 if the user was deleted or changed since the login.
     var confirmPrincipal: @Sendable () async throws -> Void = {}
-    /// Set by `BodyAdmission`.
+    /// The request's part of the `BodyBudget`, set by `BodyAdmission`.
     var bodyShare: BodyShare?
 
     init(source: ApplicationRequestContextSource) {
@@ -64,19 +64,18 @@ struct ManagementContext: RequestContext {
 extension Principal {
     private static let entitled: Set<String> = ["administrator", "monitoring", "policymaker", "management"]
 
-    /// Whether a name is this user's. Connections belong to a name, whichever backend has accepted it.
+    /// Whether this user has the given name. Connections are owned by user name, whichever backend authenticated them.
     func isNamed(_ user: String) -> Bool { name.hasSameBytes(as: user) }
 
-    /// Whether the tags let the user in at all.
+    /// Whether the user has any tag that grants access to the HTTP API.
     package var mayEnter: Bool { tags.contains { Principal.entitled.contains($0) } }
 
-    /// Whether the user sees every virtual host and everybody's connections.
+    /// Whether the user sees every virtual host and all users' connections.
     package var seesEverything: Bool { tags.contains { $0 == "administrator" || $0 == "monitoring" } }
 
-    /// Whether the user may change everything.
     package var isAdministrator: Bool { tags.contains("administrator") }
 
-    /// Whether the user may set policies and parameters somewhere.
+    /// Whether the user may set policies and parameters in at least the virtual hosts that it may enter.
     package var isPolicymaker: Bool { isAdministrator || tags.contains("policymaker") }
 
     /// Whether the user sees and sets the policies of a virtual host.
@@ -84,7 +83,7 @@ extension Principal {
         isAdministrator || (isPolicymaker && mayEnter(vhost, topology))
     }
 
-    /// Whether the user sees what is in a virtual host.
+    /// Whether the user may see the contents of a virtual host.
     package func sees(vhost: String, in topology: Topology) -> Bool {
         seesEverything || mayEnter(vhost, topology)
     }

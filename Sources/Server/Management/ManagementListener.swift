@@ -5,7 +5,7 @@ import NIOCore
 import NIOHTTP1
 package import NodeRuntime
 
-/// Where the management API is served.
+/// An address at which the management API is served.
 package struct ManagementListener: Sendable {
     package var address: ListenAddress
     /// The certificates for HTTPS; nil for plain HTTP.
@@ -29,8 +29,7 @@ package struct ManagementListener: Sendable {
     }
 }
 
-/// Hummingbird's HTTP/1 channel with `HTTPConnectionRules`. Unlike Hummingbird's TLS, it picks up reloaded
-/// certificates.
+/// Hummingbird's HTTP/1 channel with `HTTPConnectionRules`, and with TLS that picks up reloaded certificates.
 private struct ManagementChannel: ServerChildChannel {
     /// A connection is closed after the client has neither sent nor read anything for this long.
     private static let idleLimit = TimeAmount.seconds(120)

@@ -7,9 +7,8 @@ import Topology
 
 /// The node's HTTP and HTTPS ports: RabbitMQ's management API and health checks.
 package struct ManagementServer: Sendable {
-    /// A listener could not be served.
+    /// A listener failed, for example because its address is in use.
     package struct Failure: Error, CustomStringConvertible {
-        /// The address and the reason, in one line.
         package let description: String
     }
 

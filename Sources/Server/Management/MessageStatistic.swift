@@ -4,7 +4,7 @@ import ManagementFormat
 import Primitives
 import QuorumQueue
 
-/// A member of `message_stats`: its name in RabbitMQ, its measure in the history, and where it is counted.
+/// A field of `message_stats`: its name in RabbitMQ, its measure in the metrics history, and its counter.
 struct MessageStatistic<Traffic>: Sendable {
     let name: String
     let measure: Measure

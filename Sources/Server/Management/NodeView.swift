@@ -11,7 +11,7 @@ import Topology
 package struct NodeView: Sendable {
     private let broker: NIOLoopBound<NodeBroker>
     private let eventLoop: any EventLoop
-    /// Peer discovery keeps this current.
+    /// Updated by peer discovery.
     package let foreignNodes = ForeignNodes()
     let changeSerializer = ChangeSerializer()
     let lanes = ScanLanes()
@@ -63,9 +63,9 @@ package struct NodeView: Sendable {
         return try await eventLoop.flatSubmit { broker.value.mapLoops(parts) }.get().flatMap { $0 }
     }
 
-    /// Calls `start` on the loop and waits for what it passes to its completion.
+    /// Calls `start` on the main event loop and waits for the result that it passes to its completion handler.
     ///
-    /// - Throws: `Timeout` when nothing comes within `limit`.
+    /// - Throws: `Timeout` if there is no result within `limit`.
     func ask<Value: Sendable>(
         within limit: TimeAmount,
         _ start: @escaping @Sendable (NodeBroker, @escaping (Result<Value, any Error>) -> Void) throws -> Void
@@ -93,7 +93,7 @@ package struct NodeView: Sendable {
     /// An operation timed out. It may still take effect.
     struct Timeout: Error {}
 
-    /// How long a change may take, elections included.
+    /// The timeout for a change, including any election.
     static let changeLimit = TimeAmount.seconds(8)
     static let changeTimeout = Interval(nanoseconds: UInt64(changeLimit.nanoseconds))
 }
@@ -128,7 +128,7 @@ extension NodeView {
         return principal.listingVirtualHosts(in: try await read { $0.topology })
     }
 
-    /// Waits until `checks` needs no more answers from the user's login backend.
+    /// Waits until the user's login backend has answered every permission check that `checks` makes.
     func decide(
         for principal: Principal, in vhost: String, _ checks: @escaping @Sendable (Access, Topology) -> Void
     ) async throws {
@@ -151,7 +151,7 @@ extension NodeView {
 
     /// Runs a gateway operation for a user, without a connection.
     ///
-    /// - Parameter namesPermission: whether a refusal says what the user lacks, which RabbitMQ's routes do not.
+    /// - Parameter namesPermission: whether an error names the missing permission. RabbitMQ's routes do not.
     /// - Throws: 404 or 401 for a missing or hidden virtual host, the gateway's refusal in short form, or `Timeout`.
     func operate<Value: Sendable>(
         in vhost: String, for principal: Principal, namesPermission: Bool = false,

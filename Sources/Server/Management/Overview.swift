@@ -78,7 +78,7 @@ struct Overview {
         }
     }
 
-    /// What the user's virtual hosts hold, and the user's own clients.
+    /// The totals of the user's virtual hosts and of the user's own clients.
     private func totals(of principal: Principal, in vhosts: [String]) async throws -> Totals {
         let clients = Clients(view: view)
         let connections = try await clients.connections(principal).count
@@ -245,8 +245,8 @@ struct TotalsRequest: NodeRequest {
             }
             let protocols = reported.map { key in
                 let own = parts.map { $0.clients[key] }.reduce(ClientTotals(), +)
-                let messages = MessageStatistic.ofClients.map { figure in
-                    count(figure.name) { figure.count($0.protocols[key]) }
+                let messages = MessageStatistic.ofClients.map { statistic in
+                    count(statistic.name) { statistic.count($0.protocols[key]) }
                 }
                 return ProtocolTotals(
                     name: key.rawValue, connections: own.connections, consumers: own.consumers, messages: messages)
@@ -255,7 +255,7 @@ struct TotalsRequest: NodeRequest {
                 connections: clients.connections, channels: clients.channels, consumers: clients.consumers,
                 messagesReady: held.ready, messagesUnacknowledged: held.unacknowledged, readyRate: held.readyRate,
                 unacknowledgedRate: held.unacknowledgedRate,
-                messages: MessageStatistic.ofClients.map { figure in count(figure.name) { figure.count($0.traffic) } }
+                messages: MessageStatistic.ofClients.map { field in count(field.name) { field.count($0.traffic) } }
                     + [count("drop_circle", \.traffic.circled)],
                 churn: [
                     count("connection_created", \.churn.connectionsOpened),

@@ -8,7 +8,7 @@ package import Primitives
 import Replication
 import Topology
 
-/// `/api/warren/traces`: where traced messages have been, and when, on all nodes. `name=TRACE` asks for one.
+/// `/api/warren/traces`: the recorded steps of traced messages on all nodes. `name=TRACE` selects one trace.
 struct Traces {
     let view: NodeView
 
@@ -28,7 +28,7 @@ struct Traces {
     }
 }
 
-/// Asks a node for what it saw of traced messages.
+/// Asks a node for its recorded steps of traced messages.
 struct TracesRequest: NodeRequest {
     static let name = "traces"
 
@@ -94,7 +94,7 @@ package struct TraceView: Codable, Hashable, Sendable {
 /// A step of a traced message in JSON. Fields that do not apply to the step are omitted.
 package struct TraceStepView: Codable, Hashable, Sendable {
     package var trace: String
-    /// The time of the step since 1970, by the clock of `node`.
+    /// The time of the step in microseconds since 1970, by the clock of `node`.
     package var microseconds: UInt64
     /// The node that recorded the step.
     package var node: String

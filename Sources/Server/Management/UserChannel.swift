@@ -47,10 +47,10 @@ struct UserChannel: Sendable {
 }
 
 extension NodeView {
-    /// Opens a channel in a virtual host for the user behind a request, and closes it after `work`.
+    /// Opens a channel in a virtual host for the request's user, and closes it after `work`.
     ///
-    /// - Throws: 404 when there is no such virtual host, 401 when the user may not enter it, 503 when the node takes no
-    ///   client, `Refusal` at a limit, and what `work` throws.
+    /// - Throws: 404 for a missing virtual host, 401 if the user may not enter it, 503 if the node accepts no clients,
+    ///   `Refusal` at a limit, and the errors of `work`.
     func withChannel<Value: Sendable>(
         to vhost: String, _ context: ManagementContext, _ work: (UserChannel) async throws -> Value
     ) async throws -> Value {
@@ -81,7 +81,7 @@ extension NodeView {
     }
 }
 
-/// The adapter of one request, with one channel. Confined to the broker's event loop.
+/// The protocol adapter for one HTTP request, with one channel. Confined to the main event loop.
 final class HTTPSession: AdapterConnection, AdapterChannel {
     let protocolName = "HTTP"
     fileprivate let channel: GatewayChannel

@@ -64,10 +64,10 @@ struct HeldMessagesRequest: NodeRequest {
     func answer(_ view: NodeView) async throws -> [Part] {
         let loops = try await view.collect { [TrafficInterval($0)] }
         let traffic = Set(loops.flatMap(\.now.virtualHosts.keys)).map { name in
-            func rated(_ figure: String, _ count: (VirtualHostTraffic) -> UInt64) -> RatedCount {
-                loops.rated(figure) { $0.virtualHosts[name].map(count) ?? 0 }
+            func rated(_ statistic: String, _ count: (VirtualHostTraffic) -> UInt64) -> RatedCount {
+                loops.rated(statistic) { $0.virtualHosts[name].map(count) ?? 0 }
             }
-            let messages = MessageStatistic.ofClients.map { figure in rated(figure.name) { figure.count($0.messages) } }
+            let messages = MessageStatistic.ofClients.map { field in rated(field.name) { field.count($0.messages) } }
             let bytes = [rated("recv_oct", \.receivedBytes), rated("send_oct", \.sentBytes)]
             return Part(vhost: String(decoding: name), held: HeldMessages(messages: messages, bytes: bytes))
         }

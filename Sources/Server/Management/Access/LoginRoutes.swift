@@ -13,10 +13,10 @@ package struct ManagementLogins: Sendable {
     let acceptsBasic: Bool
     let showsPasswordForm: Bool
     let providers: [ConsoleLogin]
-    /// After how long the console logs its user out; nil for never.
+    /// The time after which the console logs its user out; nil for no limit.
     package var sessionMinutes: UInt32?
     package var passwordRule = PasswordRule.any
-    /// The password with which `toolUser` is an administrator; nil outside the container image.
+    /// The password that logs `toolUser` in as an administrator; nil outside the container image.
     package var toolToken: String?
     package static let toolUser = "rabbitmqctl"
 

@@ -76,7 +76,7 @@ struct Users {
         }
     }
 
-    /// A user that is limited to loopback stays so, because a request that sets tags does not mean to lift that.
+    /// Keeps a user's loopback-only tag, so that a request that replaces the tags does not allow remote logins.
     static func put(_ user: UserRecord, on broker: NodeBroker) -> TopologyCommand {
         var user = user
         let tag = LoginOptions.loopbackTag
@@ -92,7 +92,7 @@ struct Users {
         topology.user(name)?.tags.contains("protected") ?? false
     }
 
-    /// `warren user` sets `force`, because it stands in for `rabbitmqctl`, which can change such a user.
+    /// `warren user` sets `force`, because it stands in for `rabbitmqctl`, which can change protected users.
     private func checkProtection(of name: String, _ request: Request) async throws {
         guard request.query["force"] != "true", try await view.read({ Users.isProtected(name, in: $0.topology) }) else {
             return

@@ -90,7 +90,7 @@ struct Backups {
         return try await view.read { try Membership.queue(name, vhost: vhost, $0) }
     }
 
-    /// Creates the delay queue if it is meant, because no definitions do.
+    /// Declares the delay queue if the path names it, because definitions do not include that queue.
     private func restoredQueue(_ context: ManagementContext) async throws -> QueueRecord {
         try context.principal.checkAdministrator()
         guard try context.part("name") == QueueRecord.delayQueueName else { return try await queue(context) }

@@ -10,16 +10,16 @@ import QueueHost
 import StreamLog
 import Topology
 
-/// The routes through which `warren backup`, `warren restore` and `warren migrate` copy streams and histories. Any node
-/// answers an administrator.
+/// The routes through which `warren backup`, `warren restore` and `warren migrate` copy streams and the message
+/// histories of queues. Any node answers an administrator.
 ///
 /// `GET /api/queues/VHOST/NAME/chunks?from=OFFSET` returns a `StreamBackupPart` with the chunks from that offset on.
-/// Lost messages are an error unless `skip_lost=true` asks for a gap in their place. Without `from`, the part lies at
-/// the stream's end and holds the stored offsets and the publisher sequences. A `POST` of a part to the same path
-/// restores it.
+/// Lost messages are an error unless `skip_lost=true` asks for a gap in their place. Without `from`, the part is the
+/// final one, and holds the stored offsets and the publisher sequences. A `POST` of a part to the same path restores
+/// it.
 ///
-/// `GET …/copy` says how far a `StreamCopy` has got, and a `POST` of a part continues it. With `open=true`, the source
-/// may still get messages. `sequences=false` keeps the copy from changing publisher sequences.
+/// `GET …/copy` returns the progress of a `StreamCopy`, and a `POST` of a part continues it. With `open=true`, the
+/// source may still receive messages. `sequences=false` keeps the copy from changing publisher sequences.
 ///
 /// Every `POST` can be repeated.
 struct StreamBackupRoutes {
@@ -32,7 +32,7 @@ struct StreamBackupRoutes {
     private struct CopyState: ResponseEncodable {
         var first_offset: UInt64
         var next_offset: UInt64
-        /// The source's offset at which the copy continues; nil if the stream is no copy.
+        /// The source's offset at which the copy continues; nil if the stream is not a copy.
         var copied_offset: UInt64?
         /// The source's time of the newest copied message, in milliseconds since 1970.
         var copied_time: UInt64

@@ -84,8 +84,8 @@ struct Clients {
                 connection: connection.name, node: connection.node, reason: reason ?? "Closed via management plugin"))
     }
 
-    // Each node applies the filter to its own clients. A node of an older release ignores it and answers with all of
-    // them, so the answers are filtered again.
+    // Each node applies the filter to its own clients. A node of an older release ignores it and answers with all its
+    // clients, so the answers are filtered again.
 
     func connections(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConnectionView] {
         guard let filter = principal.restricting(filter) else { return [] }

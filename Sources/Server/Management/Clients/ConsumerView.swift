@@ -61,7 +61,7 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package var ack_rate: Double?
     /// Since when the consumer has held messages without settling any, in milliseconds since 1970.
     package var quiet_since: UInt64?
-    /// The read position, if the consumer reads a stream or a queue's history.
+    /// The read position, if the consumer reads a stream or a queue's message history.
     package var stream: Stream?
 
     package init(_ snapshot: ConsumerSnapshot, node: String) {

@@ -87,13 +87,13 @@ struct EventsRequest: NodeRequest {
 /// A node's events in JSON.
 package struct JournalView: ResponseCodable, Sendable {
     package var node: String
-    /// The time of the answer, since 1970.
+    /// The time of the response, in microseconds since 1970.
     package var microseconds: UInt64 = 0
     /// The number of the oldest event that the node still has.
     package var first_sequence: UInt64
-    /// The number of the event that comes next.
+    /// The sequence number of the next event.
     package var next_sequence: UInt64
-    /// Groups with a replica on this node that have lost their leader and know no other yet.
+    /// Groups with a replica on this node that have lost their leader and know of no new leader yet.
     package var leaderless_groups: Int
     package var events: [EventView] = []
 
@@ -108,10 +108,10 @@ package struct JournalView: ResponseCodable, Sendable {
 /// An event in JSON. Fields that do not apply to its kind are omitted.
 package struct EventView: Codable, Sendable {
     package var sequence: UInt64
-    /// The time of the event, since 1970.
+    /// The time of the event, in microseconds since 1970.
     package var microseconds: UInt64
     package var event: String
-    /// The peer that is up or suspected, or that led before an election.
+    /// The peer that is up or is suspected of failure, or the leader before an election.
     package var node: String?
     package var incarnation: UInt32?
     /// Why the peer is suspected, or why it stopped leading: `lost` or `stepped_down`.
@@ -121,7 +121,7 @@ package struct EventView: Codable, Sendable {
     package var vhost: String?
     package var group: UInt64?
     package var term: UInt64?
-    /// The nodes that have the queue now.
+    /// The nodes that now have a replica of the queue.
     package var members: [String]?
     /// The resource of an alarm: `memory` or `disk`.
     package var resource: String?
@@ -129,7 +129,7 @@ package struct EventView: Codable, Sendable {
     package var groups: Int?
     /// The length of a peer's silence, of a stall, or of the wait until all groups had leaders.
     package var duration_microseconds: UInt64?
-    /// How long the node that was elected knew no leader: the log's `gap_ms`.
+    /// How long the elected node had been without a leader. The log reports this as `gap_ms`.
     package var gap_microseconds: UInt64?
 
     package init(_ record: EventJournal.Record, at microseconds: UInt64, name: (NodeID) -> String) {

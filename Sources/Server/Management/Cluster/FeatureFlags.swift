@@ -6,7 +6,7 @@ import Replication
 package import Topology
 
 /// `/api/feature-flags`. A feature is enabled automatically once all nodes support it, so a request to enable one
-/// changes nothing and only reports what prevents it.
+/// changes nothing and only reports why the feature is still disabled.
 struct FeatureFlags {
     let view: NodeView
 
@@ -55,7 +55,7 @@ package struct FeatureFlagView: ResponseEncodable {
         state = "enabled"
     }
 
-    /// Flags of RabbitMQ by which libraries, NServiceBus for one, tell that a broker is new enough for them.
+    /// RabbitMQ's flags that libraries such as NServiceBus check to decide whether a broker is new enough.
     static let signs = [
         FeatureFlagView(sign: "quorum_queue", "Queues of type quorum"),
         FeatureFlagView(sign: "stream_queue", "Queues of type stream"),

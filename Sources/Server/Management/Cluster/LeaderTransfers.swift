@@ -23,7 +23,7 @@ struct LeaderTransfers {
         let deadline = Instant.now + Self.timeout
         var nextAttempt = Instant.zero
         while true {
-            let (isDone, obstacle) = try await view.read { broker -> (Bool, String?) in
+            let (isDone, blockingReason) = try await view.read { broker -> (Bool, String?) in
                 guard let queue = broker.topology.queue(group: group) else { throw HTTPError(.notFound) }
                 guard broker.isUp(queue.preferredLeader) else { return (false, "the node is unreachable") }
                 broker.wakeQueue(group)
@@ -32,10 +32,10 @@ struct LeaderTransfers {
             }
             if isDone { return true }
             guard Instant.now < deadline else {
-                guard let obstacle else { return false }
+                guard let blockingReason else { return false }
                 throw HTTPError(
                     .conflict,
-                    message: "the preferred leader was recorded, but the leadership has not moved: \(obstacle)")
+                    message: "the preferred leader was recorded, but the leadership has not moved: \(blockingReason)")
             }
             if nextAttempt <= .now {
                 nextAttempt = .now + Self.retryInterval
@@ -72,7 +72,7 @@ struct TransferRequest: NodeRequest {
 
     /// One group to hand over.
     var group: UInt64?
-    /// The nodes that get all their leaderships.
+    /// The nodes to which all their preferred leaderships are returned.
     var nodes: [UInt16] = []
 
     func answer(_ view: NodeView) async throws -> Answer {

@@ -14,7 +14,7 @@ struct MemberView: ResponseCodable {
     }
 
     var node: String
-    /// `leader`, `follower`, `candidate`, or `noproc` for one that does not answer.
+    /// `leader`, `follower`, `candidate`, or `noproc` for a member that does not answer.
     var state: String
     var membership = "unknown"
     // The log indexes and the term are nil for a member that does not answer.

@@ -7,8 +7,8 @@ import Primitives
 import Replication
 import Topology
 
-/// Which nodes have which queues, and which nodes are in the cluster: RabbitMQ's paths for the members of quorum queues
-/// and for rebalancing, and `DELETE /api/nodes/{name}`. All are for administrators.
+/// Changes queue and cluster membership: RabbitMQ's routes for quorum queue members and for rebalancing, and
+/// `DELETE /api/nodes/{name}`. All are for administrators.
 struct Membership {
     let view: NodeView
 
@@ -174,10 +174,10 @@ struct Membership {
         var moves: [QueueRebalancer.Move]
         /// The number of queues that stay under-replicated because there are too few nodes.
         var short: Int?
-        /// The nodes that are to have no replicas.
+        /// The nodes from which all replicas are to be removed.
         var vacated: [NodeID] = []
 
-        /// The moves, and the earlier ones that still wait for a vacated node.
+        /// The removals to check: the planned moves, and unfinished earlier moves off a vacated node.
         func removals(among records: [QueueRecord]) -> [RemovalCheck.Removal] {
             let targets = Dictionary(moves.map { ($0.queue, $0.members) }) { first, _ in first }
             return records.compactMap { record in
@@ -241,7 +241,7 @@ struct Membership {
     }
 
     private struct Count: ResponseEncodable {
-        /// Queues that get other members or another leader.
+        /// The number of queues whose members or leader change.
         var queues: Int
         /// The number of queues that stay under-replicated because there are too few nodes.
         var short: Int?
@@ -278,7 +278,7 @@ struct Membership {
 
     /// Refuses to remove a node that is not online if one of its queues has no quorum.
     private func checkDepartures(of names: [String]) async throws {
-        // A node that has just been started gives its queues their quorum back in a moment.
+        // Wait briefly for a node that has just started, because it may restore its queues' quorum.
         let deadline = ContinuousClock.now + .seconds(1)
         while ContinuousClock.now < deadline,
             try await view.read({ broker in broker.shard.peerNodes.contains(where: broker.shard.states.hasJustStarted) }
@@ -314,8 +314,8 @@ struct Membership {
         }
     }
 
-    /// Adds a member on a node to all queues (`"strategy": "all"`), or to those with an even number of them. It skips
-    /// the queues that have the most members allowed.
+    /// Adds a member on a node to all queues (`"strategy": "all"`), or to those with an even member count. Queues at
+    /// the member limit are skipped.
     private func grow(on name: String, _ body: JSON, _ principal: Principal) async throws -> Count {
         try principal.checkAdministrator()
         let strategy = body["strategy"]?.string ?? "all"

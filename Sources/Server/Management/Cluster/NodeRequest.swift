@@ -79,7 +79,7 @@ extension NodeView {
         }
     }
 
-    /// The answers of all nodes that can be reached and are not just starting, this one's first.
+    /// The answers of all reachable nodes that have not just started. This node's answer comes first.
     func askAll<Request: NodeRequest>(
         _ request: Request, within timeout: Interval = NodeView.peerTimeout
     ) async throws -> [Request.Answer] {

@@ -7,12 +7,13 @@ import QueueHost
 import StreamLog
 import Topology
 
-/// Refuses to remove replicas of a stream or history while the other members lack records that they may have.
+/// Refuses to remove replicas of a stream or message history while the remaining members lack records that the leaving
+/// ones may have.
 ///
-/// This finds only known damage, and serves to tell the operator at once. The stream's leader makes a removal safe: it
-/// releases a leaving member only after it has verified its own files.
+/// This check finds only known damage, and gives the operator an early error. Safety comes from the stream's leader,
+/// which releases a leaving member only after it has verified its own files.
 struct RemovalCheck {
-    /// A group, and the members that it is to have.
+    /// A group and its intended members.
     struct Removal: Sendable {
         let record: QueueRecord
         let members: [NodeID]

@@ -23,9 +23,9 @@ struct ReplicaMoves {
     private struct Answer: ResponseEncodable {
         var count: Int
         var blocked_count: Int
-        /// The first few, with those that are not blocked first.
+        /// The first few changes. Blocked changes come last.
         var queues: [Move]
-        /// Whether a leader is copying data to a new replica that makes progress.
+        /// Whether a leader is copying data to a new replica, and the copy is making progress.
         var copying: Bool
     }
 

@@ -78,7 +78,7 @@ package struct BootDefinitions: Sendable {
         let start = ContinuousClock.now
         let hasLinks = !definitions.links.isEmpty
         while true {
-            let isOurs = try await view.read { broker -> Bool? in
+            let isImporter = try await view.read { broker -> Bool? in
                 guard broker.loadsDefinitions == true, !broker.topology.isBootstrapped else {
                     return broker.loadsDefinitions
                 }
@@ -89,8 +89,8 @@ package struct BootDefinitions: Sendable {
                 return isComplete || ContinuousClock.now > start + BootDefinitions.clusterTimeout ? true : nil
             }
             do {
-                if let isOurs {
-                    if isOurs {
+                if let isImporter {
+                    if isImporter {
                         try await load(importer, skipsKnown: skipsKnown, logger)
                     } else if try await verdict(view) == .known {
                         // Another node imported the file. Record this node's checksum, to detect later changes.

@@ -10,7 +10,7 @@ package struct DefinedQueue: Hashable, Sendable {
     package var autoDelete = false
     /// The queue's `type` field, if given. The arguments need not repeat it as `x-queue-type`.
     package var type: QueueType?
-    /// The member `classic_defaults` of Warren's exports.
+    /// The `classic_defaults` field of Warren's exports.
     package var hasClassicDefaults = false
     package var arguments = FieldTable()
     package var user = ""
@@ -28,26 +28,26 @@ extension DefinedQueue {
                 type: durable && !autoDelete ? type : nil, hasClassicDefaults: hasClassicDefaults,
                 isAnywhere: arguments["x-queue-leader-locator"]?.text != "client-local", user: user)
         }
-        let whole: Refusal
+        let originalRefusal: Refusal
         do {
             return (try declare(arguments), [])
         } catch {
-            whole = error
+            originalRefusal = error
         }
         // Checking arguments one by one is quadratic, so their number is bounded.
         let limit = 100
-        var taken = FieldTable(arguments.fields.filter { $0.name == "x-queue-type" })
-        guard arguments.fields.count <= limit, var declaration = try? declare(taken) else { throw whole }
+        var accepted = FieldTable(arguments.fields.filter { $0.name == "x-queue-type" })
+        guard arguments.fields.count <= limit, var declaration = try? declare(accepted) else { throw originalRefusal }
         var problems: [Refusal] = []
         for field in arguments.fields where field.name != "x-queue-type" {
             do {
-                declaration = try declare(FieldTable(taken.fields + [field]))
-                taken.fields.append(field)
+                declaration = try declare(FieldTable(accepted.fields + [field]))
+                accepted.fields.append(field)
             } catch {
-                let meant = FieldTable.Field(field.name, field.value.written)
-                if let other = try? declare(FieldTable(taken.fields + [meant])) {
+                let converted = FieldTable.Field(field.name, field.value.convertedFromString)
+                if let other = try? declare(FieldTable(accepted.fields + [converted])) {
                     declaration = other
-                    taken.fields.append(meant)
+                    accepted.fields.append(converted)
                 } else {
                     problems.append(error)
                 }
@@ -57,7 +57,7 @@ extension DefinedQueue {
     }
 
     /// Assigns leaders round-robin unless `x-queue-leader-locator` is set, because an import has no client to be near.
-    /// This suits only queues that are on all `nodes`. The others already have balanced leaders.
+    /// This applies only to queues with a replica on all `nodes`. Other queues already have balanced leaders.
     func lead(_ declaration: QueueDeclaration, nodes: Int, by isUp: (NodeID) -> Bool, _ number: Int) -> QueueDeclaration
     {
         guard arguments["x-queue-leader-locator"] == nil, case .quorum(let members, _) = declaration.placement else {
@@ -73,7 +73,7 @@ extension DefinedQueue {
 
 extension FieldValue {
     /// Converts a string that spells an integer or a Boolean, for tools that write all arguments as strings.
-    fileprivate var written: FieldValue {
+    fileprivate var convertedFromString: FieldValue {
         guard let text else { return self }
         return Int64(text).map { .int64($0) } ?? Bool(text.lowercased()).map { .bool($0) } ?? self
     }

@@ -31,8 +31,8 @@ struct DefinitionsImport {
         return DefinitionsReport(kept: definitions.kept + notes, skipped: dryRun.skipped + definitions.unknownFields)
     }
 
-    /// Reports what an import would skip, without changing anything. Unknown members do not stop an import, so they
-    /// are listed with what has no effect.
+    /// Reports the items that an import would skip, without changing anything. Unknown fields do not stop an import, so
+    /// they are listed with the items that have no effect.
     func check(_ definitions: ImportedDefinitions) async throws -> DefinitionsReport {
         let skipped = try await simulate(definitions).skipped
         return DefinitionsReport(kept: definitions.kept + definitions.unknownFields, skipped: skipped)

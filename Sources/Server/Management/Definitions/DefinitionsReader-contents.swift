@@ -19,31 +19,31 @@ extension DefinitionsReader {
     mutating func policy(_ kind: PolicyKind, _ item: JSON, _ vhost: String) throws -> [Change] {
         let target = Policies.PolicyPath(kind: kind, vhost: vhost, name: try item.text(of: "name"))
         var record = try PolicyRecord(target, item)
-        func isGood(_ name: String, _ value: TopologyValue) -> Bool {
+        func isValid(_ name: String, _ value: TopologyValue) -> Bool {
             var single = record
             single.definition = TopologyArguments([(name, value)])
             return single.problemAllowingEmpty == nil
         }
-        let strange = record.unvalidatedSettings
+        let unchecked = record.unvalidatedSettings
         var settings: [(name: String, value: TopologyValue)] = []
         for field in record.definition.fields where !DefinitionsReader.mirroring.contains(field.name) {
-            if !strange.contains(field.name), !isGood(field.name, field.value), case .string(let text) = field.value,
-                let number = Int64(text), isGood(field.name, .int(number))
+            if !unchecked.contains(field.name), !isValid(field.name, field.value), case .string(let text) = field.value,
+                let number = Int64(text), isValid(field.name, .int(number))
             {
                 settings.append((field.name, .int(number)))
             } else {
                 settings.append((field.name, field.value))
             }
         }
-        record.definition = TopologyArguments(settings.filter { !strange.contains($0.name) })
+        record.definition = TopologyArguments(settings.filter { !unchecked.contains($0.name) })
         if let problem = record.problemAllowingEmpty {
             record.definition = TopologyArguments(
-                settings.filter { !strange.contains($0.name) && isGood($0.name, $0.value) })
+                settings.filter { !unchecked.contains($0.name) && isValid($0.name, $0.value) })
             guard record.problemAllowingEmpty == nil else { throw Refusals.validationFailed(problem) }
             refuse(Refusals.validationFailed(problem))
         }
         let effective = record.definition.fields.map { ($0.name, $0.value) }
-        record.definition = TopologyArguments(effective + settings.filter { strange.contains($0.name) })
+        record.definition = TopologyArguments(effective + settings.filter { unchecked.contains($0.name) })
         for warning in record.warnings { warn(warning) }
         return [.put(.putPolicy(record))]
     }
@@ -124,7 +124,7 @@ extension DefinitionsReader {
         {
             arguments = FieldTable(arguments.fields + [FieldTable.Field("x-queue-type", .string(type))])
         }
-        // An earlier release may have exported any value, which the queue's applications go on declaring.
+        // Only warn: an earlier release may have exported any value, and applications still declare the queue with it.
         for field in arguments.fields {
             let problem =
                 WorkQueueKey(argument: field.name)?.problem(TopologyValue(field.value))

@@ -4,7 +4,7 @@ import Hummingbird
 package import ManagementFormat
 package import Topology
 
-/// Reads the sections of a document, as RabbitMQ from 3.0 on writes them.
+/// Parses the sections of a definitions document from RabbitMQ 3.0 or later.
 struct DefinitionsReader {
     /// The target virtual host, which overrides each item's `vhost`.
     let vhost: String?
@@ -20,7 +20,7 @@ struct DefinitionsReader {
     var links: [ImportedLink] = []
 
     private var document: [String: JSON]
-    /// How refusals name the item that is being read.
+    /// The display name of the current item, for error messages.
     private(set) var title = ""
     /// Limits are deferred until their user or virtual host has been created.
     private var limits: [DefinitionStep] = []
@@ -139,10 +139,10 @@ struct DefinitionsReader {
     private mutating func describe(_ vhost: String) -> [DefinitionStep] {
         title = "vhost '\(vhost)'"
         let members = ["description", "default_queue_type"]
-        let said = document.filter { members.contains($0.key) && !["", .null].contains($0.value) }
+        let settings = document.filter { members.contains($0.key) && !["", .null].contains($0.value) }
         do {
-            _ = try VirtualHostRecord(vhost, definition: .object(said), nil)
-            return said.isEmpty ? [] : [DefinitionStep(title, .virtualHost(vhost, .object(said)))]
+            _ = try VirtualHostRecord(vhost, definition: .object(settings), nil)
+            return settings.isEmpty ? [] : [DefinitionStep(title, .virtualHost(vhost, .object(settings)))]
         } catch {
             refuse(error)
             return []
@@ -186,7 +186,7 @@ struct DefinitionsReader {
         }
     }
 
-    // MARK: What belongs to no virtual host
+    // MARK: Cluster-wide items
 
     private func globalParameter(_ item: JSON) throws -> [Change] {
         let name = try item.text(of: "name")

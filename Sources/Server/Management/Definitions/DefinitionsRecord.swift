@@ -4,7 +4,7 @@ package import Topology
 /// The metadata's record of imported definitions files. A starting node skips these files, because operators may have
 /// changed the objects since.
 package struct DefinitionsRecord: Hashable, Sendable {
-    /// A file, or a directory of files, as a node found it at a start.
+    /// A file, or a directory of files, with its checksum at the time the node started.
     package struct File: Hashable, Sendable {
         fileprivate var path: String
         fileprivate var checksum: String

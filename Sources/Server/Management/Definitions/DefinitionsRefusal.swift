@@ -22,7 +22,7 @@ package struct DefinitionsRefusal: Hashable, Sendable, CustomStringConvertible {
         self.init(item, text.split(whereSeparator: \.isNewline).joined(separator: ": "))
     }
 
-    /// The item and what is wrong with it, in one line.
+    /// The item and its error, in one line.
     package var description: String {
         if reason.contains(item) { return reason }
         return item.hasPrefix("'") ? "\(item) \(reason)" : "\(item): \(reason)"

@@ -82,7 +82,7 @@ enum DefinitionsSection: String, CaseIterable {
         }
     }
 
-    /// How refusals name an item.
+    /// The item's display name, for error messages.
     func title(of item: JSON, in vhost: String?) -> String {
         func named(_ kind: String, _ member: String = "name") -> String { "\(kind) '\(item[member]?.string ?? "")'" }
         let location = vhost.map { " in vhost '\($0)'" } ?? ""

@@ -46,7 +46,6 @@ package struct ImportedDefinitions: Hashable, Sendable {
         unknownFields = reader.unknownFields.sorted()
     }
 
-    /// Concatenates documents.
     package init(_ documents: [ImportedDefinitions]) {
         stages = documents.flatMap(\.stages)
         links = documents.flatMap(\.links)

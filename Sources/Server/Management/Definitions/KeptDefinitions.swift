@@ -2,9 +2,8 @@ import ManagementFormat
 import Primitives
 package import Topology
 
-/// The parts of imported definitions that have no effect, and are kept for the next export. They include the shovels
-/// and federation upstreams that the cluster could not run when it imported them. The metadata store them as hidden
-/// global parameters.
+/// Imported definitions that have no effect but are kept, as hidden global parameters, for the next export. They
+/// include the shovels and federation upstreams that the cluster could not run when it imported them.
 package struct KeptDefinitions: Sendable {
     private enum Kind: String {
         /// A parameter of an unsupported component.

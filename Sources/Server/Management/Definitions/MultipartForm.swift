@@ -1,6 +1,6 @@
 package import Foundation
 
-/// A form with files (RFC 7578): how browsers and some tools send a document.
+/// A `multipart/form-data` body (RFC 7578), in which browsers and some tools upload a document.
 package struct MultipartForm: Sendable {
     private let boundary: String
 

@@ -34,7 +34,7 @@ package struct JobFacts: Sendable {
         return [Finding(.keysFull, "The queue is at cache-size \(Words.number(capacity)), so it \(effect)")] + mistakes
     }
 
-    /// Findings that only inform, and are never the queue's verdict.
+    /// Informational findings, which are never the queue's primary finding.
     var notes: [Finding] {
         var notes: [Finding] = []
         if let header {

@@ -7,7 +7,7 @@ import QueueHost
 import QuorumQueue
 import Replication
 
-/// One of a queue's longest or held message groups. Other releases depend on the field names.
+/// One of a queue's longest or blocked message groups. Other releases depend on the field names.
 package struct MessageGroupFacts: Codable, Sendable {
     private static let shownLength = 60
 
@@ -29,7 +29,7 @@ package struct MessageGroupFacts: Codable, Sendable {
         self.parked = parked
     }
 
-    /// Shortens a key, and replaces the characters that could steer a terminal or reorder a sentence.
+    /// Shortens a key, and replaces the characters that could control a terminal or reorder a sentence.
     package static func text(ofKey key: [UInt8]) -> String {
         let scalars = String(decoding: key, as: UTF8.self).unicodeScalars
         let shown = scalars.prefix(shownLength).map { scalar -> Unicode.Scalar in
@@ -42,10 +42,10 @@ package struct MessageGroupFacts: Codable, Sendable {
     }
 }
 
-/// Asks a node for the longest and the held message groups of those listed queues that it leads.
+/// Asks a node for the longest and the blocked message groups of the listed queues that it leads.
 struct MessageGroupsRequest: NodeRequest {
     static let name = "message_groups"
-    /// All keys must be read well within the time that the asking node waits.
+    /// The time allowed for reading all keys. It must be well below the requesting node's timeout.
     private static let readTime = Interval.milliseconds(400)
 
     struct Found: Codable, Sendable {
@@ -71,15 +71,15 @@ struct MessageGroupsRequest: NodeRequest {
             var groups: [MessageGroupFacts] = []
             var seen: Set<UInt32> = []
             for group in lists.parked + lists.blocked + lists.longest where seen.insert(group.id).inserted {
-                var facts = MessageGroupFacts(
+                var info = MessageGroupFacts(
                     key: nil, waiting: group.waiting, unacknowledged: group.unacknowledged, retrying: group.retrying,
                     parked: group.parked)
-                facts.isKeyless = group.id == MessageGroup.keyless
-                facts.isRateLimited = group.isRateLimited
-                if let source, !facts.isKeyless {
-                    facts.key = try await view.key(of: group.sample, in: GroupID(queue), by: source, until: deadline)
+                info.isKeyless = group.id == MessageGroup.keyless
+                info.isRateLimited = group.isRateLimited
+                if let source, !info.isKeyless {
+                    info.key = try await view.key(of: group.sample, in: GroupID(queue), by: source, until: deadline)
                 }
-                groups.append(facts)
+                groups.append(info)
             }
             answer.append(Found(queue: queue, groups: groups))
         }

@@ -9,8 +9,7 @@ import Primitives
 import Replication
 import Topology
 
-/// `/api/queues/VHOST/NAME/why`, and the `diagnosis` field of the queue list: why a queue's messages pile up or
-/// disappear.
+/// `/api/queues/VHOST/NAME/why`, and `diagnosis` in the queue list: why a queue's messages pile up or disappear.
 struct QueueDiagnoses {
     /// The largest page of the queue list that can be diagnosed in one request.
     static let largestPage = 100
@@ -36,8 +35,8 @@ struct QueueDiagnoses {
         }
     }
 
-    /// What the diagnoses of all queues have in common.
-    private struct SharedFacts: Sendable {
+    /// The cluster state that the diagnoses of all queues share.
+    private struct ClusterStatus: Sendable {
         var topology: Topology
         var node: NodeID
         var isInMajority: Bool
@@ -72,10 +71,10 @@ struct QueueDiagnoses {
             if queue.delivery.groups > 0 || queue.delivery.parkedGroups > 0 {
                 queue.messageGroups = try await namedGroups(of: record, for: context.principal)
             }
-            let shared = try await view.read { SharedFacts($0) }
+            let shared = try await view.read { ClusterStatus($0) }
             let history = await view.keeper.history
             try await decideLosses(around: [record], [queue], history, for: context.principal)
-            let findings = facts(of: record, queue, shared, history, context.principal).findings.map(
+            let findings = diagnosisInfo(of: record, queue, shared, history, context.principal).findings.map(
                 FindingView.init)
             var answer = findings[0]
             answer.findings = findings
@@ -85,7 +84,7 @@ struct QueueDiagnoses {
 
     /// Adds the most serious finding to each item of a page of the queue list.
     func add(to items: [JSON], for principal: Principal) async throws -> [JSON] {
-        let shared = try await view.read { SharedFacts($0) }
+        let shared = try await view.read { ClusterStatus($0) }
         let history = await view.keeper.history
         let found = items.indices.compactMap { index in
             shared.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
@@ -99,13 +98,13 @@ struct QueueDiagnoses {
         var items = items
         for case (let (index, record), var queue) in zip(found, queues) {
             queue.messageGroups = groups.first { $0.queue == record.group.rawValue }?.groups ?? []
-            let finding = facts(of: record, queue, shared, history, principal).findings[0]
+            let finding = diagnosisInfo(of: record, queue, shared, history, principal).findings[0]
             items[index] = items[index].setting("diagnosis", to: try JSON(of: FindingView(finding)))
         }
         return items
     }
 
-    /// The longest and the held groups. Their keys are message content, and need the read permission on the queue.
+    /// The longest and the blocked groups. Their keys are message content, and need the read permission on the queue.
     private func namedGroups(of queue: QueueRecord, for principal: Principal) async throws -> [MessageGroupFacts] {
         try await view.decide(for: principal, in: queue.vhost) { access, _ in
             _ = access.allows(.read, queue: queue.name)
@@ -121,7 +120,7 @@ struct QueueDiagnoses {
         return try await view.askAll(request).joined().first?.groups ?? []
     }
 
-    /// Asks the user's login backend which of the unroutable keys the user may see.
+    /// Has the user's login backend decide which unroutable routing keys the user may see.
     private func decideLosses(
         around queues: [QueueRecord], _ views: [QueueView], _ history: ClusterHistory, for principal: Principal
     )
@@ -133,7 +132,7 @@ struct QueueDiagnoses {
         }
     }
 
-    /// Fetches consumers only for the queues that hold messages, because they explain nothing about the others.
+    /// Fetches consumers only for queues that hold messages. An empty queue's diagnosis does not use them.
     private func withConsumers(_ queues: [QueueView]) async throws -> [QueueView] {
         let names = queues.map { ConsumerView.Queue(name: $0.name, vhost: $0.vhost) }
         let wanted = queues.indices.filter {
@@ -152,8 +151,8 @@ struct QueueDiagnoses {
         return queues
     }
 
-    private func facts(
-        of record: QueueRecord, _ queue: QueueView, _ shared: SharedFacts, _ history: ClusterHistory,
+    private func diagnosisInfo(
+        of record: QueueRecord, _ queue: QueueView, _ shared: ClusterStatus, _ history: ClusterHistory,
         _ principal: Principal
     ) -> QueueFacts {
         let topology = shared.topology
@@ -165,27 +164,27 @@ struct QueueDiagnoses {
             let hasRestarted = history.marks.contains { $0.node == node && $0.kind == .started && $0.time > last.time }
             return hasRestarted ? nil : last.time
         }
-        // The marks that this node made in a minority carry its name.
+        // A mark that this node recorded while in a minority carries this node's name.
         func markedLoss(of node: NodeID) -> Int? {
             ["", name(shared.node)].compactMap { since(.lost, node, $0) }.max()
         }
-        var facts = QueueFacts(now: shared.now)
+        var info = QueueFacts(now: shared.now)
         let voters = topology.voters(among: record.holders)
-        facts.members = voters.count
-        facts.lostReplicas = voters.filter { topology.isReplicaLost(ofQueue: record.id, on: $0) }.map(name)
+        info.members = voters.count
+        info.lostReplicas = voters.filter { topology.isReplicaLost(ofQueue: record.id, on: $0) }.map(name)
         // Prefer the event journal: the metrics history lags by seconds, and may still show an earlier outage.
-        facts.down = voters.compactMap { node in
+        info.down = voters.compactMap { node in
             shared.down[node].map { (name(node), $0 ?? markedLoss(of: node)) }
         }
-        if !shared.isInMajority { facts.minorityNode = name(shared.node) }
-        facts.alarms = shared.alarms.filter { shared.blocksAllPublishers || record.members.contains($0.node) }
+        if !shared.isInMajority { info.minorityNode = name(shared.node) }
+        info.alarms = shared.alarms.filter { shared.blocksAllPublishers || record.members.contains($0.node) }
             .map { (name($0.node), $0.resource, since(.alarmRaised, $0.node, $0.resource)) }
-        facts.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
-        facts.setStatistics(queue)
-        facts.setLimits(of: record, in: topology)
-        facts.blockedLetters = QueueDiagnoses.blockage(of: queue, in: topology, for: principal)
-        facts.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: principal)
-        return facts
+        info.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
+        info.setStatistics(queue)
+        info.setLimits(of: record, in: topology)
+        info.blockedLetters = QueueDiagnoses.blockage(of: queue, in: topology, for: principal)
+        info.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: principal)
+        return info
     }
 
     /// The queue's blocked dead letters, with their routing key only if the user may read such messages.
@@ -260,7 +259,7 @@ extension QueueFacts {
         deliveryLimit = queue.delivery_limit.integer.map { Limit(Int($0)) }
         consumerLags = queue.type == "stream" ? queue.consumerLags : nil
         incompleteReplicas = queue.stream.missing_messages ?? [:]
-        // A consumer that reads a queue's history holds none of its messages.
+        // A consumer that reads a queue's message history holds none of the queue's messages.
         consumers = (queue.consumer_details ?? []).filter { $0.stream == nil }.map {
             Consumer(
                 held: $0.messages_unacknowledged ?? 0, prefetch: $0.ack_required ? $0.prefetch_count : 0,
@@ -273,8 +272,8 @@ extension QueueFacts {
             redelivered: statistics["redeliver_details"]?.rate ?? 0,
             acknowledged: (statistics["settle_details"] ?? statistics["ack_details"])?.rate ?? 0,
             ready: queue.messages_ready_details.rate)
-        for figure in SampledFigure.Owner.queue.figures where figure.group == "messages_ended" {
-            removals[figure.measures[0]] = UInt64(clamping: queue.messages_ended?[figure.name]?.integer ?? 0)
+        for statistic in SampledFigure.Owner.queue.figures where statistic.group == "messages_ended" {
+            removals[statistic.measures[0]] = UInt64(clamping: queue.messages_ended?[statistic.name]?.integer ?? 0)
         }
     }
 

@@ -1,6 +1,6 @@
 import History
 
-// Why messages stay in a queue.
+// Findings that explain why messages stay in a queue.
 extension QueueFacts {
     /// A consumer that has settled nothing for this long is reported.
     private static let quietSeconds = 10
@@ -8,14 +8,14 @@ extension QueueFacts {
     private static let minBacklog = 10
     private static let minBacklogSeconds = 2.0
 
-    private var taken: Double { rates.acknowledged > 0 ? rates.acknowledged : rates.delivered }
+    private var consumptionRate: Double { rates.acknowledged > 0 ? rates.acknowledged : rates.delivered }
 
-    /// Whether consumers need more than a moment for this many messages.
-    func outlastsConsumers(_ count: Int) -> Bool { Double(count) >= taken * QueueFacts.minBacklogSeconds }
+    /// Whether consumers need at least `minBacklogSeconds` to process this many messages.
+    func outlastsConsumers(_ count: Int) -> Bool { Double(count) >= consumptionRate * QueueFacts.minBacklogSeconds }
 
     func isBacklog(_ count: Int) -> Bool { count >= QueueFacts.minBacklog && outlastsConsumers(count) }
 
-    /// Whether the queue itself keeps its ready messages from consumers, so that a backlog says nothing about them.
+    /// Whether a pause or a limit withholds the ready messages, so that a backlog does not indicate slow consumers.
     private var isHoldingBack: Bool {
         work.numbers.isPaused || ready <= work.numbers.blockedMessages
             || limitWaits.contains { $0.cause != .groupRetry }
@@ -30,7 +30,7 @@ extension QueueFacts {
         }
         let holding = [holders(quiet), unknownHolders].compactMap { $0 }
         guard ready > 0, quiet.isEmpty || quiet.count < consumers.count(where: { $0.held > 0 }) else { return holding }
-        // Rates lag, so acks by a consumer that just left must not pass for `basic.get` traffic. Nor must peeks.
+        // Rates lag. Do not mistake peeks, or acks by a consumer that just left, for `basic.get` traffic.
         let hadConsumers = history.map { $0.points.values(of: .consumers, at: [$0.end - 10, $0.end - 5, $0.end]) }
         if consumerCount == 0, rates.acknowledged == 0 || hadConsumers?.contains(where: { $0 > 0 }) == true {
             let many = Words.count(ready, "message is", "messages are")
@@ -43,7 +43,7 @@ extension QueueFacts {
     private func holders(_ quiet: [Consumer]) -> Finding? {
         guard !quiet.isEmpty else { return nil }
         let isOne = quiet.count == 1
-        let who =
+        let subject =
             quiet.count == consumers.count
             ? Words.count(quiet.count, "consumer", "consumers") : "\(quiet.count) of \(consumers.count) consumers"
         let held = quiet.reduce(0) { $0 + $1.held }
@@ -57,7 +57,7 @@ extension QueueFacts {
                 "\(isOne ? "holds" : "hold") \(Words.count(held, "message", "messages"))"
             }
         return Finding(
-            .notAcknowledging, "\(who) \(state) and \(isOne ? "has" : "have") not acknowledged",
+            .notAcknowledging, "\(subject) \(state) and \(isOne ? "has" : "have") not acknowledged",
             since: quiet.compactMap(\.quietSince).max())
     }
 
@@ -70,9 +70,9 @@ extension QueueFacts {
             return Finding(.notAcknowledging, "\(many) in transit to a consumer that is not reading from its socket")
         }
         let isIncomplete = !down.isEmpty || consumers.count < consumerCount
-        let who = isIncomplete ? "a consumer on a node that does not answer" : "a cancelled consumer"
+        let subject = isIncomplete ? "a consumer on a node that does not answer" : "a cancelled consumer"
         let many = Words.count(count, "unacknowledged message is", "unacknowledged messages are")
-        return Finding(.notAcknowledging, "\(many) held by a basic.get client or by \(who)")
+        return Finding(.notAcknowledging, "\(many) held by a basic.get client or by \(subject)")
     }
 
     /// Consumers are working, but there is a backlog.
@@ -81,13 +81,13 @@ extension QueueFacts {
         let ready = work.groups.reduce(self.ready) { $0 - ($1.parked > 0 ? $1.waiting : 0) }
         guard isBacklog(ready), !isHoldingBack else { return nil }
         let isPrefetchOne = !consumers.isEmpty && consumers.allSatisfy { $0.prefetch == 1 }
-        let who =
+        let subject =
             consumerCount == 0
             ? "Clients that use basic.get, or consumers that have just left,"
             : Words.count(consumerCount, "consumer", "consumers")
         let flow =
-            "\(who)\(isPrefetchOne ? " with a prefetch of 1" : "") \(consumerCount == 1 ? "processes" : "process") "
-            + "\(Words.rate(taken)) while publishers send \(Words.rate(rates.published))"
+            "\(subject)\(isPrefetchOne ? " with a prefetch of 1" : "") \(consumerCount == 1 ? "processes" : "process") "
+            + "\(Words.rate(consumptionRate)) while publishers send \(Words.rate(rates.published))"
         let many = Words.count(ready, "message", "messages")
         if !isPrefetchOne, rates.ready < 0 {
             let time = Words.time(seconds: Double(ready) / -rates.ready)

@@ -1,12 +1,12 @@
-// Why a pause, a delivery limit or a message group keeps ready messages from consumers.
+// Findings for ready messages that a pause, a delivery limit or a message group withholds from consumers.
 extension QueueFacts {
-    /// The most groups that one finding names.
+    /// The maximum number of groups that one finding names.
     static let namedGroups = 3
 
     /// The conditions that stop the queue or some of its groups.
     var holds: [Finding] { [pause, parkedGroups, fullGroups].compactMap(\.self) }
 
-    /// The limits for which messages wait at present. More consumers would not get those messages sooner.
+    /// The limits that currently delay messages. More consumers would not get those messages sooner.
     var limitWaits: [Finding] {
         guard ready > 0, !work.numbers.isPaused else { return [] }
         return [unacknowledgedLimit, rateLimit].compactMap(\.self) + groupWaits
@@ -64,7 +64,7 @@ extension QueueFacts {
     private var rateLimit: Finding? {
         let numbers = work.numbers
         guard numbers.rate > 0, ready > numbers.blockedMessages else { return nil }
-        // Any delivery may spend the allowance, so that alone does not show that consumers could take more.
+        // Any delivery may exhaust the rate limit, so also check that a consumer could take more.
         let hasRoom = consumers.contains { $0.prefetch == 0 || $0.held < $0.prefetch }
         let keepsConsumersWaiting = numbers.isRateLimited && hasRoom && !numbers.isAtUnacknowledgedLimit
         let allowed = Double(numbers.rate) * 1_000 / Double(max(numbers.interval, 1))
@@ -87,7 +87,7 @@ extension QueueFacts {
             findings.append(Finding(cause, "Messages are waiting \(reason)\(names)"))
         }
         report(.groupRetry, "for a retry in their group", names { lacksSlot($0) && $0.retrying > 0 })
-        // While other groups are eligible, it is consumers that the queue lacks.
+        // While other groups are eligible, the bottleneck is the consumers.
         guard numbers.eligibleGroups == 0 else { return findings }
         report(
             .groupConcurrency,

@@ -1,6 +1,6 @@
-// Reading does not remove messages from a stream, so its length is no backlog. The lag of its consumers is.
+// Findings for streams. Reading removes no messages, so a stream's backlog is its consumers' lag, not its length.
 extension QueueFacts {
-    /// A consumer is behind if it lags by this many messages, and by what is published in `minLagSeconds`.
+    /// A consumer is behind if it lags by at least this many messages and by `minLagSeconds` of publishing.
     private static let minLag: UInt64 = 100
     private static let minLagSeconds = 5.0
 
@@ -16,7 +16,7 @@ extension QueueFacts {
         return [Finding(.consumerLag, "\(who) \(lag) behind the end of the stream\(flow)")]
     }
 
-    /// Replicas of a stream, or of a queue's history, that have lost messages.
+    /// Replicas of a stream, or of a queue's message history, that have lost messages.
     var repairs: [Finding] {
         incompleteReplicas.sorted { $0.key < $1.key }.map { node, count in
             let messages = Words.count(count, "message", "messages") + (consumerLags == nil ? " of the history" : "")

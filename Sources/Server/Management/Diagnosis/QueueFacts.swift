@@ -1,7 +1,6 @@
 package import History
 
-/// The inputs for diagnosing why a queue's messages pile up or vanish. Times are seconds since 1970, and rates are
-/// messages per second.
+/// The inputs of a queue's diagnosis. Times are seconds since 1970, and rates are messages per second.
 package struct QueueFacts: Sendable {
     package struct Consumer: Sendable {
         package var held: Int
@@ -65,10 +64,10 @@ package struct QueueFacts: Sendable {
         package var groupBy: String?
         /// The names of the queue's other group settings.
         package var groupSettings: [String] = []
-        /// The longest and the held groups; empty if the leader was not asked or did not answer.
+        /// The longest and the blocked groups; empty if the leader was not asked or did not answer.
         package var groups: [MessageGroupFacts] = []
         package var jobs = JobFacts()
-        /// Its messages are forwarded by expiring.
+        /// Whether this is the delay queue, which forwards its messages when they expire.
         var isDelayQueue = false
     }
 
@@ -87,7 +86,7 @@ package struct QueueFacts: Sendable {
     package var ready = 0
     package var unacknowledged = 0
     package var delayed = 0
-    /// The size of the log entries that hold the queue's messages, which is at least that of the bodies.
+    /// The size of the log entries that hold the queue's messages, which is at least the size of the bodies.
     package var bytes = 0
     /// Messages that wait to be dead-lettered, or are parked because there is no dead-letter exchange.
     package var deadLetters = 0
@@ -100,7 +99,7 @@ package struct QueueFacts: Sendable {
 
     /// For a stream, the lag of each active consumer in messages; nil for a queue.
     package var consumerLags: [UInt64]?
-    /// The number of messages that a replica of the stream or history lacks, by its node.
+    /// The number of messages that a replica of the stream or message history lacks, by its node.
     package var incompleteReplicas: [String: UInt64] = [:]
     /// The limits of a stream's retention, each with the policy that sets it.
     package var retention: [String] = []

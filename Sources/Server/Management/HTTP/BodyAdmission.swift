@@ -4,7 +4,7 @@ import Hummingbird
 import NodeRuntime
 import Topology
 
-/// Gives each request a `BodyShare`, and ends it with the response, because the parsed body lives that long.
+/// Gives each request a `BodyQuota`, and releases it with the response, because the parsed body lives that long.
 struct BodyAdmission: RouterMiddleware {
     let view: NodeView
     let budget = BodyBudget()
@@ -29,7 +29,7 @@ struct BodyAdmission: RouterMiddleware {
         }
     }
 
-    /// Refuses a user who may do nothing to what the path names. The route checks the rest.
+    /// Refuses a user with no permission at all on the path's resource. The route checks the specific permission.
     private func checkPermission(for request: Request, _ context: ManagementContext) async throws {
         guard !context.principal.isAdministrator else { return }
         guard let vhost = try? context.part("vhost") else { return try context.principal.checkPolicymaker() }
@@ -49,7 +49,7 @@ struct BodyAdmission: RouterMiddleware {
 }
 
 extension NodeView {
-    /// As many JSON values as fit into the memory limit, or into a part of it.
+    /// The number of JSON values that fit into the memory limit divided by `parts`.
     func valueLimit(dividingMemoryBy parts: UInt64 = 1) async throws -> Int {
         let memory = try await read { broker in broker.loop?.alarms.resources(of: broker.nodeID)?.limits.memory }
         return max(Request.usualValueLimit, Int(clamping: (memory ?? .max) / parts) / BodyShare.bytesPerValue)

@@ -1,9 +1,10 @@
 /// Bounds the memory of large request bodies. They share a small budget, and one at a time may exceed it.
 ///
-/// A request is charged for what it has sent, so one that announces much and then stalls holds up nobody.
+/// A request is charged only for the bytes received, so a stalled upload with a large `Content-Length` blocks no
+/// others.
 actor BodyBudget {
     private static let total = 12 << 20
-    /// Larger requests leave a third of the budget to those that need at most this much.
+    /// Requests that need more than this may use only two thirds of the budget.
     static let modestNeed = 1 << 20
 
     private var used = 0

@@ -3,12 +3,12 @@ import Hummingbird
 
 /// One request's use of the `BodyBudget`.
 actor BodyShare {
-    /// A body needs no share below both of these.
+    /// A body below both of these limits is not charged to the budget.
     static let freeBytes = 64 << 10
     static let freeValues = 1_000
     /// The memory of a parsed JSON value.
     static let bytesPerValue = 140
-    /// How long an upload that keeps others waiting may take, and how long it may be silent.
+    /// The limits on an upload's total time and idle time, which apply while other requests are waiting.
     private static let uploadLimit = Duration.seconds(60)
     private static let silenceLimit = Duration.seconds(10)
 
@@ -26,7 +26,7 @@ actor BodyShare {
         self.checkPermission = checkPermission
     }
 
-    /// Waits until the request may hold this many bytes with one copy of them, and this many values.
+    /// Waits until the budget covers this many bytes, one copy of them, and this many parsed JSON values.
     func grow(toBytes bytes: Int, values: Int = 0) async throws {
         try await checkPermission.take()?()
         let more = max(0, 2 * bytes + Self.bytesPerValue * values - taken)
@@ -64,11 +64,11 @@ actor BodyShare {
         guard let upload, .now > min(upload.began + Self.uploadLimit, upload.lastInput + Self.silenceLimit) else {
             return false
         }
-        // The end of an upload that has only a little would help nobody.
+        // Aborting a small upload would free too little of the budget to help other requests.
         return hasTurn || taken > BodyBudget.modestNeed ? await budget.isContended : false
     }
 
-    /// At least as many as a JSON text has values, but at most `limit`.
+    /// An upper bound on the number of values in a JSON text, capped at `limit`.
     static func mostValues(in text: [UInt8], limit: Int) -> Int {
         text.withUnsafeBytes { text in
             guard let start = text.baseAddress else { return 0 }

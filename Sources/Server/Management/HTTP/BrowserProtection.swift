@@ -38,7 +38,7 @@ package struct TrustedOrigins: Sendable {
 
     /// Whether a browser says that the request comes from the page of another site.
     ///
-    /// - Parameter host: where the request was sent to.
+    /// - Parameter host: the host to which the request was sent.
     package func isForeign(_ headers: HTTPFields, host: String?) -> Bool {
         let site = headers.first { $0.name.canonicalName == "sec-fetch-site" }?.value
         if site == "same-origin" || site == "none" { return false }
@@ -52,7 +52,7 @@ package struct TrustedOrigins: Sendable {
         address.split(separator: "/", maxSplits: 3, omittingEmptySubsequences: false).prefix(3).joined(separator: "/")
     }
 
-    /// Nil for `null`, and whatever else is no origin.
+    /// Returns nil for `null` and for any other text that is not an origin.
     private static func authority(of origin: String) -> String? {
         let parts = origin.lowercased().split(separator: "/", omittingEmptySubsequences: false)
         return parts.count == 3 && parts[1].isEmpty ? String(parts[2]) : nil

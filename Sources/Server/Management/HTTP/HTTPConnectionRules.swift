@@ -2,16 +2,16 @@ package import NIOCore
 package import NIOHTTP1
 import Primitives
 
-/// The rules of HTTP/1 for a connection that the framework leaves out: when it ends (RFC 9112, section 9),
-/// `Expect: 100-continue` (RFC 9110, section 10.1.1), and an idle timeout that spares a slow download.
+/// Implements the HTTP/1 connection rules that Hummingbird omits: persistence (RFC 9112, section 9),
+/// `Expect: 100-continue` (RFC 9110, section 10.1.1), and an idle timeout that does not end a slow download.
 package final class HTTPConnectionRules: ChannelDuplexHandler {
     package typealias InboundIn = HTTPServerRequestPart
     package typealias InboundOut = HTTPServerRequestPart
     package typealias OutboundIn = HTTPServerResponsePart
     package typealias OutboundOut = HTTPServerResponsePart
 
-    /// A response is written in pieces of this size, and each piece that the socket takes counts as activity.
-    private static let pieceSize = 64 << 10
+    /// A response is written in chunks of this size. Each chunk that the socket accepts counts as activity.
+    private static let chunkSize = 64 << 10
 
     private struct Exchange {
         var isLast: Bool
@@ -22,9 +22,9 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     /// Requests whose responses are not complete, oldest first.
     private var exchanges = Ring<Exchange>()
     private var isReadingRequest = false
-    /// Since when the server has asked for no input, as while a large body waits for its turn.
+    /// When the server stopped reading, for example because a large body is waiting for the `BodyBudget`.
     private var unreadSince: NIODeadline?
-    /// Pieces that the socket has not taken.
+    /// The number of chunks that the socket has not accepted yet.
     private var unwritten = 0
     private var lastActivity = NIODeadline.distantPast
     private var timer: Scheduled<Void>?
@@ -38,7 +38,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
 
     package func handlerRemoved(context: ChannelHandlerContext) { timer.take()?.cancel() }
 
-    /// A request can be refused before its body has arrived. Many clients read no answer until they have sent it all.
+    /// Whether a refused request's body is being discarded. Many clients read no response until they have sent it all.
     private var isSkippingBody: Bool { isReadingRequest && exchanges.isEmpty }
 
     private func watch(_ context: ChannelHandlerContext) {
@@ -56,7 +56,7 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
         lastActivity = context.eventLoop.now
         switch Self.unwrapInboundIn(data) {
         case .head(var head):
-            // The parser stops behind a request that offers an upgrade, even if the offer is ignored.
+            // The parser stops after a request that offers an upgrade, even if the offer is ignored.
             let offersUpgrade = head.headers.contains(name: "upgrade") || head.method == .CONNECT
             let isLast = offersUpgrade || head.version == .http1_0 || !head.isKeepAlive
             // Hummingbird recognizes only the exact value `close`.
@@ -99,8 +99,8 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
             if exchanges.first?.isLast == true { head.headers.replaceOrAdd(name: "Connection", value: "close") }
             context.write(Self.wrapOutboundOut(.head(head)), promise: promise)
         case .body(.byteBuffer(var rest)):
-            while rest.readableBytes > Self.pieceSize, let piece = rest.readSlice(length: Self.pieceSize) {
-                write(piece, context)
+            while rest.readableBytes > Self.chunkSize, let chunk = rest.readSlice(length: Self.chunkSize) {
+                write(chunk, context)
             }
             write(rest, context).cascade(to: promise)
         case .body: context.write(data, promise: promise)
@@ -113,9 +113,9 @@ package final class HTTPConnectionRules: ChannelDuplexHandler {
     }
 
     @discardableResult
-    private func write(_ piece: ByteBuffer, _ context: ChannelHandlerContext) -> EventLoopFuture<Void> {
+    private func write(_ chunk: ByteBuffer, _ context: ChannelHandlerContext) -> EventLoopFuture<Void> {
         unwritten += 1
-        let written = context.write(Self.wrapOutboundOut(.body(.byteBuffer(piece))))
+        let written = context.write(Self.wrapOutboundOut(.body(.byteBuffer(chunk))))
         let loop = context.eventLoop
         written.assumeIsolated().whenComplete { _ in
             self.unwritten -= 1

@@ -3,7 +3,7 @@ import Hummingbird
 package import ManagementFormat
 
 extension JSON {
-    /// A message's properties as RabbitMQ shows them: those that are set.
+    /// Converts the message properties that are set to RabbitMQ's JSON.
     package init(_ properties: BasicProperties) {
         var members: [String: JSON] = [:]
         func set(_ name: String, _ text: String?) { members[name] = text.map { .string($0) } }

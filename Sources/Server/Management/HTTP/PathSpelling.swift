@@ -1,8 +1,8 @@
 import HTTPTypes
 import Hummingbird
 
-/// Respells the paths of RabbitMQ's API that the router would misread. It drops empty segments, and it never tries
-/// `queues/:vhost` once `queues/quorum` has matched.
+/// Rewrites the paths of RabbitMQ's API that the router would misroute. The router drops empty segments, and never
+/// tries `queues/:vhost` once `queues/quorum` has matched.
 struct PathSpelling: HTTPResponder {
     let next: RouterResponder<ManagementContext>
 
@@ -16,7 +16,6 @@ struct PathSpelling: HTTPResponder {
         return try await next.respond(to: Request(head: head, body: request.body), context: context)
     }
 
-    /// - Returns: whether anything has changed.
     private static func respell(_ segments: inout ArraySlice<Substring>, _ method: HTTPRequest.Method) -> Bool {
         let parts = Array(segments)
         let start = segments.startIndex

@@ -5,7 +5,7 @@ import NIOCore
 import NodeRuntime
 import Topology
 
-/// Refusals as RabbitMQ writes them: `{"error": "Object Not Found", "reason": "Not Found"}`.
+/// Formats errors as RabbitMQ does: `{"error": "Object Not Found", "reason": "Not Found"}`.
 struct Refusals: RouterMiddleware {
     private struct Body: ResponseEncodable {
         var error: String

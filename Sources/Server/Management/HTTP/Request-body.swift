@@ -6,7 +6,7 @@ import ManagementFormat
 import NIOCore
 
 extension Request {
-    /// Ten times the longest list of message IDs.
+    /// The default limit on the JSON values in a body: ten times the longest list of message IDs.
     static let usualValueLimit = 100_000
 
     /// Reads the whole body. The user is checked again, because the body may arrive long after the headers.
@@ -19,8 +19,8 @@ extension Request {
     ) async throws -> [UInt8] {
         let announced = headers[.contentLength].flatMap { Int($0) }
         let size = announced ?? limit
-        let share = size > BodyShare.freeBytes ? context.bodyShare : nil
-        if announced != nil { try await share?.grow(toBytes: 0) }
+        let quota = size > BodyShare.freeBytes ? context.bodyShare : nil
+        if announced != nil { try await quota?.grow(toBytes: 0) }
         @Sendable func read() async throws -> [UInt8] {
             var bytes: [UInt8] = []
             for try await part in body {
@@ -28,15 +28,15 @@ extension Request {
                 guard max(size, total) <= limit else {
                     throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
                 }
-                if let share, total > BodyShare.freeBytes {
-                    try await share.grow(toBytes: total)
+                if let quota, total > BodyShare.freeBytes {
+                    try await quota.grow(toBytes: total)
                     bytes.reserveCapacity(size)
                 }
                 part.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
             }
             return bytes
         }
-        let bytes = if let share { try await share.supervise(read) } else { try await read() }
+        let bytes = if let quota { try await quota.supervise(read) } else { try await read() }
         let values = BodyShare.mostValues(in: bytes, limit: valueLimit)
         if bytes.count > BodyShare.freeBytes || values > BodyShare.freeValues {
             try await context.bodyShare?.grow(toBytes: bytes.count, values: values)

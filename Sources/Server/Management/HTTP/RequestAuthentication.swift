@@ -44,11 +44,12 @@ struct RequestAuthentication: RouterMiddleware {
         var context = context
         context.principal = principal
         guard context.principal.mayEnter else { throw RequestAuthentication.refusal("Not management user", scheme) }
-        // Routes cannot wait for a backend. A monitor sees all virtual hosts, but makes policies only in its own.
+        // Authorize virtual hosts now, because routes cannot wait for a login backend. A monitoring user sees all
+        // virtual hosts, but may set policies only in those that it may enter.
         let vhost = try? context.part("vhost")
         if vhost != nil || !principal.seesEverything || (principal.isPolicymaker && !principal.isAdministrator) {
             try await view.decideVirtualHosts(for: principal, named: vhost)
-            // A list that lacks the undecided virtual hosts would pass for a complete one.
+            // Fail the request, or a list without the unchecked virtual hosts would look complete.
             if principal.hasBackendFailed && (vhost == nil || !principal.seesEverything) {
                 throw Refusals.backendUnavailable
             }
@@ -64,7 +65,7 @@ struct RequestAuthentication: RouterMiddleware {
             log(request, "\(response.status.code)", context)
             return response
         } catch {
-            // Routes that only ask whether an access is allowed take a backend's failure for a denial.
+            // Routes treat a backend failure as a denial. Report it as 503 instead of 401.
             let isUnchecked = (error as? HTTPError)?.status == .unauthorized && principal.hasBackendFailed
             let answer: any Error = isUnchecked ? Refusals.backendUnavailable : error
             log(request, RequestAuthentication.status(of: answer), context)
@@ -72,7 +73,7 @@ struct RequestAuthentication: RouterMiddleware {
         }
     }
 
-    /// It may enter every virtual host, because a shovel with a local URI requires that of its author.
+    /// The tool user may enter every virtual host, because the author of a shovel with a local URI needs that.
     private static func tool(in topology: Topology) -> Principal {
         let name = ManagementLogins.toolUser
         let entries = topology.virtualHosts.map {
@@ -84,7 +85,7 @@ struct RequestAuthentication: RouterMiddleware {
     private func isTool(_ credentials: Credentials) -> Bool {
         guard let token = logins.toolToken?.utf8, case .password(ManagementLogins.toolUser, let given) = credentials
         else { return false }
-        // The time must not show how much of a guess is right.
+        // Compare in constant time, so that timing does not reveal how much of a guess is correct.
         return given.count == token.count && zip(given, token).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
@@ -121,7 +122,7 @@ struct RequestAuthentication: RouterMiddleware {
         let (host, isLoopback) = (context.host, context.isLoopback)
         return try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
-            // Otherwise the throttle would tell a remote client that it has guessed a loopback user's password.
+            // Refuse before checking the password, or login throttling would reveal a correct guess to a remote client.
             if !isLoopback,
                 let refusal = loop.configuration.logins.refusal(ofRemote: credentials.user, in: broker.topology)
             {

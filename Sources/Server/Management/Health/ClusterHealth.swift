@@ -9,7 +9,7 @@ import StreamLog
 import Topology
 
 /// `/api/warren/health`: what this node knows about the cluster's health and its remaining fault tolerance. The queue
-/// figures cover the virtual hosts that the user can see, and count an MQTT store as a queue.
+/// statistics cover the virtual hosts that the user can see, and count an MQTT store as a queue.
 struct ClusterHealth {
     /// The number of leaderless queues, and of incomplete replicas, that are named.
     private static let namedQueues = 10
@@ -27,7 +27,7 @@ struct ClusterHealth {
         /// Nodes of another cluster that share this one's DNS name.
         var foreign_nodes: [String]?
         var unreachable: [String]
-        /// Reachable nodes that cannot do their part yet, for example because they are rejoining.
+        /// Reachable nodes that are not ready, for example because they are rejoining.
         var not_ready: [String]
         /// Nodes in maintenance mode, which accept no clients.
         var drained: [String]
@@ -41,7 +41,7 @@ struct ClusterHealth {
         var least_tolerant_queues: Int
         var leaderless_count: Int
         var leaderless: [Name]
-        /// The first few replicas of streams and histories that lack messages.
+        /// The first few replicas of streams and message histories that lack messages.
         var incomplete_replicas: [IncompleteReplica]
         var unstarted_links: UnstartedLinks?
         var failed_links: FailedLinks?
@@ -76,7 +76,7 @@ struct ClusterHealth {
         /// The number of queues with each fault tolerance.
         var tolerances: [Int: Int] = [:]
         var leaderlessCount = 0
-        /// At least the first `namedQueues`.
+        /// The first leaderless queues; at least `namedQueues` if there are that many.
         var leaderless: [Name] = []
     }
 
@@ -142,7 +142,7 @@ struct ClusterHealth {
         return health
     }
 
-    /// The streams, and the replicated queues that keep a history.
+    /// The streams, and the replicated queues that keep a message history.
     static func logGroups(in topology: Topology) -> [GroupID] {
         topology.groupIDs.filter { group in
             guard let queue = topology.queue(group: group), !queue.isTransient, !queue.isMQTTStore else { return false }

@@ -3,7 +3,7 @@ import GatewayHost
 import Hummingbird
 import NodeRuntime
 
-/// One way in which a running node differs from what its configuration says.
+/// A difference between a running node and its configuration.
 package struct ConfigurationFault: Codable, Hashable, Sendable {
     enum Kind: String, CaseIterable {
         case closedListener = "closed_listener"
@@ -18,7 +18,7 @@ package struct ConfigurationFault: Codable, Hashable, Sendable {
     var reason: String?
 }
 
-/// Compares a node with its configuration, so that a configured listener is open or a health check fails.
+/// Compares a node with its configuration, so that a health check fails if a configured listener is not open.
 package struct ConfigurationFaults: Sendable {
     private let listeners: [(kind: ListenerKind, address: ListenAddress)]
     private let known: [ConfigurationFault.Kind: [String]]

@@ -26,7 +26,7 @@ struct HealthChecks {
             if view.faults.closesAllListeners {
                 return HealthVerdict("all client listeners are closed; 'warren status' shows why")
             }
-            // Elections are no reason to send clients elsewhere.
+            // Wait for an election to finish, so that a load balancer does not take the node out of service for it.
             let limit = Instant.now + HealthChecks.electionLimit
             while Instant.now < limit, try await view.read({ NotReadyReason($0)?.obstacle.isTransient ?? false }) {
                 try await Task.sleep(for: .milliseconds(50))
@@ -169,7 +169,7 @@ struct HealthChecks {
 
     /// Fails if a queue or the metadata group would lose its majority when this node stops.
     ///
-    /// - Parameter principal: the answer names only the queues that it may see.
+    /// - Parameter principal: the answer names only the queues that this user may see.
     private func quorum(for principal: Principal) async throws -> HealthVerdict {
         let nodes = try await Nodes(view: view).list(within: HealthChecks.peerLinksTimeout)
         let topology = try await view.read { $0.topology }

@@ -13,10 +13,10 @@ extension [NodeStatus] {
 
     /// Whether either node reports the peer link. The link is assumed to exist if neither node has answered.
     private func isLinked(_ one: Int, _ other: Int) -> Bool {
-        let said = [(one, other), (other, one)].compactMap { from, to in
+        let reports = [(one, other), (other, one)].compactMap { from, to in
             self[from].cluster_links?.contains { $0.name == self[to].name }
         }
-        return said.isEmpty || said.contains(true)
+        return reports.isEmpty || reports.contains(true)
     }
 
     /// For each node, the peers that it cannot count on for a quorum. A node that is silent, or has non-voting or

@@ -22,8 +22,8 @@ package struct NotReadyReason: Hashable, Sendable {
     /// Returns nil if the node is ready. Maintenance mode is not considered here.
     init?(_ broker: NodeBroker) {
         let shard = broker.shard
-        let isTelling = broker.isReady || shard.trustKeeper.obstacle != nil
-        guard let obstacle = isTelling ? shard.readiness.serviceObstacle : .metadataBehind else { return nil }
+        let hasSpecificReason = broker.isReady || shard.trustKeeper.obstacle != nil
+        guard let obstacle = hasSpecificReason ? shard.readiness.serviceObstacle : .metadataBehind else { return nil }
         func names(_ isIncluded: (NodeID) -> Bool) -> [String] {
             shard.peerNodes.filter(isIncluded).map { Nodes.name(of: $0, in: broker.topology) }
         }

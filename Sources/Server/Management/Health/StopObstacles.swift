@@ -8,9 +8,9 @@ import Primitives
 import Replication
 import Topology
 
-/// `/api/warren/stop-obstacles`: what would have no quorum if this node stopped, and why.
+/// `/api/warren/stop-obstacles`: the groups that would lose their quorum if this node stopped, by blocking reason.
 struct StopObstacles {
-    /// The number of queues that are named for each obstacle.
+    /// The number of queues that are named for each blocking reason.
     private static let namedQueues = 10
     /// How long peers may take to report their state.
     private static let timeout = Interval.milliseconds(500)
@@ -65,7 +65,7 @@ struct StopObstacles {
 
     /// Returns nil for a queue that has been deleted.
     private static func obstacle(of group: GroupID, _ broker: NodeBroker) -> StopObstacle? {
-        // The intended members count, because a group has fewer voters while it replaces a lost disk.
+        // Count the intended members, because a group has fewer voters while it replaces a lost disk.
         let members: [NodeID]
         let leader: NodeID?
         if group == .topology {

@@ -4,7 +4,7 @@ import NodeRuntime
 import Primitives
 import Topology
 
-/// The queues, streams and MQTT stores that would lose their majority with one zone.
+/// The queues, streams and MQTT stores that would lose their majority if one zone failed.
 struct ZoneCriticalQueues: Encodable, Sendable {
     private static let namedQueues = 10
 
@@ -35,7 +35,7 @@ struct ZoneCriticalQueues: Encodable, Sendable {
 }
 
 extension Exposition {
-    /// Every node reports the whole cluster, so that the figures do not depend on leaders.
+    /// Every node reports the whole cluster, so that the metrics do not depend on leaders.
     mutating func zones(of view: NodeView) async throws {
         let (topology, metadataZones) = try await view.read { ($0.topology, $0.metadataCriticalZones) }
         family(

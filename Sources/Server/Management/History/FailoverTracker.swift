@@ -29,13 +29,13 @@ package struct FailoverTracker: Sendable {
     package private(set) var lastEvent: UInt64 = 0
     /// The recent suspicions of node failure, oldest first.
     private var suspicions: [Suspicion] = []
-    /// Elections whose first entry is not committed yet. An entry goes when its leadership commits or ends.
+    /// Elections whose first log entry is not committed yet. Each is removed when its leader commits or steps down.
     private var pending: [GroupID: Election] = [:]
 
     package init() {}
 
     /// - Parameters:
-    ///   - microseconds: converts an instant to the history's time.
+    ///   - microseconds: converts an instant to the time of the metrics history.
     ///   - queue: the name and virtual host of a group; nil if the queue was deleted.
     /// - Returns: the failovers that these events complete.
     package mutating func process(

@@ -10,11 +10,11 @@ struct Failovers {
     private struct FailoverView: ResponseEncodable {
         /// When the failover began, in milliseconds since 1970.
         var timestamp: Int
-        /// The node that led before.
+        /// The previous leader.
         var node: String
         var reason: String
         var queues: Int
-        /// The sum of the three stages that follow, which are those of the slowest queue.
+        /// The outage of the slowest queue: the sum of the three stages below.
         var unavailable_microseconds: Int
         var detection_microseconds: Int
         var election_microseconds: Int

@@ -8,7 +8,7 @@ import Replication
 import Topology
 
 /// Maintains this node's copy of the cluster's metrics history. It broadcasts local samples, records those of other
-/// nodes, and fetches from its peers what it has missed.
+/// nodes, and fetches from its peers the samples that it has missed.
 actor HistoryKeeper {
     /// How long to wait for the other nodes' reports, in milliseconds.
     private static let reportTimeout = 1_500
@@ -17,7 +17,7 @@ actor HistoryKeeper {
 
     /// How often the journal is checked for failovers. A new leader may fail before its next regular report.
     private static let journalInterval = Duration.milliseconds(500)
-    /// How often a message is sent at most while a reachable node does not answer it.
+    /// The maximum number of times that a message is sent to a reachable node that does not answer.
     private static let attempts = 3
     /// One round in this many repeats the failover log and asks for missed reports, even if nothing seems missing.
     private static let repairRounds: UInt64 = 12
@@ -26,7 +26,7 @@ actor HistoryKeeper {
 
     private(set) var history: ClusterHistory
     private var reporter = Reporter()
-    /// The node whose history goes furthest back, if further than this one's.
+    /// The peer with the longest metrics history, if that is longer than this node's.
     private var oldestPeer: ReportRequest.Sender?
 
     /// This node's ID, set at its first report. It identifies the reports that the node receives from itself.
@@ -34,9 +34,9 @@ actor HistoryKeeper {
 
     /// How far this node's clock is ahead of the cluster's, in milliseconds.
     private var clockError = 0
-    /// In how many more rounds the peers are asked for missed reports.
+    /// The number of remaining rounds in which peers are asked for missed reports.
     private var fetchesLeft = 0
-    /// The version of the metadata whose deleted queues have no series; nil if series may have come back since.
+    /// The metadata version at which deleted queues' series were last pruned; nil if a backfill may have restored some.
     private var prunedVersion: UInt64?
 
     nonisolated let isOn: Bool
@@ -53,7 +53,7 @@ actor HistoryKeeper {
         let interval = ClusterHistory.interval * 1_000
         for round in UInt64(0)... {
             let error = Int(try await view.read { $0.shard.clock.error })
-            // All nodes report at the same moments, also one whose clock is wrong.
+            // Correct for the clock error, so that all nodes report at the same moments.
             clockError = error
             let end = (now() / interval + 1) * interval
             try await Task.sleep(for: .milliseconds(min(end - now(), interval)))
@@ -137,7 +137,7 @@ actor HistoryKeeper {
             let isComplete = await share(view, isStarting: true)
             await backfill(view)
             if isComplete { return }
-            // A node that is starting too is not asked yet.
+            // Retry later, because `askAll` skips nodes that have also just started.
             try await Task.sleep(for: .seconds(1))
         }
     }
@@ -242,7 +242,7 @@ struct ReportRequest: NodeRequest {
     var sender: Sender?
     /// The sender's encoded `FailoverLog`. Older releases ignore this field and the next.
     var failovers: Data?
-    /// The sender, if it has just started and wants the other nodes to share what they have.
+    /// The sender's ID, if it has just started and asks the other nodes for their failover logs and history extents.
     var starting: UInt16?
 
     func answer(_ view: NodeView) async throws -> Bool {
@@ -264,7 +264,7 @@ struct HistoryPartRequest: NodeRequest {
     }
 }
 
-/// Asks a node for the metrics history of those named connections that it serves.
+/// Asks a node for the metrics history of the named connections. It reports only those that it serves.
 struct ConnectionHistoryRequest: NodeRequest {
     static let name = "history-connections"
 

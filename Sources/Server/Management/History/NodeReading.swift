@@ -35,9 +35,9 @@ struct NodeReading: Sendable {
 
 extension NodeView {
     /// An idle queue is reported once in this many rounds, for nodes that have missed its last change.
-    private static let restingRounds = 12
-    /// With many queues it takes more rounds, because each one visits only about this many idle replicas.
-    private static let restingLimit = 256
+    private static let idleRounds = 12
+    /// The approximate number of idle replicas sampled per round. With more queues, a full pass takes more rounds.
+    private static let idleLimit = 256
 
     /// Samples the node. `sequence` is the last journal event of the previous sample.
     func reading(after sequence: UInt64, round: UInt64) async throws -> NodeReading {
@@ -70,7 +70,7 @@ extension NodeView {
         let shards = try await read {
             $0.shard.workers.fromAll { (changed: $0.queues.takeChangedQueues(), all: $0.replicaGroups) }
         }
-        let rounds = max(NodeView.restingRounds, shards.reduce(0) { $0 + $1.all.count } / NodeView.restingLimit)
+        let rounds = max(NodeView.idleRounds, shards.reduce(0) { $0 + $1.all.count } / NodeView.idleLimit)
         return shards.map { changed, all in
             Array(changed.union(stride(from: Int(round % UInt64(rounds)), to: all.count, by: rounds).map { all[$0] }))
         }

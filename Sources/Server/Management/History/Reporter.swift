@@ -92,8 +92,8 @@ struct Reporter: Sendable {
             let earlier = before[name] ?? VirtualHostTraffic()
             guard now != earlier else { return nil }
             var readings = Readings(now.messages, since: earlier.messages)
-            readings[.bytesReceived] = now.receivedBytes.beyond(earlier.receivedBytes)
-            readings[.bytesSent] = now.sentBytes.beyond(earlier.sentBytes)
+            readings[.bytesReceived] = now.receivedBytes.increase(since: earlier.receivedBytes)
+            readings[.bytesSent] = now.sentBytes.increase(since: earlier.sentBytes)
             return Report.Entry(.virtualHost(name), readings)
         }
     }
@@ -105,7 +105,7 @@ struct Reporter: Sendable {
             Readings([
                 .memoryUsed: reading.resources?.memoryUsed ?? 0, .diskFree: reading.resources?.diskFree ?? 0,
                 .descriptors: UInt64(reading.descriptors), .sockets: UInt64(connections.count),
-                .bytesWritten: reading.bytesWritten.beyond(bytesWritten),
+                .bytesWritten: reading.bytesWritten.increase(since: bytesWritten),
             ]))
     }
 
@@ -132,7 +132,7 @@ struct Reporter: Sendable {
         if queue.earlierTraffic != nil { known = queue.traffic }
         if known == QueueTraffic() { unused.insert(queue.group) } else { queues[queue.group] = known }
         guard queue.role != .follower else { return nil }
-        func more(_ count: (QueueTraffic) -> UInt64) -> UInt64 { count(queue.traffic).beyond(count(before)) }
+        func more(_ count: (QueueTraffic) -> UInt64) -> UInt64 { count(queue.traffic).increase(since: count(before)) }
         func ended(_ reason: DeathReason) -> UInt64 {
             more { $0.removals.dropped[reason] + $0.removals.deadLettered[reason] }
         }
@@ -158,7 +158,8 @@ struct Reporter: Sendable {
             return Report.Entry(
                 .connection(name),
                 Readings([
-                    .bytesReceived: now.received.beyond(earlier.received), .bytesSent: now.sent.beyond(earlier.sent),
+                    .bytesReceived: now.received.increase(since: earlier.received),
+                    .bytesSent: now.sent.increase(since: earlier.sent),
                 ]))
         }
     }
@@ -177,7 +178,7 @@ extension Readings {
     fileprivate init(_ now: MessageTraffic, since before: MessageTraffic) {
         self.init()
         for statistic in MessageStatistic.ofClients {
-            self[statistic.measure] = statistic.count(now).beyond(statistic.count(before))
+            self[statistic.measure] = statistic.count(now).increase(since: statistic.count(before))
         }
     }
 }
@@ -210,5 +211,5 @@ extension Mark {
 
 extension UInt64 {
     /// The increase of a counter; 0 if the counter was reset.
-    fileprivate func beyond(_ earlier: UInt64) -> UInt64 { self - Swift.min(self, earlier) }
+    fileprivate func increase(since earlier: UInt64) -> UInt64 { self - Swift.min(self, earlier) }
 }

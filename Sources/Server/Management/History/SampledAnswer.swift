@@ -27,8 +27,8 @@ extension NodeView {
     private static let mostSamples = 100_000
 
     /// - Parameters:
-    ///   - vhosts: the part of the cluster that the answer is about; nil for all of it.
-    ///   - make: gets what the request wants of a list, and may apply it; see `QueriedAnswer`.
+    /// - vhosts: the virtual hosts that the response covers; nil for the whole cluster.
+    /// - make: builds the response. It receives the list query and may apply it; see `QueriedAnswer`.
     func sampled<Value: Encodable & Sendable>(
         _ owner: SampledFigure.Owner, for request: Request, vhosts: [String]? = nil,
         _ make: (ListQuery) async throws -> Value
@@ -36,14 +36,14 @@ extension NodeView {
         var query = try ListQuery(request)
         let parameters = request.query
         let columns = query.columns
-        let wanted = owner.figures.compactMap { figure in
-            let name = figure.family.rawValue
+        let wanted = owner.figures.compactMap { statistic in
+            let name = statistic.family.rawValue
             let age = parameters["\(name)_age"[...]]
             let increment = parameters["\(name)_incr"[...]]
             return SampleRange(age: age.map { String($0) }, increment: increment.map { String($0) }).map {
-                (figure, $0)
+                (statistic, $0)
             }
-        }.filter { figure, _ in figure.isAmong(columns) }
+        }.filter { statistic, _ in statistic.isAmong(columns) }
         guard keeper.isOn, !wanted.isEmpty else { return .plain(try await make(query)) }
         // Samples are looked up by name, so the columns are selected only after adding them.
         query.columns = []
@@ -78,15 +78,15 @@ extension NodeView {
             let own = source.series.map(\.points)
             let queues = wanted.contains { $0.0.family == .lengths } ? source.queues?.map(\.points) : nil
             return wanted.reduce(item) { item, selection in
-                let (figure, range) = selection
-                let isLength = figure.family == .lengths
+                let (statistic, range) = selection
+                let isLength = statistic.family == .lengths
                 var times =
                     isPadded
                     ? range.times(endingAt: isLength ? now : known.upperBound, roundsUp: isLength, limit: limit)
                     : range.times(within: first...known.upperBound, limit: limit)
                 times.removeAll { unknown.contains($0) }
                 if owner == .node { times = own[0].covered(times, slack: ClusterHistory.interval) }
-                return figure.add(
+                return statistic.add(
                     to: item, isLength ? queues ?? own : own, at: times, endsWithPresent: isPadded && isLength)
             }
         }
@@ -97,7 +97,7 @@ extension NodeView {
         var series: [Series]
         /// For virtual hosts, the per-queue series from which the queue lengths are summed.
         var queues: [Series]?
-        /// When the item came into being, in seconds since 1970.
+        /// When the item was created, in seconds since 1970.
         var began = 0
     }
 

@@ -9,7 +9,7 @@ import Topology
 struct LinkChanges {
     let view: NodeView
 
-    /// How often a change is built again because another node changed the same definition first.
+    /// The maximum number of attempts at a change that conflicts with another node's change of the same definition.
     private static let attempts = 100
 
     /// Stores a definition. This replaces, and thereby starts, an inactive imported definition of the same name.
@@ -18,7 +18,7 @@ struct LinkChanges {
     func put(_ id: LinkName, _ json: JSON, isPaused: Bool?, by principal: Principal) async throws -> Response {
         guard json.hasNames else { throw Refusals.validationFailed("a key is longer than 255 bytes") }
         let value = json.topologyValue
-        // The URIs may name other virtual hosts than the path does.
+        // The URIs may name virtual hosts other than the one in the path.
         try await view.decideVirtualHosts(for: principal)
         return try await change(id, by: principal) { topology, stored in
             try LinkChanges.checkStart(id, value, by: principal, in: topology)
@@ -51,7 +51,7 @@ struct LinkChanges {
         }
     }
 
-    /// - Parameter check: sees the definition, or nil if there is none, and may refuse the request.
+    /// - Parameter check: receives the definition, or nil if there is none, and may refuse the request.
     func delete(
         _ id: LinkName, by principal: Principal, check: @escaping @Sendable (StoredLink?) throws -> Void
     ) async throws -> Response {
@@ -61,7 +61,7 @@ struct LinkChanges {
         }
     }
 
-    /// Imports a definition. It starts only if the cluster has none of its name.
+    /// Imports a definition. The link starts only if the cluster has no definition of that name.
     ///
     /// - Returns: a note for the import's report, if a valid definition does not take effect or an invalid one is not
     ///   stored.

@@ -14,7 +14,7 @@ struct LinkReport: Codable, Sendable {
     var node: String
     var status: LinkStatus
 
-    /// The members that shovels and federation links have in common.
+    /// The JSON fields that shovels and federation links have in common.
     var members: [String: JSON] {
         var members: [String: JSON] = [
             "node": .string(node), "vhost": .string(status.id.vhost), "timestamp": .string(timestamp),
@@ -39,7 +39,7 @@ struct LinkReport: Codable, Sendable {
 }
 
 extension LinkStatus.State {
-    /// RabbitMQ's word for a shovel's state. A shovel that is held up by its target is still running.
+    /// RabbitMQ's name for a shovel's state. A shovel that its destination blocks is still `running`.
     var shovelWord: String {
         switch self {
         case .starting, .paused: rawValue
@@ -48,7 +48,7 @@ extension LinkStatus.State {
         }
     }
 
-    /// RabbitMQ's word for a federation link's state.
+    /// RabbitMQ's name for a federation link's state.
     var federationWord: String { self == .failed ? "error" : shovelWord }
 }
 

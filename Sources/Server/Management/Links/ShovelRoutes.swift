@@ -7,8 +7,7 @@ import ManagementFormat
 import StreamLog
 import Topology
 
-/// `/api/shovels`: the status of the cluster's shovels, and the requests that control them. No answer contains
-/// credentials.
+/// `/api/shovels`: lists and controls the cluster's shovels. No response contains credentials.
 struct ShovelRoutes {
     let view: NodeView
 
@@ -60,7 +59,7 @@ struct ShovelRoutes {
         return JSONAnswer(value: .array(shovels.map { ShovelRoutes.describe($0, reports, wait: waits[$0.id]) }))
     }
 
-    /// Finds the shovels that stand at lost messages of this cluster's streams. To their links, the source seems idle.
+    /// Finds the shovels that are stuck at lost offsets of a local stream. Their links see only an idle source.
     private func lostOffsetWaits(of shovels: [StoredLink], in topology: Topology) async throws -> [LinkName: String] {
         var positions: [LinkName: (source: QueueRecord, offset: UInt64)] = [:]
         for shovel in shovels where !shovel.isPaused {

@@ -47,8 +47,8 @@ extension LinkName {
     }
 }
 
-/// A definition as the API shows it: either a `LinkParameter`, or one of the ``KeptDefinitions``. A kept definition has
-/// never run in this cluster, and counts as paused.
+/// A definition as the API shows it: either a `LinkParameter`, or one of the ``KeptDefinitions``. A kept (imported but
+/// inactive) definition has never run in this cluster, and counts as paused.
 struct StoredLink: Sendable {
     let id: LinkName
     let value: TopologyValue

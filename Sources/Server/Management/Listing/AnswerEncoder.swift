@@ -23,7 +23,7 @@ struct AnswerEncoder: ResponseEncoder {
 
 /// A response to which the `ListQuery` may already have been applied.
 protocol QueriedAnswer {
-    /// What the query still has to be applied to, if anything.
+    /// The value to which the query has not been applied yet, if any.
     var unqueried: (any Encodable)? { get }
 }
 

@@ -93,7 +93,7 @@ package struct ListQuery: Sendable {
         return items
     }
 
-    /// Sorts, filters and pages a list, and selects its columns. Only what decides the page is encoded for all items.
+    /// Sorts, filters and pages a list, and selects its columns. Off the page, only sort keys and names are encoded.
     ///
     /// - Throws: 400 for a page out of range.
     package func apply(_ items: [some Encodable]) throws -> JSON {

@@ -1,4 +1,4 @@
-/// Encodes only some members of a value, so that a list can be sorted or narrowed without rendering all of it.
+/// Encodes only some fields of a value, so that sorting a list or selecting its columns need not encode all of it.
 struct Projection<Value: Encodable>: Encodable {
     let value: Value
     let members: Set<String>
@@ -6,7 +6,7 @@ struct Projection<Value: Encodable>: Encodable {
     func encode(to encoder: any Encoder) throws { try value.encode(to: MemberFilter(base: encoder, members: members)) }
 }
 
-/// It may let more than `members` through.
+/// Filters the top-level keys. Some fields outside `members` may still be encoded.
 private struct MemberFilter: Encoder {
     let base: any Encoder
     let members: Set<String>

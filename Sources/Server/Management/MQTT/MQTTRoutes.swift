@@ -19,7 +19,7 @@ struct MQTTRoutes {
     /// An MQTT store without a leader must not delay the list for long.
     private static let summaryLimit = TimeAmount.seconds(2)
     private static let retainedLimit = 1_000
-    /// An answer takes no further retained messages after this many bytes.
+    /// The response size in bytes after which no further retained messages are added.
     private static let retainedByteLimit = 4 << 20
 
     private struct Page<Item: Encodable>: ResponseEncodable {
@@ -170,7 +170,7 @@ struct MQTTRoutes {
 
     // MARK: Retained messages
 
-    /// Returns the number of removed messages. Each command removes only as many as take a few milliseconds.
+    /// Returns the number of removed messages. Each command is limited to a few milliseconds of work.
     private func clearRetained(in store: MQTTStorePath, _ filter: Bytes) async throws -> Int {
         let hasParts = try await view.read { $0.topology.isEnabled(.mqttStore2) }
         var command: MQTTStoreCommand =

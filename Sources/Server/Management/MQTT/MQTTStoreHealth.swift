@@ -4,7 +4,7 @@ import ManagementFormat
 import NodeRuntime
 import Topology
 
-/// The replicas of an MQTT store, as the node that is asked knows them without asking others.
+/// The replicas of an MQTT store, according to this node's local state.
 struct MQTTStoreHealth: Encodable, Sendable {
     var vhost: String
     var members: [String]

@@ -129,7 +129,7 @@ struct RetainedMessageView: Encodable, Sendable {
     }
 }
 
-/// What only an MQTT connection has, as the member `mqtt` of a connection in JSON.
+/// The MQTT-specific details of a connection: the `mqtt` field of its JSON.
 package struct MQTTClientView: Codable, Sendable {
     package var client_id: String
     package var persistent: Bool

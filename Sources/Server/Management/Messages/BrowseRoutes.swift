@@ -13,7 +13,7 @@ import Topology
 struct BrowseRoutes {
     let view: NodeView
 
-    /// After this time a request answers with what it has found, and a cursor.
+    /// After this time, a request returns the messages found so far and a cursor.
     private static let searchTime = Interval.seconds(2)
 
     struct Origin: Encodable {

@@ -3,12 +3,12 @@ import Hummingbird
 import Logging
 import QuorumQueue
 
-/// The answer to a request that changes single messages. Members that are nil are left out.
+/// The response to a request that changes individual messages. Fields that are nil are omitted.
 struct ChangeReport: ResponseEncodable, Sendable {
     private static let idLimit = 100
     private static let noteLimit = 20
 
-    /// The messages that were changed, or that would be.
+    /// The number of messages that were changed, or that would be in a dry run.
     var messages = 0
     var skipped: Int? = 0
     var skipped_ids: [String]? = []
@@ -33,7 +33,7 @@ struct ChangeReport: ResponseEncodable, Sendable {
         notes = known + [sentence]
     }
 
-    /// Counts the messages that a queue has changed, and skips the other ones that it was asked to.
+    /// Counts the messages that the queue changed, and records the other requested ones as skipped.
     mutating func count(_ changed: [MessageID], of asked: [MessageID]) {
         messages += changed.count
         guard changed.count < asked.count else { return }
@@ -42,7 +42,7 @@ struct ChangeReport: ResponseEncodable, Sendable {
             "Some messages were delivered or removed in the meantime, have expired, or are reserved for a move.")
     }
 
-    /// Only `messages` and `left`, unless there is more to say.
+    /// The report reduced to `messages` and `left`, unless it has a cursor or notes.
     var brief: ChangeReport {
         guard next == nil, notes == [] else { return self }
         return ChangeReport(messages: messages, skipped: nil, skipped_ids: nil, notes: nil, left: left)

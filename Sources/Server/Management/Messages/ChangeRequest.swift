@@ -6,13 +6,13 @@ import NodeRuntime
 import QueueHost
 import Topology
 
-/// The members of a request that changes single messages. The query counts too, so that `?dry_run=true` is not ignored.
+/// The fields of a request that changes messages. Query parameters count too, so `?dry_run=true` is never ignored.
 struct ChangeRequest {
-    /// The members that narrow a selection.
+    /// The fields that narrow a selection.
     private static let criteria = ["ids", "filter", "text", "origin", "reason", "count", "end"]
     static let selecting = MessageSelection.members + ["all"]
 
-    /// The known members that are not null, under their proper names.
+    /// The known fields that are not null, under their canonical names.
     var members: [String: JSON]
     let unknown: [String]
     let isDryRun: Bool
@@ -43,7 +43,7 @@ struct ChangeRequest {
         if let name = unknown.first { throw HTTPError(.badRequest, message: "unknown field '\(name)'") }
     }
 
-    /// Empty text is no criterion, because a script produces it from a variable that is not set.
+    /// Blank text does not count as a criterion, because a script with an unset variable would select all messages.
     func requireCriterion() throws {
         let isNarrowed = ChangeRequest.criteria.contains { name in
             members[name].map { $0.string?.allSatisfy(\.isWhitespace) != true } ?? false
@@ -57,14 +57,14 @@ struct ChangeRequest {
 }
 
 extension NodeView {
-    /// Whether every node can change single messages.
+    /// Whether every node supports changes to individual messages.
     func canEditMessages() async throws -> Bool {
         if try await read({ $0.topology.isEnabled(.singleMessages) }) { return true }
         try? await refresh()
         return try await read { $0.topology.isEnabled(.singleMessages) }
     }
 
-    /// Finds the queue that a request's path names, for a user who has this permission. A stream can only be written.
+    /// Finds the path's queue and checks the user's permission on it. For a stream, only `.write` is accepted.
     func editableQueue(_ kind: PermissionKind, _ context: ManagementContext) async throws -> QueueRecord {
         let name = try context.name("name")
         let queue: QueueRecord = try await operate(

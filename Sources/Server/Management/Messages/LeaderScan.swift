@@ -9,9 +9,9 @@ import Replication
 
 /// One short scan at the node that leads a queue.
 struct LeaderScan: Sendable {
-    /// A scan gives up its lane after this time, so that a long search delays no other.
-    private static let turn = Interval.milliseconds(250)
-    private static let pieceTimeout = TimeAmount.seconds(3)
+    /// A scan releases its `ScanLane` after this time, so that a long search does not delay other scans.
+    private static let timeSlice = Interval.milliseconds(250)
+    private static let readTimeout = TimeAmount.seconds(3)
     private static let peerTimeout = Interval.seconds(4)
 
     var queue: GroupID
@@ -25,17 +25,17 @@ struct LeaderScan: Sendable {
     func run(_ view: NodeView) async throws -> BrowsedPage {
         try await view.lanes.messageScans.run {
             var scan = try MessageScan(selection, goal: goal, limit: limit)
-            let deadline = Instant.now + Self.turn
+            let deadline = Instant.now + Self.timeSlice
             do {
                 while scan.page == nil || Instant.now < deadline, let request = scan.request {
-                    let answer: PieceAnswer = try await view.ask(within: Self.pieceTimeout) { broker, done in
+                    let answer: PieceAnswer = try await view.ask(within: Self.readTimeout) { broker, done in
                         broker.readPiece(request, of: queue) { done(.success($0)) }
                     }
-                    // With few processors, a confirm would otherwise wait for the end of the scan's time slice.
+                    // Yield the CPU, or with few processors a confirm would wait for the scan's time slice to end.
                     try scan.receive(answer) { sched_yield() }
                 }
             } catch {
-                // After some progress, the next scan meets the obstacle if it lasts.
+                // Return the partial page. If the error persists, the next scan reports it.
                 if scan.page == nil { throw error }
             }
             guard let page = scan.page else { throw MessageScan.Obstacle.notLeader }
@@ -53,7 +53,7 @@ struct LeaderScan: Sendable {
         envelope.write(last.envelope)
         while envelope.count < cut.length {
             let (page, same) = try await single.ask(node, offset: envelope.count, view)
-            // If the message has left or has new annotations, the caller repeats the scan.
+            // If the message was removed or has new annotations, the caller repeats the scan.
             guard same == cut, let part = page.messages.first?.envelope, !part.isEmpty else { throw NodeView.Timeout() }
             envelope.write(part)
         }
@@ -76,10 +76,10 @@ struct LeaderScan: Sendable {
 /// Asks another node for a `LeaderScan`. Other releases depend on the field names.
 struct BrowseRequest: NodeRequest {
     static let name = "browse"
-    /// The most bytes of one envelope in an answer. It exceeds a page's size, so only the last message can be cut.
+    /// The maximum bytes of one envelope per answer. It exceeds a page's size, so only the last message is truncated.
     private static let partSize = 8 << 20
 
-    /// Describes the whole envelope of which an answer has a part.
+    /// The length and checksum of a whole envelope that an answer has truncated.
     struct Cut: Codable, Equatable, Sendable {
         var length: Int
         var checksum: UInt32

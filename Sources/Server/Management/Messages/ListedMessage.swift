@@ -6,7 +6,7 @@ import Primitives
 import QueueHost
 import QuorumQueue
 
-/// A browsed message in JSON. It has the members of RabbitMQ's `get` route, apart from `message_count`.
+/// A browsed message in JSON. It has the fields of RabbitMQ's `get` route, apart from `message_count`.
 struct ListedMessage: Encodable, Sendable {
     let id: String
     let state: String
@@ -26,7 +26,7 @@ struct ListedMessage: Encodable, Sendable {
     private(set) var payload_bytes = 0
     /// True if this release cannot decode the message.
     private(set) var unreadable: Bool?
-    /// The envelope in Base64, if the request is `raw` and the other members would not restore it exactly.
+    /// The envelope in Base64, if the request is `raw` and the other fields would not restore it exactly.
     private(set) var stored: String?
 
     init(_ message: BrowsedMessage, in state: MessageStatus, _ options: MessageRequest, isRaw: Bool) {
@@ -54,7 +54,7 @@ struct ListedMessage: Encodable, Sendable {
         properties = JSON(view.decodedProperties ?? BasicProperties())
         payload_bytes = view.body.count
         let length = min(options.truncate ?? .max, view.body.count)
-        // A text that is cut within a character would be shown as Base64.
+        // Truncate at a character boundary, or valid text would be shown as Base64.
         var end = length
         while end > max(0, length - 3), end < view.body.count, view.body[end] & 0xC0 == 0x80 { end -= 1 }
         let bytes = view.body.assumingMemoryBound(to: UInt8.self)
@@ -77,7 +77,7 @@ struct ListedMessage: Encodable, Sendable {
 }
 
 extension JSON {
-    /// JSON text does not keep the type of `2.0`, nor infinities.
+    /// Whether the value contains floating-point numbers. JSON text preserves neither the type of `2.0` nor infinities.
     fileprivate var hasFloats: Bool {
         switch self {
         case .number: true

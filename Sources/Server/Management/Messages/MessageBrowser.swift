@@ -8,12 +8,12 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Reads the messages of a queue at its leader, through failovers. It checks no permission.
+/// Reads the messages of a queue at its leader, and retries across failovers. The caller checks permissions.
 struct MessageBrowser {
     let view: NodeView
 
     private static let retryDelay = Interval.milliseconds(50)
-    /// Each read of a damaged entry is logged, so it is repeated less often.
+    /// The longer retry delay after a damaged log entry, because each read of it is logged.
     private static let repairDelay = Interval.seconds(1)
 
     /// Returns up to `limit` selected messages by ascending ID. The page also ends at its size limit and soon after
@@ -41,7 +41,7 @@ struct MessageBrowser {
         while let next = page.next, !page.isFull(limit: limit), Instant.now < deadline {
             scan.selection.after = next
             scan.limit = limit - page.messages.count
-            // The request for the next page reports a failure that lasts.
+            // Return the partial page. If the failure persists, the request for the next page reports it.
             guard let more = try? await run(scan, retryingUntil: deadline) else { break }
             page.extend(by: more)
         }
@@ -67,7 +67,7 @@ struct MessageBrowser {
         throw HTTPError(.serviceUnavailable, message: problem)
     }
 
-    /// The node to ask; nil for this one. Without a leader it is a member, which then hastens the election.
+    /// The node to ask; nil for this node. Without a leader, any member is asked, which speeds up the election.
     private func remoteLeader(of group: GroupID) async throws -> NodeID? {
         try await view.read { broker in
             guard let queue = broker.topology.queue(group: group) else { throw HTTPError(.notFound) }

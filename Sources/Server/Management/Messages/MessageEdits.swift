@@ -9,8 +9,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// The routes that delete selected messages, make them ready, or cancel a job. Like a purge, they need the read
-/// permission.
+/// The routes that delete or requeue selected messages, or cancel a job. Like a purge, they need the read permission.
 struct MessageEdits {
     let view: NodeView
 
@@ -55,7 +54,7 @@ struct MessageEdits {
         _ action: MessageEdit.Action, to messages: [BrowsedMessage], of change: SelectedChange,
         _ report: inout ChangeReport
     ) async throws {
-        // A ready copy would not be forwarded, and would hold up those behind it.
+        // A ready message in the delay queue would not be forwarded, and would block the messages behind it.
         guard action != .makeReady || !change.queue.isDelayQueue else {
             throw HTTPError(.badRequest, message: "the messages of '\(change.queue.name)' cannot be requeued")
         }
@@ -66,18 +65,19 @@ struct MessageEdits {
         var advancedAt = Instant.now
         while true {
             let changed = try await send(action, in: status, ids: rest, to: group)
-            let unfit = action == .makeReady && drops ? try await waiting(among: rest, except: changed, of: change) : []
-            report.count(changed, of: rest.filter { !unfit.contains($0) })
-            guard !unfit.isEmpty else { return }
+            let deferred =
+                action == .makeReady && drops ? try await waiting(among: rest, except: changed, of: change) : []
+            report.count(changed, of: rest.filter { !deferred.contains($0) })
+            guard !deferred.isEmpty else { return }
             if !changed.isEmpty { advancedAt = .now }
-            // Consumers get a second to make room, but the request must end.
+            // Wait up to a second without progress for consumers to make room, and never beyond the request's deadline.
             guard Instant.now < min(advancedAt + .seconds(1), change.roomDeadline) else {
                 throw HTTPError(
                     .badRequest,
                     message: "queue '\(change.queue.name)' is full, and would drop other messages for the rest "
                         + "(\(report.messages) made ready by this request)")
             }
-            rest = unfit.sorted()
+            rest = deferred.sorted()
             try await view.pause(for: .milliseconds(10))
         }
     }
@@ -95,7 +95,7 @@ struct MessageEdits {
         return changed
     }
 
-    /// Returns the messages that an edit has left as they were, although they are still there and not reserved.
+    /// Returns the messages that an edit did not change, although they are still in the queue and not reserved.
     private func waiting(among ids: [MessageID], except changed: [MessageID], of change: SelectedChange) async throws
         -> Set<MessageID>
     {
@@ -107,7 +107,8 @@ struct MessageEdits {
         return Set(page.messages.filter { !$0.isReserved }.map(\.id))
     }
 
-    /// Makes all parked messages ready, if the queue would drop others for them. Returns whether that was the case.
+    /// Requeues all parked messages without exceeding the length limit, if the queue would otherwise drop messages.
+    /// Returns false if the caller must do a bulk requeue instead.
     func requeueParkedWithinLimit(_ context: ManagementContext) async throws -> Bool {
         let (vhost, name) = (try context.part("vhost"), try context.part("name"))
         let isLimited = try await view.read { broker in

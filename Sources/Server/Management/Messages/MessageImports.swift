@@ -8,8 +8,8 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// `POST /api/queues/VHOST/NAME/messages/import`: stores messages in this queue and no other. They are numbered from
-/// `first` under the import's `id`, so a repeated request stores nothing twice. An invalid one refuses the request.
+/// `POST /api/queues/VHOST/NAME/messages/import`: stores messages in this queue only. They are numbered from `first`
+/// under the import's `id`, so a repeated request stores nothing twice. One invalid message fails the whole request.
 struct MessageImports {
     let view: NodeView
 
@@ -26,7 +26,7 @@ struct MessageImports {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.post("queues/:vhost/:name/messages/import") { request, context -> ChangeReport in
             let target = try await target(context)
-            // An empty batch reports an alarm before the body takes any memory.
+            // Publish an empty batch first, so that a resource alarm is reported before the body is read into memory.
             _ = try await publish([], to: target.queue)
             // JSON takes up to six bytes for a byte of text, and `stored` repeats the body.
             let limit = max(context.maxUploadSize, 8 * min(target.sizeLimit, MessageImports.bodyLimit / 8))
@@ -124,11 +124,11 @@ struct MessageImports {
         var stored = 0
         do {
             let target = try await view.read { MoveTarget(queue, in: $0.topology) }
-            let patience = Instant.now + Interval.seconds(10)
+            let deadline = Instant.now + Interval.seconds(10)
             while stored < messages.count {
                 let rest = messages[stored...]
                 let lengths = rest.lazy.map { $0.content.readyLength }
-                let count = try await target.batchSize(of: lengths, mayDrop: false, patience: patience, view)
+                let count = try await target.batchSize(of: lengths, mayDrop: false, deadline: deadline, view)
                 guard count > 0 else { break }
                 let refused = try await publish(rest.prefix(count).map(\.content), to: queue)
                 stored += count - refused

@@ -8,7 +8,7 @@ import Primitives
 
 /// A message of an export, or one that was written by hand, converted from JSON.
 struct MessageLine {
-    /// The members that are read, and those of a listing that only describe the message in its old queue.
+    /// The fields that are read, and the fields of a listing that only describe the message in its old queue.
     private static let members: Set = [
         "exchange", "routing_key", "properties", "payload", "payload_encoding", "payload_bytes", "stored", "due", "id",
         "state", "published_at", "delivery_count", "redelivered", "origin", "reason", "consumer_tag", "moving",
@@ -17,7 +17,7 @@ struct MessageLine {
 
     let envelope: Bytes
     let due: WallTime
-    /// Sentences about the members that have no effect.
+    /// Warnings about fields that have no effect.
     private(set) var notes: [String]
 
     /// - Parameter queue: the routing key of a line that has none.
@@ -59,7 +59,7 @@ struct MessageLine {
             properties: try BasicProperties(line["properties"] ?? .null).encoded(), body: body)
     }
 
-    /// `stored` takes precedence, so an edit of another member would be lost.
+    /// Rejects a line whose other fields were edited. `stored` takes precedence, so the edit would be lost.
     private mutating func checkUnedited(_ line: JSON) throws {
         let parts = envelope.withUnsafeBytes { buffer in
             (try? MessageView(buffer))?.withAMQP091 { view in
@@ -92,7 +92,7 @@ struct MessageLine {
 }
 
 extension JSON {
-    /// What survives JSON tools, which may round large numbers, omit null members and confuse `{}` with `[]`.
+    /// The value normalized for comparison. JSON tools may round large numbers, omit nulls and confuse `{}` with `[]`.
     fileprivate var reserialized: JSON {
         switch self {
         case .integer, .unsigned, .number: return double.map { .number($0) } ?? .null

@@ -7,12 +7,12 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Collects the answer to one `GET messages`. It may need several pages, because their bodies are not truncated.
+/// Builds the response to one `GET messages`. It may read several pages, because pages carry untruncated bodies.
 struct MessageListing {
     static let parameters = ["truncate", "encoding", "order", "raw"]
     private static let defaultCount = 100
     private static let countLimit = 1_000
-    /// The bytes of messages at which an answer ends. One in delivery order has no cursor, and so may be larger.
+    /// The size limits of a response, in bytes. A listing in delivery order has no cursor, so its limit is larger.
     private static let sizeLimit = 4 << 20
     private static let peekSizeLimit = 16 << 20
 
@@ -24,7 +24,7 @@ struct MessageListing {
     private let order: String
     private let count: Int
     private var messages: [ListedMessage] = []
-    /// The consumers of `messages`, by position.
+    /// The consumer that holds each of `messages`, by index.
     private var holders: [Int: ConsumerID] = [:]
     private var size = 0
 
@@ -64,7 +64,7 @@ struct MessageListing {
     private mutating func listSelected(until deadline: Instant) async throws -> BrowseRoutes.Answer {
         var last = try await addPage(until: deadline)
         while last.next != nil, messages.count < count, size < Self.sizeLimit, Instant.now < deadline {
-            // The request for the next page reports a failure that lasts.
+            // Return the partial list. If the failure persists, the request for the next page reports it.
             guard var page = try? await addPage(until: deadline) else { break }
             page.scanned += last.scanned
             last = page
@@ -74,7 +74,7 @@ struct MessageListing {
         return answer
     }
 
-    /// Reads the order once, and then the messages of each ascending stretch of it.
+    /// Reads the delivery order once, and then the messages of each run of ascending IDs.
     private mutating func listNextDeliveries() async throws -> BrowseRoutes.Answer {
         var plan = try await browser.page(of: queue, selection, limit: count, goal: .deliveryOrder, until: .now)
         let deadline = Instant.now + NodeView.changeTimeout

@@ -4,7 +4,7 @@ import QueueHost
 import Topology
 
 /// `POST /api/queues/VHOST/NAME/messages/move`: moves selected messages to another queue, or dead letters to their
-/// origins. `…/NAME/move` does the same, but there an older node ignores the selection and `dry_run`.
+/// origins. `…/NAME/move` does the same, but older nodes ignore its selection and `dry_run`.
 struct MessageMoves {
     let view: NodeView
 
@@ -23,7 +23,7 @@ struct MessageMoves {
             // Released versions ignored `count`, so a script may pass -1 or "all" for no limit.
             do { _ = try asked.json.wholeNumber("count") } catch { asked.members["count"] = nil }
             var report = try await move(asked, to: try goal(of: asked, context), context)
-            // Released versions ignored unknown members, so they cannot be refused.
+            // Earlier releases ignored unknown fields, so they cause only a note.
             for name in asked.unknown { report.note("The unknown field '\(name)' was ignored.") }
             guard asked.takesAll else { return report }
             if report.next != nil, report.total != 0 { report.left = report.total }

@@ -8,15 +8,15 @@ import QuorumQueue
 import Topology
 
 extension MessageSelection {
-    /// The members of a request that describe a selection.
+    /// The request fields that describe a selection.
     static let members = ["state", "ids", "filter", "text", "origin", "reason", "first_death", "count", "after", "end"]
     private static let idLimit = 10_000
-    /// Marks a cursor that is a place, so that a request which continues another one keeps its order.
+    /// Marks a cursor as a position in delivery order, so that a follow-up request keeps the order of the first.
     private static let placeMark: UInt64 = 1 << 62
 
-    /// Reads a request's body or its `queryObject`. Other members are left to the caller.
+    /// Reads a request's body or its `queryObject`. Other fields are left to the caller.
     ///
-    /// - Throws: 400 for an invalid member.
+    /// - Throws: 400 for an invalid field.
     init(_ json: JSON) throws {
         func string(_ key: String) throws -> String? { json[key] ?? .null == .null ? nil : try json.text(of: key) }
         let name = try string("state") ?? MessageStatus.ready.name
@@ -26,7 +26,7 @@ extension MessageSelection {
         }
         self.init(state: state)
         ids = try Self.ids(in: json["ids"] ?? .null)
-        // An empty search is no criterion, so that it cannot stand in for `all`.
+        // An empty search is not a criterion, so that it cannot select all messages by accident.
         filter = try string("filter").flatMap { $0.isEmpty ? nil : $0 }
         text = try string("text").flatMap { $0.isEmpty ? nil : $0 }
         origin = try string("origin").map { _ in try json.name(of: "origin") }
@@ -42,7 +42,8 @@ extension MessageSelection {
         }
     }
 
-    /// Takes replacements at their inherited places, unless that would select other messages.
+    /// Orders each replacement message at the queue position of the message that it replaced. A selection with IDs or a
+    /// cursor keeps its order, because it would otherwise select other messages.
     mutating func preferPlaces(_ view: NodeView) async throws {
         guard after.rawValue == 0, ids == nil else { return }
         isByPlace = try await view.read { $0.topology.isEnabled(.browsingInDeliveryOrder) }

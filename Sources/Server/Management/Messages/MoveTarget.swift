@@ -7,7 +7,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// A queue that takes moved or imported messages.
+/// A queue that receives moved or imported messages.
 struct MoveTarget: Sendable {
     /// Why dead letters cannot return to a queue.
     struct Obstacle: Error {
@@ -15,7 +15,7 @@ struct MoveTarget: Sendable {
     }
 
     let queue: QueueRecord
-    /// The address that moved messages get.
+    /// The exchange and routing key that moved messages are given.
     var address = MoveOrder.Address.destination
     private let maxLength: Int
     private let maxBytes: Int
@@ -40,13 +40,13 @@ struct MoveTarget: Sendable {
     /// How many of the messages with these body lengths can be sent at once; 0 if the queue would drop messages.
     /// A delayed message takes no room, and has the length nil.
     ///
-    /// - Parameter patience: until then, the consumers of a full queue get a second to make room.
-    func batchSize(of lengths: some Collection<Int?>, mayDrop: Bool, patience: Instant, _ view: NodeView) async throws
+    /// - Parameter deadline: until then, wait up to a second for the consumers of a full queue to make room.
+    func batchSize(of lengths: some Collection<Int?>, mayDrop: Bool, deadline: Instant, _ view: NodeView) async throws
         -> Int
     {
         guard isLimited else { return lengths.count }
         if case let delayed = lengths.prefix(while: { $0 == nil }).count, delayed > 0 { return delayed }
-        let deadline = min(patience, Instant.now + Interval.seconds(1))
+        let waitLimit = min(deadline, Instant.now + Interval.seconds(1))
         while let numbers = try await leaderNumbers(areRequired: drops && !mayDrop, view) {
             var bytes = maxBytes - (numbers.message_bytes_ready ?? numbers.message_bytes)
             var count = 0
@@ -56,7 +56,7 @@ struct MoveTarget: Sendable {
                 count += 1
             }
             if count > 0 || drops && mayDrop { return count }
-            guard numbers.consumers > 0, numbers.messages_ready > 0, Instant.now < deadline else {
+            guard numbers.consumers > 0, numbers.messages_ready > 0, Instant.now < waitLimit else {
                 return drops ? 0 : 1
             }
             try await view.pause(for: .milliseconds(10))
@@ -69,7 +69,7 @@ struct MoveTarget: Sendable {
         let request = QueuesRequest(groups: [queue.group.rawValue])
         let numbers = try await view.askAll(request).joined().first
         guard numbers == nil, areRequired else { return numbers }
-        // This waits for an election.
+        // Wait until the queue has elected a leader.
         let exists: Bool = try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
             let isKnown = broker.topology.queue(queue.name, vhost: queue.vhost)?.group == queue.group
@@ -95,7 +95,8 @@ extension NodeView {
         return try await read(find)
     }
 
-    /// The user has not named this queue, so it needs a permission of its own. That is checked before its existence.
+    /// Finds a dead letter's origin queue. The request does not name that queue, so the write permission is checked
+    /// here. The check comes first, so that a refusal does not reveal whether the queue exists.
     func origin(_ name: String, in vhost: String, for principal: Principal) async throws -> Result<
         MoveTarget, MoveTarget.Obstacle
     > {

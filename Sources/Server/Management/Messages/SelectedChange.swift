@@ -7,7 +7,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Applies a change to the selected messages of a queue, page by page, until the request's time is over.
+/// Applies a change to the selected messages of a queue, page by page, until `timeLimit` has passed.
 struct SelectedChange {
     typealias Change = ([BrowsedMessage], inout ChangeReport) async throws -> Void
 
@@ -19,7 +19,7 @@ struct SelectedChange {
     let isDryRun: Bool
     let context: ManagementContext
     var pageLimit = MessageEditor.batchLimit
-    /// Until then, the request may wait for consumers to make room.
+    /// The deadline for waiting for consumers to make room in a full queue.
     let roomDeadline = Instant.now + Interval.seconds(10)
 
     /// - Parameter change: counts or skips each message of a page in the report.

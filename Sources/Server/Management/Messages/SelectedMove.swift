@@ -9,20 +9,20 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// One request's share of a move or a redrive.
+/// The part of a move, or of a redrive of dead letters to their origin queues, that one request performs.
 struct SelectedMove {
     enum Goal {
         case queue(String, keepsAddress: Bool)
         case origins(trustsHeaders: Bool)
     }
 
-    private typealias Letter = (message: BrowsedMessage, moving: MovingMessage)
+    private typealias Candidate = (message: BrowsedMessage, moving: MovingMessage)
 
     let change: SelectedChange
     let goal: Goal
     /// Whether a full destination may drop its oldest messages.
     let mayDrop: Bool
-    /// Whether the client takes an answer without `left` to mean that no message remains.
+    /// Whether the client assumes that no message remains if the response has no `left` field.
     let takesAll: Bool
 
     private var view: NodeView { change.view }
@@ -58,13 +58,13 @@ struct SelectedMove {
                     MoveOrder.Address(from: source, to: queue, in: $0.topology)
                 }
             var change = self.change
-            // The time is checked between pages, and these messages may go one at a time.
+            // The deadline is checked only between pages, and a limited queue may take one message at a time.
             if target.isLimited { change.pageLimit = MessageEdit.idLimit }
             return try await change.run("moved", ["destination": "\(name)"], withBodies: true) { messages, report in
                 guard !takesAll else { return try await moveAll(messages, to: target, &report) }
-                let letters = convert(
+                let candidates = convert(
                     messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadable, &report)
-                try await move(letters, to: target, &report)
+                try await move(candidates, to: target, &report)
             }
         }
     }
@@ -77,7 +77,7 @@ struct SelectedMove {
     private func convert(
         _ messages: [BrowsedMessage], for queue: String, _ address: MoveOrder.Address, orSkip reason: String,
         _ report: inout ChangeReport
-    ) -> [Letter] {
+    ) -> [Candidate] {
         messages.sortedByPlace().compactMap { message in
             guard var moving = MovingMessage(message.envelope, id: message.id, delay: message.delay, to: queue, address)
             else {
@@ -91,7 +91,7 @@ struct SelectedMove {
     }
 
     private func redrive(_ messages: [BrowsedMessage], trustsHeaders: Bool, _ report: inout ChangeReport) async throws {
-        // Names are compared as bytes, because Swift takes different spellings of a character for equal.
+        // Compare names as bytes, because Swift treats canonically equivalent Unicode strings as equal.
         let groups = Dictionary(grouping: messages) { $0.origin.map { Bytes($0) } }.values
         for group in groups.sorted(by: { $0[0].id < $1[0].id }) {
             guard let name = group[0].origin, name.utf8.count <= 255 else {
@@ -104,18 +104,18 @@ struct SelectedMove {
             }
             let reason = trustsHeaders ? "Some messages have an incomplete x-death header." : SelectedMove.unverified
             let address: MoveOrder.Address = trustsHeaders ? .claimedOrigin : .origin
-            let letters = convert(group, for: name, address, orSkip: reason, &report)
-            guard !letters.isEmpty else { continue }
+            let candidates = convert(group, for: name, address, orSkip: reason, &report)
+            guard !candidates.isEmpty else { continue }
             switch try await view.origin(name, in: source.vhost, for: change.context.principal) {
             case .success(var target):
                 target.address = address
-                try await move(letters, to: target, &report)
-            case .failure(let obstacle): report.skip(letters.map(\.message.id), obstacle.sentence)
+                try await move(candidates, to: target, &report)
+            case .failure(let obstacle): report.skip(candidates.map(\.message.id), obstacle.sentence)
             }
         }
     }
 
-    /// Handles dead letters that are in their origin.
+    /// Handles dead letters that are already in their origin queue.
     private func requeue(_ messages: [BrowsedMessage], _ report: inout ChangeReport) async throws {
         guard change.selection.state == .parked else {
             return report.skip(messages.map(\.id), "Some messages are already in the queue that they came from.")
@@ -126,14 +126,14 @@ struct SelectedMove {
     /// Fails at the first message that is too large, and counts those that another move has reserved as `left`.
     private func moveAll(_ messages: [BrowsedMessage], to target: MoveTarget, _ report: inout ChangeReport) async throws
     {
-        var unfit = ChangeReport()
-        let letters = convert(
+        var rejected = ChangeReport()
+        let candidates = convert(
             messages, for: target.queue.name, target.address, orSkip: SelectedMove.unreadable, &report)
-        let batch = try await prepare(letters, for: target.queue, &unfit)
+        let batch = try await prepare(candidates, for: target.queue, &rejected)
         let skipped = report.skipped
         try await send(
-            zip(batch, letters).prefix { $0.0.message.id == $0.1.message.id }.map { $0.0 }, to: target, &report)
-        if let reason = unfit.notes?.first { throw HTTPError(.badRequest, message: reason) }
+            zip(batch, candidates).prefix { $0.0.message.id == $0.1.message.id }.map { $0.0 }, to: target, &report)
+        if let reason = rejected.notes?.first { throw HTTPError(.badRequest, message: reason) }
         guard report.skipped != skipped else { return }
         var selection = MessageSelection(state: .ready)
         selection.ids = messages.map(\.id).sorted()
@@ -143,8 +143,8 @@ struct SelectedMove {
         if reserved > 0 { report.left = (report.left ?? 0) + reserved }
     }
 
-    private func move(_ letters: [Letter], to target: MoveTarget, _ report: inout ChangeReport) async throws {
-        let batch = try await prepare(letters, for: target.queue, &report)
+    private func move(_ candidates: [Candidate], to target: MoveTarget, _ report: inout ChangeReport) async throws {
+        let batch = try await prepare(candidates, for: target.queue, &report)
         guard !batch.isEmpty else { return }
         guard !change.isDryRun else {
             let effect = mayDrop ? "drops its oldest messages" : "stops the move"
@@ -155,11 +155,11 @@ struct SelectedMove {
         try await send(batch, to: target, &report)
     }
 
-    private func send(_ messages: [Letter], to target: MoveTarget, _ report: inout ChangeReport) async throws {
+    private func send(_ messages: [Candidate], to target: MoveTarget, _ report: inout ChangeReport) async throws {
         var rest = messages[...]
         while !rest.isEmpty {
             let lengths = rest.lazy.map { $0.moving.content.readyLength }
-            var count = try await target.batchSize(of: lengths, mayDrop: mayDrop, patience: change.roomDeadline, view)
+            var count = try await target.batchSize(of: lengths, mayDrop: mayDrop, deadline: change.roomDeadline, view)
             if count == 0 {
                 guard mayDrop else { throw failure(.full, at: target.queue.name, moved: report.messages) }
                 report.note("Queue '\(target.queue.name)' is at its length limit, and has dropped its oldest messages.")
@@ -170,7 +170,7 @@ struct SelectedMove {
         }
     }
 
-    private func send(batch: [Letter], to target: MoveTarget, _ report: inout ChangeReport) async throws {
+    private func send(batch: [Candidate], to target: MoveTarget, _ report: inout ChangeReport) async throws {
         let (source, status, deadline) = (source, change.selection.state, Instant.now + NodeView.changeTimeout)
         let order = MoveOrder(destination: target.queue.id, address: target.address, mustFit: !mayDrop)
         let outcome: MoveOutcome
@@ -184,27 +184,27 @@ struct SelectedMove {
             throw failure(.inDoubt, at: target.queue.name, moved: report.messages)
         }
         guard let obstacle = outcome.obstacle else {
-            // A message that an earlier request has moved since it was listed has not been skipped.
+            // Do not report a message as skipped if an earlier request has moved it since it was listed.
             let asked = batch.map(\.message).filter { !$0.isReserved || !outcome.gone.contains($0.id) }
             return report.count(outcome.moved, of: asked.map(\.id))
         }
         report.messages += outcome.moved.count
-        // The request gives no cursor, because later messages would overtake those that stay behind.
+        // Fail without a cursor, or later messages would overtake the ones that were not moved.
         throw failure(obstacle, at: target.queue.name, moved: report.messages)
     }
 
-    private func prepare(_ letters: [Letter], for queue: QueueRecord, _ report: inout ChangeReport) async throws
-        -> [Letter]
+    private func prepare(_ candidates: [Candidate], for queue: QueueRecord, _ report: inout ChangeReport) async throws
+        -> [Candidate]
     {
         guard queue.type != .stream || change.selection.state != .delayed else {
-            report.skip(letters.map(\.message.id), "Stream '\(queue.name)' cannot delay messages.")
+            report.skip(candidates.map(\.message.id), "Stream '\(queue.name)' cannot delay messages.")
             return []
         }
         let sizeLimit = try await view.read { $0.loop?.configuration.maxMessageSize ?? .max }
         report.skip(
-            letters.filter { $0.moving.bodyLength > sizeLimit }.map(\.message.id),
+            candidates.filter { $0.moving.bodyLength > sizeLimit }.map(\.message.id),
             "Some messages are larger than max_message_size (\(sizeLimit) bytes).")
-        return letters.filter { $0.moving.bodyLength <= sizeLimit }
+        return candidates.filter { $0.moving.bodyLength <= sizeLimit }
     }
 
     private func failure(_ obstacle: MoveOutcome.Obstacle, at name: String, moved: Int) -> HTTPError {

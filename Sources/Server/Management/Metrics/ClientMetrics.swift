@@ -2,7 +2,7 @@ import Gateway
 import Primitives
 import QuorumQueue
 
-/// RabbitMQ's families for single channels and connections.
+/// RabbitMQ's metric families for individual channels and connections.
 struct ClientMetrics {
     private struct Series<Subject>: Sendable {
         let name: String
@@ -73,7 +73,7 @@ struct ClientMetrics {
         Series(series.name, series.help) { UInt64(series.value($0.traffic)) }
     }
 
-    /// The node's counters include closed channels, so that an alert sees the messages of brief ones.
+    /// The node's counters include closed channels, so that an alert sees the traffic of short-lived channels.
     static func addTotals(of node: NodeMetricValues, to metrics: inout Exposition) {
         for series in publishes + deliveries {
             let sum = node.protocols.reduce(0) { $0 + series.value($1.traffic) }

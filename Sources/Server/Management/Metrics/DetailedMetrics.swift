@@ -10,10 +10,10 @@ import Topology
 /// One request for `/metrics/detailed`, which names families as RabbitMQ does.
 struct DetailedMetrics {
     static let prefix = "rabbitmq_detailed_"
-    /// The route needs no login, so the work for patterns is bounded. A longer list has only names.
+    /// The route needs no login, so pattern matching is bounded. A longer list is treated as literal names.
     private static let patternLimit = 16
 
-    /// These are series of `/metrics` under another prefix.
+    /// The node families: series of `/metrics` under another prefix.
     private static let nodeFamilies = [
         "connection_churn_metrics": [
             "connections_opened_total", "connections_closed_total", "channels_opened_total", "channels_closed_total",
@@ -26,7 +26,7 @@ struct DetailedMetrics {
         ],
         "auth_attempt_metrics": ["auth_attempts_total", "auth_attempts_succeeded_total", "auth_attempts_failed_total"],
     ]
-    /// Of two series with one name, the first counts.
+    /// If two requested families have a series of the same name, the first one is written.
     private static let queueFamilies: [(name: String, metrics: [QueueMetric])] = [
         ("queue_coarse_metrics", QueueMetric.depths), ("queue_consumer_count", QueueMetric.consumers),
         ("queue_metrics", QueueMetric.consumers + QueueMetric.details + QueueMetric.capacity),
@@ -72,7 +72,7 @@ struct DetailedMetrics {
         }
     }
 
-    /// A value of `queue` is a pattern if it has one of a pattern's characters, and is not the name of a queue.
+    /// A `queue` value is a pattern if it contains a regular expression metacharacter and names no existing queue.
     ///
     /// - Throws: 400 if the patterns take too long.
     private func selectedNames(in topology: Topology) throws -> Set<String> {

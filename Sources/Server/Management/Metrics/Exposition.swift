@@ -35,14 +35,13 @@ package struct Exposition: Sendable {
         for sample in samples { line(name, sample.labels, sample.value) }
     }
 
-    /// A family of one sample without labels.
     package mutating func family(_ kind: Kind, _ name: String, _ help: String, _ value: Double) {
         family(kind, name, help, [([], value)])
     }
 
     /// A family of one histogram without labels.
     ///
-    /// - Parameter unit: what the histogram's numbers are divided by.
+    /// - Parameter unit: the divisor for the histogram's bounds and sum.
     package mutating func histogram(_ name: String, _ help: String, _ histogram: BucketHistogram, unit: Double = 1) {
         begin(name, "histogram", help)
         buckets(name, [], histogram, unit: unit)

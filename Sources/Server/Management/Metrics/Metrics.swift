@@ -4,10 +4,9 @@ import Hummingbird
 import NIOCore
 import Topology
 
-/// `/metrics`, `/metrics/per-object` and `/metrics/detailed` for Prometheus. As in RabbitMQ, they cover this node and
-/// need no login.
+/// Prometheus' `/metrics`, `/metrics/per-object` and `/metrics/detailed`. They cover this node and need no login.
 struct Metrics {
-    /// The series of more connections and channels could exceed a scraper's limits, which fails the whole scrape.
+    /// Above this many connections and channels, only totals are exported. Too many series would fail the whole scrape.
     private static let clientLimit = 500
 
     let view: NodeView
@@ -34,7 +33,7 @@ struct Metrics {
                 view: view, families: Set(query.getAll("family")), vhosts: Set(query.getAll("vhost")),
                 queues: Set(query.getAll("queue")))
             await missing.report(page.families, logger: context.logger)
-            // Patterns and clients are work even with few queues, and must not delay the other pages.
+            // Always use a separate lane: patterns and clients are expensive even with few queues.
             return try await view.lanes.detailedMetrics.run {
                 Metrics.answer(try await page.collect(try await node()))
             }

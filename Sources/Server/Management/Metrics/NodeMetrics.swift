@@ -118,9 +118,9 @@ extension Exposition {
         for (name, what, count) in delivered {
             family(
                 .counter, "rabbitmq_global_messages_\(name)_total", "Total number of messages \(what)",
-                node.protocols.flatMap { figures in
+                node.protocols.flatMap { values in
                     QueueType.allCases.map { type -> (labels: Labels, value: Double) in
-                        (figures.labels + [("queue_type", type.metricLabel)], Double(count(figures.traffic[type])))
+                        (values.labels + [("queue_type", type.metricLabel)], Double(count(values.traffic[type])))
                     }
                 })
         }
@@ -138,7 +138,7 @@ extension Exposition {
         }
         histograms(
             "rabbitmq_message_size_bytes", "Size of messages received from publishers",
-            node.protocols.compactMap { figures in figures.messageSizes.map { (figures.labels, $0) } })
+            node.protocols.compactMap { values in values.messageSizes.map { (values.labels, $0) } })
     }
 
     mutating func logWrites(_ node: NodeMetricValues, prefix: String) {

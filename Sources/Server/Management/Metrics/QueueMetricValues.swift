@@ -5,7 +5,7 @@ import QueueHost
 import Replication
 import Topology
 
-/// What a node's replica of a queue knows, for metrics.
+/// The statistics of this node's replica of a queue, for metrics.
 struct QueueMetricValues: Sendable {
     let name: String
     let vhost: String
@@ -15,7 +15,7 @@ struct QueueMetricValues: Sendable {
     let status: GroupStatus
     /// Message sizes are collected only on the leader, and only on request.
     let details: QueueDetails?
-    /// This replica of a stream or history; nil for other queues.
+    /// The state of this replica of a stream or message history; nil for other queues.
     let stream: StreamSummary?
     /// Whether the queue has several members and would lose its majority if one more failed.
     let isCritical: Bool
@@ -40,17 +40,17 @@ extension NodeView {
         _ sizes: QueueMetricValues.MessageSizes = .summed, isWanted: (String, String) -> Bool = { _, _ in true }
     ) async throws -> [QueueMetricValues] {
         var all: [QueueMetricValues] = []
-        try await forEachQueueBatch { all += try await figures(of: $0.filter { isWanted($0.vhost, $0.name) }, sizes) }
+        try await forEachQueueBatch { all += try await values(of: $0.filter { isWanted($0.vhost, $0.name) }, sizes) }
         return all
     }
 
     func queueTotals() async throws -> QueueTotals {
         var totals = QueueTotals()
-        try await forEachQueueBatch { totals.add(try await figures(of: $0, .summed)) }
+        try await forEachQueueBatch { totals.add(try await values(of: $0, .summed)) }
         return totals
     }
 
-    private func figures(of queues: [QueueRecord], _ sizes: QueueMetricValues.MessageSizes) async throws
+    private func values(of queues: [QueueRecord], _ sizes: QueueMetricValues.MessageSizes) async throws
         -> [QueueMetricValues]
     {
         try await inSlices(queues) { queue, broker -> QueueMetricValues? in

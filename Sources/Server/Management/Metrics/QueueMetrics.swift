@@ -22,7 +22,7 @@ struct QueueMetric {
         QueueMetric(kind: .gauge, name: name, help: help, isLeaderOnly: false) { Double(value($0)) }
     }
 
-    /// How many messages there are: RabbitMQ's family `queue_coarse_metrics`.
+    /// The message counts: RabbitMQ's family `queue_coarse_metrics`.
     static let depths = [
         leaders(.gauge, "queue_messages_ready", "Messages ready to be delivered to consumers", \.status.messagesReady),
         leaders(
@@ -60,7 +60,7 @@ struct QueueMetric {
             },
         ] + outcomes
 
-    /// The second name is the older one.
+    /// `queue_consumer_utilisation` is RabbitMQ's older name for the same metric.
     static let capacity = ["queue_consumer_capacity", "queue_consumer_utilisation"].map { name in
         QueueMetric(
             kind: .gauge, name: name, help: "The share of time in which a queue's consumers can take a message",
@@ -114,7 +114,7 @@ struct QueueMetric {
         leaders(.gauge, "queue_deduplication_keys", "Deduplication keys that are taken or remembered", \.jobKeys),
     ]
 
-    /// Also in `work_queue_metrics`, where a plain queue has it only while it is above 0.
+    /// Part of `work_queue_metrics`. A queue without work-queue features exports it only while it is above 0.
     static let parked = [leaders(.gauge, "queue_messages_parked", "Parked messages and blocked dead letters", \.parked)]
 
     /// RabbitMQ's family `ra_metrics`, with the names since 4.2 and those before.
@@ -137,7 +137,6 @@ struct QueueMetric {
 }
 
 extension Exposition {
-    /// A sample for each queue.
     mutating func queues(_ metrics: [QueueMetric], of queues: [QueueMetricValues], prefix: String) {
         for metric in metrics {
             family(

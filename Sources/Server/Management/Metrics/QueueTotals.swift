@@ -1,6 +1,6 @@
 import QueueHost
 
-/// The sums over a node's replicas, so that a scrape need not keep the figures of each queue.
+/// The sums over a node's replicas, so that a scrape need not keep the statistics of each queue.
 struct QueueTotals {
     struct Sums {
         private let metrics: [QueueMetric]
@@ -13,7 +13,7 @@ struct QueueTotals {
 
         fileprivate mutating func add(_ queue: QueueMetricValues) {
             var index = 0
-            // Unlike `for`, this is also fast in an unoptimized build.
+            // A `while` loop, because `for` is slow in an unoptimized build.
             while index < metrics.count {
                 if queue.isLeader || !metrics[index].isLeaderOnly { values[index] += metrics[index].value(queue) }
                 index += 1
@@ -33,11 +33,11 @@ struct QueueTotals {
     /// The queues that this node leads, and those among them that tolerate no further failure.
     private(set) var led = 0
     private(set) var critical = 0
-    /// The lowest among the queues that have consumers. RabbitMQ's sum would hide a slow consumer from an alert.
+    /// The lowest consumer capacity of any queue with consumers. RabbitMQ's sum would hide a slow queue from an alert.
     private var capacity = 1.0
     /// In seconds.
     private(set) var slowestCommit = 0.0
-    /// The streams, and the queues that keep a history.
+    /// The streams, and the queues that keep a message history.
     private(set) var streams: [QueueMetricValues] = []
 
     func writeCapacity(to exposition: inout Exposition) {

@@ -5,7 +5,7 @@ import QueueHost
 import StreamLog
 import Topology
 
-/// The metrics of streams and of the histories of queues. Each node reports its own replicas and its own consumers.
+/// The metrics of streams and of queues' message histories. Each node reports its own replicas and its own consumers.
 struct StreamMetrics: Sendable {
     /// The values of one metric, by stream.
     private struct Family {
@@ -35,16 +35,16 @@ struct StreamMetrics: Sendable {
         }
     }
 
-    /// Adds a sample for each stream of RabbitMQ's family `stream_consumer_metrics`.
+    /// Adds RabbitMQ's family `stream_consumer_metrics`, with one sample per stream.
     func addLags(to metrics: inout Exposition, prefix: String) { add([lag(prefix)], to: &metrics) }
 
-    /// Adds a sample for each stream of what RabbitMQ has in its family `queue_metrics`.
+    /// Adds the stream metrics of RabbitMQ's family `queue_metrics`, with one sample per stream.
     func addSegments(to metrics: inout Exposition, prefix: String) { add([segments(prefix)], to: &metrics) }
 
-    /// Adds a sample for each stream of all metrics.
+    /// Adds all metrics, with one sample per stream.
     func addAll(to metrics: inout Exposition) { add([lag("rabbitmq_"), segments("rabbitmq_")] + own, to: &metrics) }
 
-    /// Adds one sample of each metric for all streams.
+    /// Adds all metrics, with one sample that aggregates all streams.
     func addTotals(to metrics: inout Exposition) {
         let lag = lag("rabbitmq_")
         metrics.family(lag.kind, lag.name, lag.help, lag.samples.map(\.value).max() ?? 0)

@@ -11,7 +11,7 @@ struct HeapRequest: NodeRequest {
     }
 }
 
-/// What a node's allocator has from the system, in bytes.
+/// The memory that a node's allocator has obtained from the system, in bytes.
 struct HeapUse: Codable, Sendable {
     /// All memory that the allocator holds, whether resident or not.
     var allocated: Int

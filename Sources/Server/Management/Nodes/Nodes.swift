@@ -40,7 +40,6 @@ struct Nodes {
         return try await view.ask(id, HeapRequest(), within: NodeView.peerTimeout) ?? nil
     }
 
-    /// The node that a path names.
     private func node(_ context: ManagementContext) async throws -> NodeStatus {
         try context.principal.checkMonitor()
         let name = try context.part("name")
@@ -61,8 +60,8 @@ struct Nodes {
     func survey(within timeout: Interval) async throws -> (nodes: [NodeStatus], faults: [ConfigurationFault]) {
         var nodes = try await view.read { Nodes.list($0) }
         let answers = try await view.askAll(NodeStatsRequest(), within: timeout)
-        for figures in answers {
-            if let index = nodes.firstIndex(where: { $0.isDescribed(by: figures) }) { nodes[index].show(figures) }
+        for statistics in answers {
+            if let index = nodes.firstIndex(where: { $0.isDescribed(by: statistics) }) { nodes[index].show(statistics) }
         }
         nodes.markMissingPeerLinks()
         return (nodes, answers.flatMap { $0.configuration_faults ?? [] })
@@ -141,7 +140,7 @@ package struct NodeOwnFigures: Codable, Hashable, Sendable {
     package var set_aside: [String]?
     /// The number of the node's replicas that cannot vote, including the metadata replica.
     package var voteless_copies: Int?
-    /// Whether majorities can count on the node's data.
+    /// Whether the node's data can be relied on for a quorum.
     package var reliable: Bool?
     /// The number of the node's replicas that lack confirmed entries.
     package var late_copies: Int?

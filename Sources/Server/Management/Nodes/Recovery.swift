@@ -28,7 +28,7 @@ struct Recovery {
     }
 }
 
-/// What the report is made from. It is cheap to take on the loop, whatever the number of queues.
+/// The inputs of the report. Copying them on the event loop is cheap, whatever the number of queues.
 private struct RecoverySource: Sendable {
     let topology: Topology
     let layout: ShardLayout

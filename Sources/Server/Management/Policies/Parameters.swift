@@ -83,7 +83,6 @@ struct Parameters {
         addGlobalRoutes(to: group.group("global-parameters"))
     }
 
-    /// The parameter that a path names.
     private func find(_ context: ManagementContext) async throws -> ParameterView {
         let name = try context.part("name")
         let found = try await list(
@@ -130,8 +129,7 @@ struct Parameters {
         }
     }
 
-    /// Only administrators set these parameters: tracing exposes others' messages, and all clients see the cluster
-    /// name.
+    /// Parameters for administrators only: tracing exposes other users' messages, and all clients see the cluster name.
     private static let administrators: Set<String> = [
         Topology.traceIntervalParameter, Topology.copiedVirtualHostsParameter, Topology.clusterNameParameter,
         Topology.protectedVirtualHostsParameter,

@@ -40,7 +40,6 @@ struct Policies {
         }
     }
 
-    /// The policy that a path names.
     struct PolicyPath: Sendable {
         var kind: PolicyKind
         var vhost: String

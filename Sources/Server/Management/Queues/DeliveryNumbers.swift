@@ -13,7 +13,7 @@ package struct DeliveryNumbers: Codable, Sendable {
     package var rate = 0
     /// The interval of both rates, in milliseconds.
     package var interval = 1_000
-    /// Whether the rate's allowance was spent at the time of the last log entry.
+    /// Whether the delivery rate limit was exhausted at the time of the last log entry.
     package var isRateLimited = false
     package var maxUnacknowledged = 0
     package var isAtUnacknowledgedLimit = false
@@ -33,7 +33,7 @@ package struct DeliveryNumbers: Codable, Sendable {
     init?(_ status: DeliveryStatus?, _ broker: NodeBroker) {
         guard let status else { return nil }
         let limits = status.limits
-        // The machine's time stands still while its log is idle.
+        // Compare with the wall clock, because the state machine's time does not advance while its log is idle.
         if let end = status.pausedUntil, end.milliseconds > broker.commonMilliseconds(at: .now, WallClock()) {
             isPaused = true
             pausedUntil = end == QueueMachine.indefinitely ? nil : Int(clamping: end.milliseconds)
@@ -56,7 +56,7 @@ package struct DeliveryNumbers: Codable, Sendable {
     }
 }
 
-/// The members of a queue's JSON that concern its pause and its message groups.
+/// The fields of a queue's JSON that concern its pause and its message groups.
 struct DeliveryView: Encodable {
     var paused: Bool
     var paused_until: JSON

@@ -1,7 +1,7 @@
 import QuorumQueue
 
-/// The ways in which a message ends because its publisher or an operator asked for that. None counts as dropped.
-/// The raw values are JSON members and metric labels.
+/// The ways in which a message is removed at the request of its publisher or an operator. None counts as dropped. The
+/// raw values are JSON keys and metric labels.
 package enum IntendedRemoval: String, CaseIterable, Sendable {
     case duplicates, replaced, cancelled, cancellations, removed, moved
 

@@ -20,7 +20,7 @@ struct MessageRoutes {
         var routed: Bool
     }
 
-    /// What a publish needs of its request, whose JSON is freed before the queues make their copies.
+    /// The parts of the request that a publish needs, so that its JSON can be freed before the queues copy the message.
     private struct Outgoing {
         let key: String
         let payload: Bytes

@@ -36,7 +36,7 @@ struct QueueNumbers: Codable, Sendable {
     var unacknowledged_rate: Double?
     /// The messages removed without an acknowledgement, by reason.
     var messages_ended: JSON?
-    /// `stream` is set for a stream, and `history` for a queue that keeps a history.
+    /// `stream` is set for a stream, and `history` for a queue that keeps a message history.
     var stream: StreamNumbers?
     var history: StreamNumbers?
     var delivery: DeliveryNumbers?
@@ -128,7 +128,7 @@ extension JSON {
     }
 }
 
-/// Asks a node for the statistics of those listed queues that it leads.
+/// Asks a node for the statistics of the listed queues. It reports only those that it leads.
 struct QueuesRequest: NodeRequest {
     static let name = "queues"
 

@@ -5,8 +5,8 @@ import NodeRuntime
 import Primitives
 import Topology
 
-/// Reads the messages of a queue with a single active consumer in place. Fetching and requeueing them would let the
-/// consumer receive later messages first. The same goes for unique jobs, whose keys a fetch would free.
+/// Peeks at a queue with a single active consumer, which would receive later messages first if these were fetched and
+/// requeued. Deduplicating queues are also read in place, because a fetch would release the keys.
 struct QueuePeek {
     let view: NodeView
 
@@ -23,7 +23,7 @@ struct QueuePeek {
         try await view.decide(for: principal, in: vhost) { access, _ in _ = access.allows(.read, queue: name) }
         let found = try await view.read { broker in
             guard let queue = broker.topology.queue(name, vhost: vhost) else { return nil as QueueRecord? }
-            // Only a channel checks who owns an exclusive queue.
+            // An exclusive queue is fetched through a channel instead, because only a channel checks its owner.
             let keepsKeys =
                 options.mode == .ack_requeue_true && !queue.isExclusive
                 && broker.topology.deduplication(of: queue).isActive
@@ -34,7 +34,7 @@ struct QueuePeek {
             }
             guard options.mode == .ack_requeue_true else {
                 guard queue.declaredType == .quorum else { return nil }
-                // A rejection counts as a delivery: the message would have to be taken out.
+                // A rejection counts as a delivery, so the message would have to be fetched.
                 throw HTTPError(
                     .badRequest,
                     message: "the single active consumer of queue '\(name)' would receive later messages out "
@@ -44,7 +44,7 @@ struct QueuePeek {
         }
         guard let queue = found else { return nil }
         var shown: [ShownMessage] = []
-        // Unreadable messages are seen but not shown.
+        // `seen` also counts unreadable messages, which are not shown.
         var seen = 0
         var size = 0
         var largest = limit / QueuePeek.batchSizes.lowerBound

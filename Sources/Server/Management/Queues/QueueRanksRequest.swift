@@ -14,7 +14,7 @@ struct QueueRanksRequest: NodeRequest {
 
     /// The paths of the JSON fields whose sum is a queue's rank.
     let fields: [[String]]
-    /// As in the list itself, this node's replicas speak for their queues, and the leaders for all others.
+    /// The requesting node. As in the queue list, its replicas report their queues, and the leaders report all others.
     let asker: UInt16
 
     struct Rank: Codable, Sendable {
@@ -22,16 +22,16 @@ struct QueueRanksRequest: NodeRequest {
         var value: Double
     }
 
-    private typealias Figure = @Sendable (GroupStatus, QueueService) -> Double
+    private typealias Statistic = @Sendable (GroupStatus, QueueService) -> Double
 
     /// Returns nil unless all fields are numbers that are 0 for an empty, unused queue.
     init?(fields: [[String]], asker: NodeID) {
-        guard fields.allSatisfy({ Self.figure(at: $0) != nil }) else { return nil }
+        guard fields.allSatisfy({ Self.statisticReader(at: $0) != nil }) else { return nil }
         self.fields = fields
         self.asker = asker.rawValue
     }
 
-    private static func figure(at path: [String]) -> Figure? {
+    private static func statisticReader(at path: [String]) -> Statistic? {
         switch path {
         case ["messages"]: return { status, _ in Double(status.messagesReady + status.messagesUnacknowledged) }
         case ["messages_ready"]: return { status, _ in Double(status.messagesReady) }
@@ -55,7 +55,7 @@ struct QueueRanksRequest: NodeRequest {
 
     /// A stream can have several ranks, which add up, because each node counts its own consumers.
     func answer(_ view: NodeView) async throws -> [Rank] {
-        let figures = fields.compactMap { Self.figure(at: $0) }
+        let readers = fields.compactMap { Self.statisticReader(at: $0) }
         let asker = NodeID(rawValue: asker)
         let topology = try await view.read { $0.topology }
         let ranks = try await view.mapOccupiedQueues { status, shard -> Rank? in
@@ -63,7 +63,7 @@ struct QueueRanksRequest: NodeRequest {
                 guard status.leader == shard.node, topology.queue(group: status.group)?.replica(on: asker) == nil
                 else { return nil }
             }
-            let value = figures.reduce(0) { $0 + $1(status, shard.queues) }
+            let value = readers.reduce(0) { $0 + $1(status, shard.queues) }
             return value == 0 ? nil : Rank(group: status.group.rawValue, value: value)
         }
         guard fields.contains(["consumers"]) else { return ranks }

@@ -19,7 +19,7 @@ struct QueueReader {
         timeout = count < ScanLanes.leastQueues ? NodeView.peerTimeout : QueueReader.longTimeout
     }
 
-    /// The figures of the queues without a replica here come from their leaders.
+    /// The statistics of queues without a local replica come from their leaders.
     mutating func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {
         var views = try await view.inSlices(queues) { QueueView($0, $1) }
         var remote: [UInt64: Int] = [:]

@@ -7,7 +7,7 @@ import Topology
 
 /// The queues that a route lists.
 struct QueueScope {
-    /// The user who declared them; nil for any.
+    /// Lists only the queues that this user declared; nil for all users.
     let user: String?
     /// Only administrators can change the delay queue, so it is hidden from users who do not monitor the cluster.
     let includesDelayQueue: Bool

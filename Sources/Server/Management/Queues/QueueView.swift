@@ -15,7 +15,7 @@ struct QueueView: ResponseEncodable, Sendable {
     var usage = QueueUsage()
     var stream = StreamUsage()
     var delivery = DeliveryNumbers()
-    /// The longest and the held message groups, for the queue diagnosis. They are not encoded.
+    /// The longest and the blocked message groups, for the queue diagnosis. They are not encoded.
     var messageGroups: [MessageGroupFacts] = []
     /// The lag of each active consumer of a stream. It is not encoded.
     var consumerLags: [UInt64] = []
@@ -214,7 +214,7 @@ extension NodeView {
         return queue
     }
 
-    /// Describes queues. The figures of those without a replica here come from their leaders.
+    /// Describes queues. The statistics of queues without a local replica come from their leaders.
     func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {
         var reader = QueueReader(self, count: queues.count)
         var views: [QueueView] = []

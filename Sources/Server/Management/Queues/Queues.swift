@@ -57,7 +57,6 @@ struct Queues {
         }
     }
 
-    /// The queue that a path names.
     private struct QueuePath: Sendable {
         var vhost: String
         var name: String
@@ -126,7 +125,7 @@ struct Queues {
         let found = selection.items.count
         let records = selection.records(of: selection.items[try page.range(of: found)])
         var items = try await view.describe(query.isInOrderOfNames ? records : records.sorted { $0.id < $1.id })
-        // The figures may have changed since the queues were selected.
+        // The statistics may have changed since the queues were selected.
         if !query.isInOrderOfNames { items = query.sorted(items, name: \.name) { $0.value(at: $1) } }
         guard query.columns.isEmpty else {
             let narrow = try items.map { try JSON(of: $0).narrowed(to: query.columns) }

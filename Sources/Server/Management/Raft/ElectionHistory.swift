@@ -4,9 +4,9 @@ package import Primitives
 import Raft
 package import Replication
 
-/// What one node has recorded of a queue's elections, oldest first. Times are in microseconds since 1970.
+/// One node's record of a queue's elections, oldest first. Times are in microseconds since 1970.
 package struct ElectionHistory: Codable, Sendable {
-    /// The moment at which the replica stopped taking a node for its leader.
+    /// The moment at which the replica stopped regarding a node as its leader.
     struct LeaderLoss: Codable {
         var leader: String
         var at: Int
@@ -61,7 +61,7 @@ package struct ElectionHistory: Codable, Sendable {
         }
     }
 
-    /// Whether the times of a history that came from a peer are small enough to calculate with.
+    /// Whether a peer's times are small enough that arithmetic on them cannot overflow.
     var isPlausible: Bool {
         let times = [since] + events.flatMap { [$0.microseconds, $0.duration_microseconds ?? 0] }
         return (times + losses.flatMap { [$0.at, $0.lastAppend ?? 0] }).allSatisfy(Self.plausibleTimes.contains)

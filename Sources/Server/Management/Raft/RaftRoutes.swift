@@ -8,12 +8,12 @@ import Primitives
 import Replication
 import Topology
 
-/// `/api/warren/raft/VHOST/QUEUE`: the live state of a queue's replicas, and below it the timelines of its failovers.
-/// Both only read what the nodes have in memory, so they also work without a majority.
+/// `/api/warren/raft/VHOST/QUEUE`: the live state of a queue's replicas, and at `…/failovers` its failover timelines.
+/// Both read only the nodes' in-memory state, so they also work without a majority.
 struct RaftRoutes {
     private static let recentSteps = 40
     private static let recentSeconds: UInt16 = 60
-    /// Further round trips to each node that narrow the offset of its clock for a timeline.
+    /// The number of extra round trips to each node that refine its clock offset for a timeline.
     private static let clockProbes = 3
 
     let view: NodeView
@@ -38,7 +38,6 @@ struct RaftRoutes {
         var nodes: [NodeState] = []
     }
 
-    /// The queue that a request names.
     private struct Target {
         var state: QueueState
         var group: UInt64

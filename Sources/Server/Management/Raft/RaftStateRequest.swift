@@ -59,7 +59,7 @@ struct RaftStateRequest: NodeRequest {
     }
 
     struct Answer: Codable {
-        /// The time of the reading, since 1970.
+        /// The time of the reading, in microseconds since 1970.
         var microseconds: Int
         var incarnation: UInt32
         var confirmed: UInt64?
@@ -72,12 +72,12 @@ struct RaftStateRequest: NodeRequest {
     static let stepLimit = 500
 
     var group: UInt64
-    /// The most election steps to return.
+    /// The maximum number of election steps to return.
     var steps: Int
     /// The age of the oldest step to return; nil for any age.
     var seconds: UInt16?
 
-    /// What is copied on the event loop. Everything else is done off it.
+    /// The state that is copied on the event loop. It is formatted off the loop.
     private struct Reading {
         var topology: Topology
         var node: NodeID

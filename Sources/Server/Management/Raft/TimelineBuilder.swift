@@ -9,7 +9,7 @@ package struct TimelineBuilder {
     /// A heartbeat may be read this many microseconds after it arrived, so a recent append dates a failure better.
     private static let heartbeatLag = 50_000
 
-    /// A leadership that committed an entry. One that did not has ended no outage.
+    /// A leadership that committed an entry. Only such a leadership ends an outage.
     private struct Leadership {
         var history: ElectionHistory
         var term: UInt64
@@ -23,14 +23,14 @@ package struct TimelineBuilder {
         /// Nil if no node suspected the leader.
         var reason: String?
         var began: Int
-        /// False for a handover, in which the old leader served to the end, whoever suspected it.
+        /// False for a leadership transfer, in which the old leader served until the end even if a node suspected it.
         var hasPreVote: Bool
     }
 
     private let members: [String]
     private let histories: [ElectionHistory]
 
-    /// - Parameter histories: those of the members that answered, all on one clock.
+    /// - Parameter histories: the election records of the members that answered, converted to one clock.
     package init(members: [String], histories: [ElectionHistory]) {
         self.members = members
         self.histories = histories
@@ -90,7 +90,7 @@ package struct TimelineBuilder {
 
     private func timeline(of leadership: Leadership, after failure: Failure) -> FailoverTimeline {
         let winner = leadership.history
-        // A late first confirm means that no publisher was waiting. On a slow network, everything takes longer.
+        // Ignore a late first confirm, which means that no publisher was waiting. The limit grows on a slow network.
         let latest =
             leadership.committed + max(TimelineBuilder.causeLimit, (leadership.committed - leadership.elected) * 4)
         let confirmed = winner.event(.firstConfirm, in: leadership.term)?.microseconds
@@ -124,7 +124,7 @@ package struct TimelineBuilder {
         let nearby = failure.began - TimelineBuilder.causeLimit...end + TimelineBuilder.causeLimit
         let stepDown = all.last { $0.kind == .steppedDown && $0.term ?? 0 < term && nearby.contains($0.microseconds) }
         var events = all.filter { (failure.began...end).contains($0.microseconds) || isOldLeader && $0 == stepDown }
-        // On a slow network, nodes repeat their pre-votes while the deciding vote is under way. Those change nothing.
+        // Omit the pre-votes that nodes repeat on a slow network during the deciding vote. They have no effect.
         let decided = leadership.history.event(.voteRequested, in: term)?.microseconds ?? end
         let preVotes: [RaftEvent.Kind?] = [.preVoteRequested, .preVoteGranted, .preVoteRefused]
         let firstAnswer = events.first { $0.term == term && preVotes.dropFirst().contains($0.kind) }

@@ -32,7 +32,6 @@ struct BindingChanges {
         }
     }
 
-    /// The source and the destination that a path names.
     private struct Ends: Sendable {
         var vhost: String
         var source: String

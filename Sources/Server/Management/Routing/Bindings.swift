@@ -52,7 +52,7 @@ struct Bindings {
         return first + topology.bindings(vhost: vhost).map { BindingView($0) }
     }
 
-    /// The default exchange leads to every queue but the delay queue.
+    /// Every queue except the delay queue is bound to the default exchange.
     private static func implicit(in vhost: String, _ topology: Topology) -> [BindingView] {
         topology.queues(vhost: vhost).filter { !$0.isDelayQueue }.map { BindingView(implicit: $0) }
     }
@@ -66,7 +66,7 @@ package struct BindingView: ResponseEncodable, Sendable {
     package var destination_type: String
     package var routing_key: String
     package var arguments: JSON
-    /// What names the binding among those of the same source and destination.
+    /// Identifies the binding among those with the same source and destination.
     package var properties_key: String
 
     package init(_ binding: Binding) {

@@ -40,9 +40,9 @@ struct Exchanges {
             let points = history[.exchange(vhost: Bytes(record.vhost), name: Bytes(record.name))].points
             guard !points.isEmpty else { return exchange }
             exchange.message_stats = JSON(
-                statistics: SampledFigure.Owner.exchange.figures.map { figure in
-                    let measure = figure.measures[0]
-                    return (figure.name, points.count(of: measure, from: 0, to: end), points.rate(of: measure, at: end))
+                statistics: SampledFigure.Owner.exchange.figures.map { field in
+                    let measure = field.measures[0]
+                    return (field.name, points.count(of: measure, from: 0, to: end), points.rate(of: measure, at: end))
                 })
             return exchange
         }

@@ -1,4 +1,4 @@
-/// Runs a few expensive requests at a time, each in the `ScanLane` that has the fewest.
+/// Limits the concurrency of expensive requests, by running each in the least loaded of a few `ScanLane`s.
 actor LanePool {
     private let lanes: [ScanLane]
     private var loads: [Int]

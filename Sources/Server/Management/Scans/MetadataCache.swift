@@ -1,7 +1,7 @@
 import Primitives
 import Topology
 
-/// Keeps a value that takes a visit of all queues to derive, until the metadata changes.
+/// Caches a value that is derived from all queues, until the metadata changes.
 actor MetadataCache<Value: Sendable> {
     private let derive: @Sendable (Topology) -> Value
     private var latest: (version: LogIndex, value: Value)?

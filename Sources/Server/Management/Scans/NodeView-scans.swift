@@ -6,15 +6,15 @@ import QueueHost
 import Replication
 import Topology
 
-// Work that grows with the number of queues visits the node in short slices.
+// Runs work that grows with the number of queues in short time slices, so that it does not stall the event loops.
 extension NodeView {
     /// How long one slice may hold the main loop and the shards.
     private static let sliceTime = Interval.milliseconds(3)
-    /// The loops have at least this long to themselves between two slices, however many scans are under way.
+    /// The minimum pause between two slices, regardless of the number of concurrent scans.
     private static let slicePause = Interval.milliseconds(1)
-    /// The replicas that are visited between two looks at the clock.
+    /// The number of replicas that are visited between two checks of the clock.
     static let replicaBatch = 128
-    /// The queues whose records and details a request holds at a time.
+    /// The number of queues whose records and details a request holds in memory at a time.
     static let queueBatch = 2_048
 
     /// Runs a request that visits all queues. With many queues, requests in the same lane run one at a time.
@@ -86,8 +86,8 @@ extension NodeView {
         }.flatMap { $0 }
     }
 
-    /// Maps batches of this node's replicas, each with its shard. This is much cheaper than `mapQueues`. A replica
-    /// may be gone when its turn comes.
+    /// Maps batches of this node's replicas, each with its shard. This is much cheaper than `mapQueues`. A replica may
+    /// have been deleted by the time it is visited.
     func mapReplicas<Value: Sendable>(
         _ transform: @escaping @Sendable (ArraySlice<GroupID>, Shard) -> Value
     ) async throws -> [Value] {

@@ -46,9 +46,9 @@ final class ScanLanes: Sendable {
     /// Scans of the queues that this node leads, and the HTTP answers that it builds from any node's scans.
     let messageScans = LanePool(count: 4, waitLimit: .seconds(3))
     let messageLists = LanePool(count: 4, waitLimit: .seconds(20))
-    /// These bound the memory that holds messages on their way to a queue.
+    /// These pools bound the memory for messages that are being imported or moved.
     let imports = LanePool(count: 2, waitLimit: .seconds(20))
     let moves = LanePool(count: 4, waitLimit: .seconds(20))
-    /// The slices of all scans take turns here.
+    /// Serializes the time slices of all scans.
     let slices = TaskGate()
 }

@@ -7,7 +7,7 @@ import QueueHost
 import StreamLog
 import Topology
 
-/// `/api/warren/streams/VHOST/NAME/give-up`: lets the readers of a stream or history continue behind lost messages.
+/// `/api/warren/streams/VHOST/NAME/give-up`: lets the readers of a stream or message history skip lost messages.
 struct LostRanges {
     let view: NodeView
 
@@ -49,7 +49,7 @@ struct LostRanges {
             let known = lost.isEmpty ? "no messages are known to be lost" : "the lost offsets are \(lost)"
             throw HTTPError(.conflict, message: "offsets \(OffsetRanges([offsets])) are not all lost; \(known)")
         }
-        // A replica that has just started does not know yet what its files and its log hold.
+        // A replica that has just started may not have recovered the offsets from its files and its log yet.
         if let behind = parts.first(where: { $0.offsets.upperBound < offsets.upperBound }) {
             throw HTTPError(
                 .conflict,

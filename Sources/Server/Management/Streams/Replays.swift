@@ -8,7 +8,7 @@ import Replication
 import StreamLog
 import Topology
 
-/// `POST /api/queues/VHOST/NAME/replay`: publishes a range of a queue's history, or of a stream, to one queue.
+/// `POST /api/queues/VHOST/NAME/replay`: publishes a range of a queue's message history, or of a stream, to one queue.
 ///
 /// The node keeps no state. A request works for about two seconds, and the client repeats it with the `id`,
 /// `next_offset` and `end_offset` of the answer, at any node. The destination deduplicates by that ID and the offset,
@@ -17,11 +17,11 @@ struct Replays {
     let view: NodeView
 
     private static let timeLimit = Interval.seconds(2)
-    /// The most messages that are read at once, and the most that are unconfirmed.
+    /// The maximum number of messages per read, and of unconfirmed messages.
     private static let readLimit: UInt64 = 20_000
     private static let batchSize = 1_000
     /// The wait before a destination that is full or blocked is tried again. Every attempt writes the batch to the
-    /// destination's log, so the wait is long while the destination takes nothing.
+    /// destination's log, so the wait is long while the destination accepts nothing.
     private static let drainingDelay = Duration.milliseconds(50)
     private static let stuckDelay = Duration.seconds(1)
 
@@ -33,7 +33,7 @@ struct Replays {
         var end_offset: UInt64
         /// The messages between those offsets.
         var left: UInt64 = 0
-        /// What this request has published, could not convert, and found removed by retention.
+        /// The messages that this request published, that it could not convert, and that retention had already removed.
         var messages = 0
         var skipped = 0
         var removed: UInt64 = 0
@@ -106,11 +106,11 @@ struct Replays {
         let to = try position("end_offset", "until") ?? .next
         var start = try await source.resolve(from).offset
         var end = try await source.resolve(to).offset
-        // Offsets that retention has passed resolve to the first message, but the requested ones count what was lost.
+        // A removed offset resolves to the first message. Keep the requested offset, to count the loss.
         if case .offsetOrNext(let offset) = to { end = min(end, offset) }
         let first = start
         if case .offsetOrNext(let offset) = from { start = min(start, offset) }
-        // The ID has to survive JavaScript's numbers.
+        // The ID must be small enough for a JavaScript number.
         var progress = Progress(
             id: try body.wholeNumber("id") ?? .random(in: 1..<1 << 48), destination: destination,
             next_offset: min(start, end), end_offset: end)
@@ -125,7 +125,7 @@ struct Replays {
             let page = try await source.read(from: .offset(progress.next_offset), limit: limit)
             guard let first = page.records.first else { return progress.skip(to: progress.end_offset) }
             if first.offset > progress.next_offset {
-                // Retention removes only the oldest messages. Any other jump is a gap, which held none.
+                // Retention removes only the oldest messages. Any other jump is a gap that never held messages.
                 progress.skip(to: min(first.offset, try await source.resolve(.first).offset))
                 progress.next_offset = min(first.offset, progress.end_offset)
             }
@@ -157,7 +157,7 @@ struct Replays {
 
     /// Stores messages in this queue and no other, and waits for the confirmation.
     ///
-    /// - Returns: how many of them the queue has not taken yet, and why; nil if it has taken all.
+    /// - Returns: how many messages the queue refused, and why; nil if it accepted all.
     private func store(_ messages: [RestoredMessage], in queue: QueueRecord) async throws -> (Int, String)? {
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }

@@ -6,7 +6,7 @@ import QueueHost
 import Replication
 import StreamLog
 
-/// Asks a node which records its replicas of some streams or histories hold.
+/// Asks a node which records its replicas of some streams or message histories hold.
 struct StreamHoldingsRequest: NodeRequest {
     static let name = "stream-holdings"
 
@@ -48,7 +48,7 @@ extension [StreamHoldingsRequest.Part] {
 }
 
 extension NodeView {
-    /// Asks all nodes about some streams or histories. No node is asked if there are none.
+    /// Asks all nodes about streams or message histories, unless `groups` is empty.
     func streamHoldings(of groups: [GroupID]) async throws -> [GroupID: [StreamHoldingsRequest.Part]] {
         guard !groups.isEmpty else { return [:] }
         let parts = try await askAll(StreamHoldingsRequest(groups: groups.map(\.rawValue))).joined()

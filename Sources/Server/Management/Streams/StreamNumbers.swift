@@ -6,7 +6,7 @@ import QueueHost
 import StreamLog
 import Topology
 
-/// The extent of a stream or of a queue's history, as one replica has it.
+/// The offsets and size of one replica of a stream or of a queue's message history.
 struct StreamNumbers: Codable, Sendable {
     var first_offset: UInt64
     var next_offset: UInt64
@@ -29,7 +29,7 @@ struct StreamNumbers: Codable, Sendable {
     }
 }
 
-/// The members that a stream, or a queue with a history, has in `/api/queues` in addition to those of any queue.
+/// The additional fields in `/api/queues` of a stream, or of a queue with a message history.
 struct StreamUsage: Encodable, Sendable {
     var first_offset: UInt64?
     var next_offset: UInt64?
@@ -64,7 +64,7 @@ struct StreamsRequest: NodeRequest {
         var group: UInt64
         var node: String
         var consumers = 0
-        /// The lag of each consumer that is not waiting for its turn in a group.
+        /// The lag of each consumer, except for those that wait to become the single active consumer.
         var lags: [UInt64] = []
         var missing: UInt64 = 0
         /// The first few ranges of the missing messages. Release 0.2.0 does not report them.
@@ -109,7 +109,7 @@ extension NodeView {
         return found
     }
 
-    /// Asks all nodes about some streams or histories. No node is asked if there are none.
+    /// Asks all nodes about streams or message histories, unless `groups` is empty.
     func streamParts(of groups: [GroupID], within timeout: Interval = NodeView.peerTimeout) async throws -> [GroupID:
         [StreamsRequest.Part]]
     {

@@ -3,7 +3,7 @@ import Hummingbird
 import Primitives
 import StreamLog
 
-/// The stream, or the queue with a history, that a request's path names. Every call checks the user's permissions.
+/// The stream or message history that a request's path names. Every call checks the user's permissions.
 struct StreamPath: Sendable {
     /// The result of one read.
     struct ReadBatch: Sendable {

@@ -3,7 +3,7 @@ import Primitives
 import StreamLog
 import StreamProtocol
 
-/// One message of a stream or history, in the form in which a queue stores it.
+/// One message of a stream or message history, in the form in which a queue stores it.
 struct StreamRecord: Sendable {
     var offset: UInt64
     /// When the message was appended. For a queue's history, that is when it was acknowledged.

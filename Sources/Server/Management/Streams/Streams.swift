@@ -4,12 +4,12 @@ import ManagementFormat
 import Primitives
 import StreamLog
 
-/// `/api/warren/streams/VHOST/NAME/…` and RabbitMQ's `/api/stream/VHOST/NAME/tracking`: the messages and stored
-/// offsets of a stream, and truncating it. Each route also works on the history of a queue.
+/// `/api/warren/streams/VHOST/NAME/…` and RabbitMQ's `/api/stream/VHOST/NAME/tracking`: the messages and stored offsets
+/// of a stream, and truncating it. Each route also works on a queue's message history.
 struct Streams {
     let view: NodeView
 
-    /// The most messages in one answer. An answer also ends after about 1 MiB of stored messages.
+    /// The maximum number of messages per response. A response also ends after about 1 MiB of stored messages.
     private static let pageLimit: UInt64 = 1_000
 
     private struct Page: ResponseEncodable {
@@ -23,7 +23,7 @@ struct Streams {
     private struct Message: Encodable {
         var offset: UInt64
         var timestamp: UInt64
-        /// Why the message cannot be shown. The members below are left out then.
+        /// Why the message cannot be shown. If it is set, the fields below are omitted.
         var unreadable: String?
         var exchange: String?
         var routing_key: String?
@@ -146,7 +146,7 @@ extension JSON {
         return UInt64(number)
     }
 
-    /// The position that the member `offset` or `timestamp` gives; nil if both are absent.
+    /// The position that the field `offset` or `timestamp` gives; nil if both are absent.
     fileprivate func streamPosition() throws -> StreamPosition? {
         if let time = try wholeNumber("timestamp") {
             guard self["offset"] == nil else {

@@ -7,7 +7,7 @@ import ManagementFormat
 struct SuperStreams {
     let view: NodeView
 
-    /// Bounds the names that a request makes this route build. The gateway enforces the actual limit.
+    /// Bounds the partition names that this route allocates for a request. The gateway enforces the actual limit.
     private static let partitionBound: UInt64 = 100_000
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
