@@ -1,12 +1,12 @@
 import Gateway
 
-/// A key that can restrict who gets in, and that an ignored key or an unknown variable may be a misspelling of.
+/// A key that can restrict client access. Ignored keys and unknown variables are checked for misspellings of it.
 ///
-/// Keys whose every misspelling stops the start are not listed.
+/// A key is not listed if every misspelling of it already prevents the node from starting.
 struct AccessKey: Sendable {
     /// The name of a list key ends with a dot, after which comes the element's name or number.
     let name: String
-    /// Whether a value can admit fewer clients than the default. Invalid values count if they may be meant to.
+    /// Whether a value can admit fewer clients than the default, or is invalid but may be intended to.
     let restricts: @Sendable (_ value: String) -> Bool
 
     var isList: Bool { name.hasSuffix(".") }
@@ -16,7 +16,7 @@ struct AccessKey: Sendable {
 
     static let all: [AccessKey] = logins + backends + listeners + certificates
 
-    /// A node that loads definitions does not create the first user.
+    /// The keys that load definitions. They restrict access, because the node then does not create the default user.
     static let definitions = ["load_definitions", "management.load_definitions", "definitions.local.path"]
 
     /// Whether a setting has one of these keys, and a value that restricts access.
@@ -46,7 +46,7 @@ struct AccessKey: Sendable {
         keys(each(["credential_validator"], "min_length", "regexp")),
     ].flatMap(\.self)
 
-    /// Only variables can misspell these. In a file, an unknown key of a backend stops the start.
+    /// Only variables can misspell these keys. In a file, an unknown key of a backend prevents the start.
     private static let backends: [AccessKey] = [
         keys(["auth_backends.", "auth_cache.cached_backend", "auth_cache.cached_backend.authz"]),
         keys(each(["auth_http"], "user_path", "vhost_path", "resource_path", "topic_path")),

@@ -1,16 +1,16 @@
 package import Gateway
 
-/// The configuration that a node runs with: its settings, with those that restrict access corrected if misspelt.
+/// The configuration that a node runs with. Misspelt settings that restrict access are corrected.
 ///
-/// A correction never stops a start and never turns a protocol on, because released versions run with the misspelling.
-/// If it cannot be applied, the listeners that it would have protected are closed instead.
+/// A correction never prevents a start and never enables a protocol, because earlier releases ran with the misspelling.
+/// If a correction cannot be applied, the listeners that it would have protected are closed instead.
 package struct CheckedConfiguration {
-    /// Completes a configuration with what only the executable knows, and returns further problems.
+    /// Completes a configuration with information that only the executable has, and returns further problems.
     package typealias Inspection = (inout ServerConfiguration, _ known: [ConfigurationError]) -> [ConfigurationError]
 
     package private(set) var settings: [Setting]
     package private(set) var configuration: ServerConfiguration
-    /// A node does not start if there are any.
+    /// The errors that prevent the node from starting.
     package private(set) var problems: [ConfigurationError]
 
     /// A setting as it was written (nil for an unknown variable), and its correction.
@@ -41,7 +41,7 @@ package struct CheckedConfiguration {
             setting.origin == "--set" || setting.origin == ConfigurationFile.variable(for: setting.key)
         }
         let afterFiles = firstOverride ?? settings.count
-        // The variables of the login backends may complete each other or a file, so they are first tried together.
+        // Try the login backends' variables together first, because they may be valid only in combination.
         let logins = LoginKey.settings(of: unknown)
         if !logins.isEmpty {
             var completed = settings
@@ -64,7 +64,7 @@ package struct CheckedConfiguration {
             correct(lines, on: machine, inspect: inspect)
         }
         configuration.report(unknownVariables: unknown, besides: self.settings)
-        // These are not faults, which would make `warren status` fail for a configuration that works.
+        // Only warn: a fault would make `warren status` fail for a configuration that works.
         configuration.warnings += written.compactMap(LoginKey.surplusDotWarning)
     }
 

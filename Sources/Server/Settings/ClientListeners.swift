@@ -12,12 +12,12 @@ package struct ConfiguredListener: Hashable, Sendable {
         ListenerKind(clientProtocol: clientProtocol, isEncrypted: tls != nil, isWebSocket: webSocket != nil)
     }
 
-    /// Whether the node must not run without this listener. The keys of the others were accepted and ignored by earlier
-    /// releases, so a problem with them is only a warning.
+    /// Whether the node must not run without this listener. Earlier releases accepted and ignored the keys of the other
+    /// listeners, so a problem with those is only a warning.
     package var isRequired: Bool { clientProtocol == .amqp091 && webSocket == nil }
 }
 
-/// The listeners of one protocol over TCP: `listeners.*`, or such as `stomp.listeners.*`.
+/// The listeners of one protocol over TCP, such as `listeners.*` or `stomp.listeners.*`.
 package struct TCPListeners: Hashable, Sendable {
     package var plain = NamedListeners()
     package var encrypted = NamedListeners()
@@ -45,7 +45,7 @@ struct WebListeners: Hashable, Sendable {
     var expectsProxyHeader = false
 }
 
-/// Where clients connect. Only AMQP 0-9-1 has a listener by default, so that an upgrade opens no port by itself.
+/// The client listeners. Only AMQP 0-9-1 has a listener by default, so that an upgrade opens no port by itself.
 package struct ClientListeners: Hashable, Sendable {
     package var amqp = TCPListeners(plain: NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 5_672)))
     var stomp = TCPListeners()
@@ -61,8 +61,7 @@ package struct ClientListeners: Hashable, Sendable {
         tls: TLSOptions(section: "web_amqp.ssl"), options: WebSocketOptions(subprotocols: ["amqp"], prefersText: false))
     /// `enabled_plugins`: a plugin's protocol has RabbitMQ's default listener.
     var plugins: Set<String> = []
-    /// The sections, such as `stomp`, whose listeners stay closed because one of their settings is invalid, each
-    /// with the warning about it.
+    /// The warnings of the sections, such as `stomp`, whose listeners stay closed because of an invalid setting.
     var disabledSections: [String: String] = [:]
     /// Single listeners that stay closed, for example because their port is taken.
     var closed: Set<ConfiguredListener> = []

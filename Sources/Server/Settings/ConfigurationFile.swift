@@ -10,7 +10,7 @@ package enum ConfigurationFile {
 
     /// The settings of a file in order.
     ///
-    /// - Throws: at the first line that is neither empty, a comment nor a setting.
+    /// - Throws: at the first line that is not blank, a comment or a setting.
     package static func parse(_ text: String, name: String) throws(ConfigurationError) -> [Setting] {
         var problems: [ConfigurationError] = []
         let settings = read(text, name: name, problems: &problems)
@@ -55,12 +55,12 @@ package enum ConfigurationFile {
         return entries
     }
 
-    /// The settings that environment variables make: `WARREN_` and a known key in upper case with dots as underscores.
+    /// Returns the settings of the variables that are named `WARREN_` and a known key, in upper case with underscores.
     /// They override `RABBITMQ_DEFAULT_USER`, `RABBITMQ_DEFAULT_PASS` and `RABBITMQ_DEFAULT_VHOST`.
     package static func environment(_ variables: [String: String], keys: [String]) -> [Setting] {
         let others = ["USER", "PASS", "VHOST"].compactMap { part -> Setting? in
             let name = "RABBITMQ_DEFAULT_\(part)"
-            // Compose makes an empty value of an unset variable. An empty password must not turn into `guest`.
+            // Docker Compose passes an unset variable as an empty value. An empty password must not become `guest`.
             if part != "PASS", variables[name] == "" { return nil }
             return variables[name].map { Setting(key: "default_\(part.lowercased())", value: $0, origin: name) }
         }
@@ -89,9 +89,7 @@ package enum ConfigurationFile {
         }
     }
 
-    /// One `--set key=value`.
-    ///
-    /// - Throws: when there is no `=`.
+    /// Parses one `--set key=value`. Throws if there is no `=`.
     package static func argument(_ text: String) throws(ConfigurationError) -> Setting {
         guard let equals = text.firstIndex(of: "=") else {
             throw ConfigurationError("--set: expected key=value, found '\(beginning(of: text))'")

@@ -44,9 +44,7 @@ struct ConfigurationLines {
         text[start...].firstIndex { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") } ?? text.count
     }
 
-    /// Parses a line. Returns nil for a blank line or a comment.
-    ///
-    /// - Throws: when it is neither empty, a comment nor a setting.
+    /// Parses a line. Returns nil for a blank line or a comment, and throws for any other line that is not a setting.
     mutating func entry(_ line: Range<Int>) throws(ConfigurationError) -> ConfigurationFile.Entry? {
         let origin = "\(name):\(number)"
         // Concatenated files can have a byte order mark at the start of any line.

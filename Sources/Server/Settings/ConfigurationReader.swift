@@ -1,6 +1,6 @@
 package import Gateway
 
-/// Reads configuration files with all that they refer to: `include PATH`, `$(<FILE)`, `$(KEY)`, `$(VARIABLE)`.
+/// Reads configuration files and resolves their references: `include PATH`, `$(<FILE)`, `$(KEY)` and `$(VARIABLE)`.
 package struct ConfigurationReader {
     /// The bytes of a file; nil when it cannot be read.
     let file: (String) -> [UInt8]?
@@ -21,20 +21,19 @@ package struct ConfigurationReader {
         self.variables = variables
     }
 
-    /// The settings of files in their order.
+    /// The settings of the files, in order.
     ///
-    /// - Parameter problems: gets an error for each file that cannot be read, each line that is no setting, and each
-    ///   value that refers to nothing.
+    /// - Parameter problems: gets an error for each unreadable file, malformed line and unresolved reference.
     package func settings(of files: [String], problems: inout [ConfigurationError]) -> [Setting] {
         var settings: [Setting] = []
         for file in files { settings += read(file, asked: file, depth: 0, problems: &problems) }
         let values = Dictionary(settings.map { ($0.key, $0) }) { $1 }
         return settings.map { setting in
             do throws(ConfigurationError) {
-                return try resolved(setting, values, beneath: [])
+                return try resolved(setting, values, expanding: [])
             } catch {
                 guard !ConfigurationReader.mayBeUnresolved(setting) else {
-                    // An empty value leads to a warning, and closes what depends on it.
+                    // Use an empty value, which causes a warning and closes the listeners that depend on the setting.
                     var empty = Setting(key: setting.key, value: "", origin: error.description)
                     empty.isUnresolved = true
                     return empty
@@ -45,7 +44,7 @@ package struct ConfigurationReader {
         }
     }
 
-    /// Whether released versions ignore a setting, so that a broken reference in it must not stop the start.
+    /// Whether earlier releases ignored a setting, so that a broken reference in it must not prevent the start.
     private static func mayBeUnresolved(_ setting: Setting) -> Bool {
         ServerConfiguration.optionalSection(of: setting.key) != nil || setting.key.hasPrefix("prometheus.")
             || setting.key.hasPrefix("shovel.") || setting.key == "node_tags.az"
@@ -94,34 +93,34 @@ package struct ConfigurationReader {
 
     /// Returns the setting with its `$(...)` references expanded.
     ///
-    /// - Parameter beneath: the keys that are being expanded, for detecting cycles.
+    /// - Parameter expanding: the keys that are being expanded, for detecting cycles.
     private func resolved(
-        _ setting: Setting, _ values: [String: Setting], beneath: [String]
+        _ setting: Setting, _ values: [String: Setting], expanding: [String]
     ) throws(ConfigurationError) -> Setting {
         guard setting.value.contains("$("), ServerConfiguration.isTakenOver(Correction.key(meantBy: setting)) else {
             return setting
         }
         var result = setting
         result.template = setting.value
-        result.value = try text(setting.value, of: setting, values, beneath: beneath)
+        result.value = try text(setting.value, of: setting, values, expanding: expanding)
         result.remark = PasswordText.warning(for: result.value).map { "\(setting.origin): \(setting.key): \($0)" }
         if let loose = setting.loose {
-            result.loose?.value = try text(loose.value, of: setting, values, beneath: beneath)
+            result.loose?.value = try text(loose.value, of: setting, values, expanding: expanding)
         }
         return result
     }
 
     private func text(
-        _ value: String, of setting: Setting, _ values: [String: Setting], beneath: [String]
+        _ value: String, of setting: Setting, _ values: [String: Setting], expanding: [String]
     ) throws(ConfigurationError) -> String {
         var result = ""
         var rest = value[...]
         while let start = rest.firstRange(of: "$("), let end = rest[start.upperBound...].firstIndex(of: ")") {
             result += rest[..<start.lowerBound]
             let name = rest[start.upperBound..<end].trimmed
-            result += try self.value(name, of: setting, values, beneath: beneath)
+            result += try self.value(name, of: setting, values, expanding: expanding)
             rest = rest[rest.index(after: end)...]
-            guard beneath.count < ConfigurationReader.depth, result.utf8.count < ConfigurationReader.length else {
+            guard expanding.count < ConfigurationReader.depth, result.utf8.count < ConfigurationReader.length else {
                 throw ConfigurationError(
                     "\(setting.origin): \(setting.key): its references are nested too deeply or expand to too "
                         + "much text")
@@ -131,7 +130,7 @@ package struct ConfigurationReader {
     }
 
     private func value(
-        _ name: String, of setting: Setting, _ values: [String: Setting], beneath: [String]
+        _ name: String, of setting: Setting, _ values: [String: Setting], expanding: [String]
     ) throws(ConfigurationError) -> String {
         let location = "\(setting.origin): \(setting.key): $(\(name))"
         if name.first == "<" {
@@ -144,10 +143,10 @@ package struct ConfigurationReader {
             return text
         }
         if let other = values[name] {
-            guard !beneath.contains(name), name != setting.key else {
+            guard !expanding.contains(name), name != setting.key else {
                 throw ConfigurationError("\(location): circular reference")
             }
-            return try resolved(other, values, beneath: beneath + [setting.key]).value
+            return try resolved(other, values, expanding: expanding + [setting.key]).value
         }
         guard let variable = variables[name] else {
             throw ConfigurationError("\(location): there is no such key and no such environment variable")

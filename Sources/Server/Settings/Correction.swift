@@ -1,4 +1,4 @@
-/// The intended form of a setting that restricts access, but would be ignored as it is written.
+/// The intended form of a misspelt setting that restricts access, and that would otherwise be ignored.
 struct Correction {
     /// The key, variable or plugin as it was written.
     let written: String
@@ -6,9 +6,9 @@ struct Correction {
     private(set) var setting: Setting
     /// False for a correct variable whose key cannot be listed, such as `WARREN_LOOPBACK_USERS_ADMIN`.
     private(set) var isMisspelt = true
-    /// Another key is as similar, so that applying this one could admit the wrong clients.
+    /// Whether another key is equally similar, so that applying this one could admit the wrong clients.
     private(set) var isAmbiguous = false
-    /// Equally near keys of the same list. `user_sam` may mean `users.sam`, or `users.am` with two letters swapped.
+    /// Equally similar keys of the same list. `user_sam` may mean `users.sam`, or `users.am` with two letters swapped.
     private var alternatives: [String] = []
 
     /// - Parameter original: a setting of a file or of the command line.
@@ -61,19 +61,21 @@ struct Correction {
             setting.key = key
             isMisspelt = true
         } else if !setting.key.hasPrefix("loopback_users.") {
-            // An underscore before an element is surplus, unless it begins the name of a user.
+            // An underscore before a list element is a typo, unless it begins a user name.
             alternatives.append(setting.key.replacing("._", with: "."))
         }
     }
 
-    /// Returns the key that a setting is read as if its value, which is not known yet, restricts access.
+    /// Returns the key that a setting would be corrected to. Its unresolved value is assumed to restrict access.
     static func key(meantBy setting: Setting) -> String {
         Correction(Setting(key: setting.key, value: "", origin: setting.origin))?.setting.key ?? setting.key
     }
 
-    /// Chooses among equally near elements of a list one that is already set, because the setting would override it.
+    /// Chooses among equally similar list elements. One that is already set is preferred, because the setting is
+    /// probably meant to override it.
     ///
-    /// All possible loopback users are restricted, because a wrong choice would admit the intended one.
+    /// For loopback users, all candidates are returned, because a wrong choice would leave the intended user
+    /// unrestricted.
     func readings(among settings: [Setting]) -> [Correction] {
         var keys = [setting.key] + alternatives
         if !setting.key.hasPrefix("loopback_users.") {
@@ -88,7 +90,7 @@ struct Correction {
         }
     }
 
-    /// Whether it gives clients without a password an identity, which may have more rights than their present one.
+    /// Whether the correction names the user for anonymous clients, who could gain permissions by it.
     var namesAnonymousUser: Bool {
         let prefixes = ["anonymous_login_", "mqtt.default_", "stomp.default_", "amqp1_0.default_"]
         let meansNobody =
@@ -96,7 +98,7 @@ struct Correction {
         return prefixes.contains(where: setting.key.hasPrefix) && !meansNobody
     }
 
-    /// Returns why the configuration is safer without this correction, if it is.
+    /// Returns why the configuration is safer without this correction; nil if it is not.
     func objection(among settings: [Setting]) -> String? {
         guard isMisspelt, !["none", "false"].contains(setting.word), setting.key != EnabledPlugins.fileName,
             let rival = settings.last(where: { $0.key == setting.key }),
@@ -105,8 +107,8 @@ struct Correction {
         return "\(rival.origin) sets that key"
     }
 
-    /// Whether it would replace the first user by users that a guess must not create: one with the password `guest`,
-    /// or those of a file. The first user is locked instead.
+    /// Whether the correction would replace the default user with users that must not be created on a guess: one with
+    /// the password `guest`, or those of a definitions file. The default user is locked instead.
     ///
     /// - Parameter keys: the keys of all settings and corrections.
     func locksFirstUser(among keys: [String]) -> Bool {
@@ -132,14 +134,14 @@ struct Correction {
         return (String(key[..<mark.upperBound]), String(key[mark.upperBound...]))
     }
 
-    /// Keys that restrict nothing, and that a misspelling may be nearer to.
+    /// Keys that restrict nothing. A misspelling that is closer to one of these is not corrected.
     private static let otherKeys: [Spelling] = {
         let names = ServerConfiguration.singleKeys + RabbitMQKeys.names
         let backends = AccessKey.backendTLSSections.map { $0 + ".certfile" }
         return Set(names + backends).subtracting(AccessKey.all.map(\.name)).map(Spelling.init)
     }()
 
-    /// Gives the setting the nearest key that restricts access with its value. Returns false if none is near.
+    /// Sets the key to the most similar one that restricts access with this value. Returns false if there is none.
     private mutating func match(_ key: String) -> Bool {
         let longForms = ["_password": 4, "_passwd": 2, "_username": 4]
         let excess = longForms.first { key.hasSuffix($0.key) }?.value ?? 0
@@ -153,7 +155,7 @@ struct Correction {
                 matches.append(([candidate.name], distance, 2 * distance))
             } else if candidate.isList, let (distance, lengths) = spelling.beginnings(near: name) {
                 let keys = lengths.map { candidate.name + String(decoding: key.utf8.dropFirst($0), as: UTF8.self) }
-                // Any name fits a list, so a whole key with one more mistake is more likely.
+                // Any name matches a list, so prefer a complete key even if it needs one more edit.
                 matches.append((keys, distance, 2 * distance + 3))
             }
         }

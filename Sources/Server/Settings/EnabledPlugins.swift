@@ -31,7 +31,7 @@ package enum EnabledPlugins {
         return "the plugin \(name) has no effect\(hint ?? ": Warren lacks it")"
     }
 
-    /// Returns the plugin that a name is a misspelling of. `rabbitmq_top` exists, and only resembles `rabbitmq_stomp`.
+    /// Returns the plugin that a misspelt name means. `rabbitmq_top` is a real plugin, not a typo of `rabbitmq_stomp`.
     static func meant(by name: String) -> String? {
         served.contains(name) || name == "rabbitmq_top" ? nil : name.nearest(of: served)
     }

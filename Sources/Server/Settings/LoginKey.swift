@@ -1,6 +1,6 @@
 import Authentication
 
-/// The keys of the login backends and of the console's login. They cannot be listed, because they contain free names.
+/// The keys of the login backends and the console's login. They contain user-chosen names, so they cannot be listed.
 enum LoginKey {
     private static let prefixes = BackendConfiguration.keyPrefixes + [ConsoleLoginOptions.keyPrefix]
     /// The work of `key(ofVariable:value:)` doubles with each word.
@@ -15,12 +15,12 @@ enum LoginKey {
         return trial.apply(key, value)
     }
 
-    /// Returns the settings that an environment makes with these keys.
+    /// Returns the login settings in the environment variables.
     static func settings(of variables: [String: String]) -> [Setting] {
         variables.filter { $0.key.hasPrefix("WARREN_") }.sorted { $0.key < $1.key }.compactMap(setting)
     }
 
-    /// Returns the setting that a `WARREN_` variable makes, if it has one of these keys.
+    /// Returns the setting of a `WARREN_` variable, if it names a login key.
     static func setting(variable: String, value: String) -> Setting? {
         guard !value.isEmpty, !RabbitMQEnvironment.describesService(variable, value) else { return nil }
         // A doubled underscore is a misspelling, which must not lift or replace a restriction.
@@ -47,9 +47,10 @@ enum LoginKey {
 
     /// Finds the key that has an effect and that equals `name` if its dots are written as underscores.
     ///
-    /// A number is a part of its own. Otherwise the key with the fewest dots is taken, so that free names stay whole.
+    /// A number is always a separate part. Otherwise the key with the fewest dots wins, so that user-chosen names stay
+    /// whole.
     ///
-    /// - Parameter includesIgnored: whether a key of RabbitMQ's that has no effect here counts too.
+    /// - Parameter includesIgnored: whether a RabbitMQ key that has no effect here counts too.
     static func key(ofVariable name: String, value: String, includesIgnored: Bool = false) -> String? {
         let name = name.lowercased().replacing(".", with: "_")
         guard let prefix = prefixes.first(where: { name.hasPrefix($0.replacing(".", with: "_")) }) else { return nil }

@@ -6,7 +6,7 @@ package struct ManagementOptions: Hashable, Sendable {
     package var trustedOrigins: [String] = []
     /// `cluster_formation.target_cluster_size_hint`, for the health check of the cluster's size.
     package var targetClusterSize = 1
-    /// `management.history_memory`: the memory limit of the statistics history in bytes; 0 disables it.
+    /// `management.history_memory`: the memory limit of the metrics history in bytes; 0 disables it.
     package var historyMemory = 64 << 20
     /// False with `management.disable_basic_auth`: the HTTP API then accepts only tokens.
     package var acceptsBasic = true
@@ -17,7 +17,7 @@ package struct ManagementOptions: Hashable, Sendable {
     package var metricsHosts = MetricsHosts()
     /// `prometheus.return_per_object_metrics`: whether `/metrics` has the series of `/metrics/per-object`.
     package var hasPerObjectMetrics = false
-    /// What the health checks report about the configuration.
+    /// The configuration faults that the health checks report.
     package var faults = SettingFaults()
     /// The settings in effect, for `warren diagnose`.
     package var settings: [ReportedSetting] = []

@@ -2,8 +2,8 @@ import Gateway
 
 /// The addresses at which other machines may read the metrics.
 ///
-/// RabbitMQ serves metrics on listeners of their own, and Warren on those of the management API. The restrictions of
-/// the former therefore apply to `/metrics` on the latter.
+/// RabbitMQ serves metrics on separate Prometheus listeners, and Warren on the management listeners. The `prometheus.*`
+/// restrictions therefore apply to `/metrics` on the management listeners.
 package struct MetricsHosts: Hashable, Sendable {
     /// For HTTP. A wildcard stands for all addresses.
     package var plain = [ListenAddress.everywhere]
@@ -24,7 +24,7 @@ extension MetricsHosts {
         func setting(_ name: String) -> Setting? { settings.last { $0.key == "prometheus." + name } }
         func isConfigured(_ kind: String) -> Bool { settings.contains { $0.key.hasPrefix("prometheus.\(kind).") } }
         let requiresCertificate = (setting("ssl.fail_if_no_peer_cert")?.word ?? "false") != "false"
-        // `none` is the only value of `tcp.listener`. Restrictions of HTTPS alone would be pointless beside open HTTP.
+        // `tcp.listener` can only be `none`. Restricted HTTPS disables unconfigured HTTP, which would bypass it.
         let restrictsSecure = requiresCertificate || setting("ssl.ip") != nil
         let hasPlain = setting("tcp.listener") == nil && (isConfigured("tcp") || !restrictsSecure)
         let authorityFile = setting("ssl.cacertfile")?.value ?? tls.authorityFile

@@ -3,12 +3,12 @@ package import Gateway
 /// The listeners under one key, such as `listeners.tcp.NAME`. The first configured one replaces the default.
 package struct NamedListeners: Hashable, Sendable {
     private(set) var names: [String] = []
-    /// Where to listen, in the order in which they were given.
+    /// The addresses, in configuration order.
     package private(set) var addresses: [ListenAddress] = []
     /// Whether the configuration names a listener, or `none`.
     private(set) var isConfigured = false
 
-    /// - Parameter address: where to listen when nothing is given.
+    /// - Parameter address: the default address.
     init(_ address: ListenAddress? = nil) {
         guard let address else { return }
         names = ["default"]

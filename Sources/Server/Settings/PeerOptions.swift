@@ -14,6 +14,6 @@ package struct PeerOptions: Sendable {
     var furtherSecrets: [UInt16: String] = [:]
     /// `cluster.allow_unencrypted`: whether plain connections may cross a network.
     var allowsUnencrypted = false
-    /// The error for which `UpgradeFallback` has left out settings that may describe the cluster.
+    /// The error because of which `UpgradeFallback` has omitted settings that may describe the cluster.
     package var unusableSettings: ConfigurationError?
 }

@@ -1,4 +1,4 @@
-/// The keys of TLS besides those that `ServerConfiguration.tlsKeys` has.
+/// Rules for the TLS keys that are not in `ServerConfiguration.tlsKeys`.
 extension RabbitMQKeys {
     static let tlsRules: [RabbitMQKeys] = [
         refused(

@@ -10,7 +10,7 @@ struct RabbitMQKeys {
         case ignored(String)
         /// The setting prevents the node from starting, for the given reason.
         case refused(String)
-        /// RabbitMQ has no such key either, but released versions start with any key of its section.
+        /// RabbitMQ has no such key either, but earlier releases accepted any key in its section.
         case unknown
     }
 

@@ -1,4 +1,4 @@
-/// A setting in a form that may leave the node.
+/// A setting with any secret value removed, so that the HTTP API can report it.
 package struct ReportedSetting: Hashable, Sendable {
     package let key: String
     /// Nil unless the value is known not to be a secret.

@@ -29,7 +29,7 @@ extension ServerConfiguration {
         },
     ]
 
-    /// Applies the keys that are not AMQP 1.0's own, but affect it.
+    /// Applies the general keys that affect AMQP 1.0.
     mutating func settleAMQP10(_ settings: [Setting]) {
         broker.amqp10.defaultVirtualHost = firstUser.virtualHost
         if let user = settings.last(where: { $0.key == ServerConfiguration.formerUserKey }) {

@@ -16,32 +16,32 @@ extension ServerConfiguration {
             var trial = ServerConfiguration()
             do throws(ConfigurationError) { try trial.apply(setting) } catch { problems.append(error) }
         }
-        let counting = configuration.withoutContradictions(last(of: settings))
+        let effectiveSettings = configuration.withoutContradictions(last(of: settings))
         // These sections inherit `ssl_options`, so their own keys are applied after it.
         let inheriting = [managementTLSSection, "web_stomp.ssl", "web_amqp.ssl", "web_mqtt.ssl"]
         let inherits = { (setting: Setting) in inheriting.contains { setting.key.hasPrefix($0 + ".") } }
-        for setting in counting where !inherits(setting) { try? configuration.apply(setting) }
+        for setting in effectiveSettings where !inherits(setting) { try? configuration.apply(setting) }
         configuration.settleCiphers(\.tls, &problems)
         configuration.settleCiphers(\.peerTLS, &problems)
         configuration.managementTLS = configuration.tls.inherited(by: managementTLSSection)
         configuration.listeners.webSTOMP.tls = configuration.tls.inherited(by: inheriting[1])
         configuration.listeners.webAMQP.tls = configuration.tls.inherited(by: inheriting[2])
         configuration.listeners.webMQTT.tls = configuration.tls.inherited(by: inheriting[3])
-        for setting in counting where inherits(setting) { try? configuration.apply(setting) }
-        configuration.settleInheritedVerification(Set(counting.map(\.key)))
+        for setting in effectiveSettings where inherits(setting) { try? configuration.apply(setting) }
+        configuration.settleInheritedVerification(Set(effectiveSettings.map(\.key)))
         configuration.settleCiphers(\.managementTLS, &problems)
-        configuration.settleTrustStore(counting, &problems)
+        configuration.settleTrustStore(effectiveSettings, &problems)
         configuration.settleOptionalTLS()
-        configuration.settleAMQP10(counting)
-        configuration.settleLogins(counting, &problems)
-        configuration.settlePasswordRule(counting, &problems)
+        configuration.settleAMQP10(effectiveSettings)
+        configuration.settleLogins(effectiveSettings, &problems)
+        configuration.settlePasswordRule(effectiveSettings, &problems)
         configuration.broker.clusterName = configuration.clusterName
-        configuration.settleDiscovery(counting, on: machine, &problems)
+        configuration.settleDiscovery(effectiveSettings, on: machine, &problems)
         configuration.settle(on: machine, &problems)
         configuration.settlePeerInterface(on: machine)
         configuration.settlePortClashes()
-        configuration.settleDisabledSections(counting)
-        configuration.settleRestrictions(counting)
+        configuration.settleDisabledSections(effectiveSettings)
+        configuration.settleRestrictions(effectiveSettings)
         return (configuration, problems)
     }
 
@@ -146,9 +146,9 @@ extension ServerConfiguration {
                     }
             }
             guard let precedence else { return true }
-            let counting = precedence.value.map { "\(precedence.key) = \($0)" } ?? precedence.key
+            let winner = precedence.value.map { "\(precedence.key) = \($0)" } ?? precedence.key
             warnings.append(
-                "\(setting.origin): \(setting.key) has no effect: \(counting) takes precedence, as in RabbitMQ")
+                "\(setting.origin): \(setting.key) has no effect: \(winner) takes precedence, as in RabbitMQ")
             return false
         }
     }

@@ -10,7 +10,7 @@ extension ServerConfiguration {
     private static let hostNameKey = "cluster_formation.dns.hostname"
     static let sizeKey = "cluster_formation.target_cluster_size_hint"
 
-    /// Each returns what is expected if the value is invalid.
+    /// The parsers of the options. Each returns a description of the valid values if its value is invalid.
     private static let discoveryOptions: [String: @Sendable (inout DiscoveryOptions, String) -> String?] = [
         hostNameKey: { options, value in
             options.hostName = value

@@ -128,7 +128,7 @@ extension ServerConfiguration {
     private static let table: [String: Parser] = [
         "node.name": text(\.nodeName),
         "node_tags.az": { configuration, value in
-            // Released versions start with any value.
+            // Only warn, because earlier releases accepted any value.
             let isValid = (1...TopologyLimit.name).contains(value.utf8.count)
             configuration.shard.zone = isValid ? value : nil
             if !isValid {

@@ -33,7 +33,7 @@ extension ServerConfiguration {
             }
         }
         warnings += loginBackends.warnings
-        // An invalid value would also be reported as missing.
+        // Skip these checks after an invalid value, which they would report again as missing.
         if problems.count == count { problems += loginBackends.problems.map { located($0) } }
         if problems.count == count {
             let backend = loginBackends.options(OAuth2Options.self)

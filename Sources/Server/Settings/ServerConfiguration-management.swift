@@ -43,13 +43,13 @@ extension ServerConfiguration {
             configuration.managementOptions.acceptsBasic = !isOn
             return nil
         },
-        // Released versions start with any value, so `settleRestrictions` reports an invalid one.
+        // Earlier releases accepted any value, so an invalid one is only reported, by `settleRestrictions`.
         "management.login_session_timeout": { configuration, value in
             configuration.managementOptions.sessionMinutes = UInt32(value).flatMap { $0 > 0 ? $0 : nil }
             return nil
         },
         "prometheus.return_per_object_metrics": { configuration, value in
-            // Released versions start with any value.
+            // Only warn, because earlier releases accepted any value.
             if flag(value) == nil { configuration.warnings.append("expected true or false, so it has no effect") }
             configuration.managementOptions.hasPerObjectMetrics = flag(value) == true
             return nil
@@ -62,7 +62,7 @@ extension ServerConfiguration {
         },
     ]
 
-    /// `settleRestrictions` reads these keys together. Released versions start with any value.
+    /// `settleRestrictions` reads these keys together. Any value is accepted, as in earlier releases.
     static let metricsKeys = Dictionary(uniqueKeysWithValues: MetricsHosts.keys.map { ($0, anyValue) })
 
     /// Enables HTTPS, by default on RabbitMQ's port.

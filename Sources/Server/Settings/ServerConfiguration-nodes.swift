@@ -13,13 +13,13 @@ package struct ConfiguredNode: Hashable, Sendable {
     package var address: ListenAddress
 }
 
-/// The facts about the local machine by which a server finds itself among the configured nodes.
+/// The information about the local machine with which a server finds itself among the configured nodes.
 package struct Machine: Sendable {
-    /// Its host name; empty when that is unknown.
+    /// The host name; empty if it is unknown.
     package var hostName: String
-    /// `RABBITMQ_NODENAME`: counts where `node.name` is not given and no node has the default name.
+    /// `RABBITMQ_NODENAME`. It applies if `node.name` is not set and no node has the default name.
     package var nodeName: String?
-    /// Whether a host's name or address is one of this machine's.
+    /// Whether a host name or address belongs to this machine.
     package var isHere: @Sendable (_ host: String) -> Bool
 
     package init(
@@ -64,9 +64,7 @@ extension ServerConfiguration {
         return ListenAddress(host: text[..<colon].filter { $0 != "[" && $0 != "]" }, port: port)
     }
 
-    /// The node that this server is.
-    ///
-    /// - Throws: when no configured node has this node's name.
+    /// Returns this server's entry in the node list. Throws if no configured node has this node's name.
     package func ownNode() throws(ConfigurationError) -> ConfiguredNode {
         guard let own = nodes.first(where: { hasNumber == nil ? $0.name == nodeName : $0.id == hasNumber }) else {
             throw located("node.name = \(nodeName): no \(ServerConfiguration.nodePrefix)N has this name")
@@ -97,15 +95,15 @@ extension ServerConfiguration {
         guard let first = candidates.first else {
             throw located("node.name = \(wanted): no \(ServerConfiguration.nodePrefix)N has this name")
         }
-        let own = candidates.count == 1 ? first : try here(candidates, machine)
+        let own = candidates.count == 1 ? first : try localNode(candidates, machine)
         hasNumber = own.id
         // The name appears in the log, so it must identify the node when the logs of several nodes are aggregated.
         let isAlone = nodes.count { $0.name == own.name } == 1
         if !hasNodeName || !isAlone { nodeName = isAlone ? own.name : "\(own.name)@\(own.address.host)" }
     }
 
-    /// The one of several nodes that is on this machine: by its host name, or else by its addresses.
-    private func here(
+    /// Selects the candidate that is on this machine, by host name or else by address.
+    private func localNode(
         _ candidates: [ConfiguredNode], _ machine: Machine
     ) throws(ConfigurationError) -> ConfiguredNode {
         var found = candidates.filter { !machine.hostName.isEmpty && $0.address.isAt(machine.hostName) }

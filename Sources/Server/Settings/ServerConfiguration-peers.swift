@@ -93,10 +93,10 @@ extension ServerConfiguration {
                 + "cluster.ssl_options, or set cluster.allow_unencrypted = true if the network is trusted")
     }
 
-    /// Refuses to run on a guess at the cluster's settings unless the stored cluster agrees with them. The node would
-    /// otherwise found a cluster of its own, or run without its peers.
+    /// Refuses to run with fallback cluster settings unless the stored cluster agrees with them. The node would
+    /// otherwise form a separate cluster, or run without its peers.
     ///
-    /// - Parameter founders: how many nodes founded the stored cluster; 0 if it has not formed.
+    /// - Parameter founders: the number of initial members of the stored cluster; 0 if it has not formed.
     package func checkMembership(founders: Int) throws(ConfigurationError) {
         guard let problem = peers.unusableSettings else { return }
         let listsPeers = nodes.count > 1 || discovery != nil

@@ -2,19 +2,19 @@ import Discovery
 import Gateway
 import PeerLink
 
-// Restrictions of access that cannot be applied as they are written.
+// Handles access restrictions that cannot be applied as written.
 extension ServerConfiguration {
     private var requiredAddresses: [ListenAddress] {
         clientListeners.filter(\.isRequired).map(\.address) + [plainManagement, secureManagement].compactMap(\.self)
     }
 
-    /// The ports that two required listeners would both have to bind.
+    /// The ports that two required listeners would both bind.
     var clashingPorts: Set<Int> {
         let addresses = requiredAddresses + [(try? ownNode())?.address].compactMap(\.self)
         return Set(addresses.filter { addresses.count(where: $0.clashes) > 1 }.map(\.port))
     }
 
-    /// The hosts that the node cannot start without binding.
+    /// The hosts that the node must bind in order to start.
     var requiredHosts: Set<String> {
         Set(requiredAddresses.filter { !$0.isWildcard }.map(\.host) + [discovery?.listenHost].compactMap(\.self))
     }
@@ -27,7 +27,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// Closes what a key would have protected. The management API stays open to this machine, for the health checks.
+    /// Closes the listeners that a key would have protected. The management API stays open locally for health checks.
     mutating func close(protectedBy key: String, because reason: String) {
         let section = String(key.prefix { $0 != "." })
         switch section {
@@ -47,12 +47,12 @@ extension ServerConfiguration {
         }
     }
 
-    /// Refuses the clients without credentials that a key would give a user or a password.
+    /// Refuses the anonymous clients for which `key` would set a user or a password.
     mutating func refuseAnonymousClients(of key: String) {
         let isShared = key.hasPrefix("anonymous_login_")
         if isShared || key.hasPrefix("mqtt.") { broker.mqtt.anonymousUser = nil }
         if isShared || key.hasPrefix("amqp1_0.") { broker.amqp10.anonymousUser = nil }
-        // No user has an empty name.
+        // An empty name matches no user, so the login fails.
         if key.hasPrefix("stomp.") { broker.stomp.defaultUser = "" }
     }
 
@@ -134,7 +134,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// Returns what an invalid value should be, for the restrictions whose parsers take any value.
+    /// Describes the valid values if a setting is invalid. It covers the restrictions whose parsers accept any value.
     private func expectedValue(of setting: Setting) -> String? {
         if setting.key == "management.login_session_timeout" {
             return managementOptions.sessionMinutes == nil ? "a positive number of minutes" : nil
@@ -146,7 +146,7 @@ extension ServerConfiguration {
         return isDepth && UInt8(setting.word) == nil ? "a number from 0 to 255" : nil
     }
 
-    /// These restrict which servers the node trusts, and not which clients it admits.
+    /// Whether Warren ignores a restriction. These limit which servers the node trusts, not which clients it admits.
     private func isUnenforced(_ setting: Setting) -> Bool {
         if setting.key.hasPrefix("auth_") { return setting.key.hasSuffix(".depth") }
         return KeyPattern("amqp*_client.ssl_options.crl_check").matches(setting.key) && setting.word != "false"

@@ -29,7 +29,7 @@ extension ServerConfiguration {
                 configuration[keyPath: options].verifiesPeer = value == "verify_peer"
                 return nil
             }
-            // Released versions start with any value, so `settleRestrictions` reports an invalid one.
+            // Earlier releases accepted any value, so an invalid one is only reported, by `settleRestrictions`.
             keys["\(name).depth"] = { configuration, value in
                 if let depth = UInt8(value) { configuration[keyPath: options].depth = depth }
                 return nil

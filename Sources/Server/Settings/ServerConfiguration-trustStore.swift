@@ -37,7 +37,7 @@ extension ServerConfiguration {
         tls.trustStore = options
         tls.verifiesPeer = true
         tls.requiresCertificate = true
-        // Released versions start if the plugin is named in Erlang's syntax, because they do not recognize it.
+        // Earlier releases did not recognize the plugin in Erlang syntax, so that form must not prevent the start.
         let plugins = settings.last { $0.key == EnabledPlugins.fileName }?.value ?? ""
         if plugins.split(whereSeparator: { $0 == "," || $0 == " " }).contains(EnabledPlugins.trustStore[...]) {
             problems += invalid.map { ConfigurationError($0) }

@@ -2,7 +2,7 @@ import Authentication
 import Gateway
 import Topology
 
-/// The keys that are about the first user of a cluster, and about passwords.
+/// The keys of a new cluster's default user and of password validation.
 extension ServerConfiguration {
     static let userKeys: [String: Parser] = [
         "default_user": text(\.firstUser.name),
@@ -16,12 +16,12 @@ extension ServerConfiguration {
         "credential_validator.regexp": anyValue,
     ]
 
-    /// The keys of a validator that is not chosen are not read.
+    /// Sets the password rule. Only the keys of the selected validator are read.
     mutating func settlePasswordRule(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
         func setting(_ name: String) -> Setting? { settings.last { $0.key == "credential_validator." + name } }
         func refuse(_ setting: Setting, _ expected: String) {
             let problem = "\(setting.origin): \(setting.shown): expected \(expected)"
-            // Released versions ignore the variable, so it must not stop a node.
+            // Earlier releases ignored the variable, so it must not prevent the start.
             let origins = [setting.origin, hasOrigins["credential_validator.validation_backend"] ?? ""]
             guard origins.contains(where: { $0.hasPrefix("WARREN_") }) else {
                 return problems.append(ConfigurationError(problem))

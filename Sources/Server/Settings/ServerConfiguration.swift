@@ -7,14 +7,13 @@ package import Replication
 
 /// A server's startup configuration. It uses RabbitMQ's key names wherever RabbitMQ has the same setting.
 package struct ServerConfiguration: Sendable {
-    /// This node's name; one of `nodes` has it.
+    /// This node's name, which is the name of one of `nodes`.
     package var nodeName = "warren"
-    /// `data_dir`: where the node log lives.
+    /// `data_dir`: the data directory.
     package var dataDirectory = "/var/lib/warren"
     /// `cluster_name`: the display name.
     package var clusterName = "warren"
     package var listeners = ClientListeners()
-    /// `ssl_options`.
     package var tls = TLSOptions(section: "ssl_options")
     package var linkAuthorities = LinkAuthorities()
     package var staticShovels = StaticShovelSettings()
@@ -30,7 +29,7 @@ package struct ServerConfiguration: Sendable {
     /// The settings of peer discovery by DNS; nil if the configuration lists the nodes.
     package var discovery: DiscoveryOptions?
     package var peers = PeerOptions()
-    /// `cluster.ssl_options`: nil certificate for plain text between the nodes.
+    /// `cluster.ssl_options`. Without a certificate, peer connections are not encrypted.
     package var peerTLS = TLSOptions(mutual: "cluster.ssl_options")
     /// `default_user` and related keys: the first user of a new cluster.
     package var firstUser = FirstUser()
@@ -53,9 +52,9 @@ package struct ServerConfiguration: Sendable {
     var hasMechanisms = false
     /// `management.tcp` was given.
     var hasPlainManagement = false
-    /// Where each key was set.
+    /// The origin of each key that was set.
     var hasOrigins: [String: String] = [:]
-    /// Which of `nodes` this server is.
+    /// The ID of this server among `nodes`.
     var hasNumber: NodeID?
     /// Timing and bounds of replication.
     package var shard = ShardConfiguration()
@@ -66,7 +65,7 @@ package struct ServerConfiguration: Sendable {
 
     /// Applies settings in order; a later one overrides an earlier one.
     ///
-    /// - Parameter machine: what this server runs on, for nodes that have the same name.
+    /// - Parameter machine: the local machine, which tells apart nodes of the same name.
     /// - Throws: an error that lists all problems, one per line.
     package init(_ settings: [Setting], on machine: Machine = Machine()) throws(ConfigurationError) {
         let checked = CheckedConfiguration(settings, on: machine)
@@ -79,8 +78,8 @@ package struct ServerConfiguration: Sendable {
     /// Chooses the numbers of shards and event loops that are not configured. It must precede `resolveLimits`.
     ///
     /// The shards have about half of a node's work, the event loops a third, and the log writer the rest. With fewer
-    /// than four processors, passing work between threads costs more than it gains. Each thread has buffers of its
-    /// own, so a processor counts only if there are 128 MiB of the memory limit for it.
+    /// than four processors, passing work between threads costs more than it gains. Each thread has buffers of its own,
+    /// so at most one processor counts per 128 MiB of the memory limit.
     package mutating func resolveThreads(processors: Int, memory: UInt64) {
         let usable = min(processors, Int(clamping: memoryLimit(of: memory) >> 27))
         if hasOrigins["shards"] == nil { shard.shards = usable < 4 ? 1 : min(usable / 2, 16) }
@@ -110,27 +109,19 @@ package struct DefinitionsOptions: Sendable {
     package var path = ""
     /// `definitions.skip_if_unchanged`: definitions that were already imported are skipped at startup.
     package var skipsKnown = true
-    /// `definitions.skip_unsupported`: the import skips unsupported definitions.
     package var skipsUnsupported = false
 }
 
-/// `default_user`: the first user of a new cluster, with rights in its first virtual host.
+/// The first user of a new cluster, from the `default_*` keys, with permissions in its first virtual host.
 package struct FirstUser: Hashable, Sendable {
-    /// `default_user`.
     package var name = "guest"
-    /// `default_pass`.
     package var password = "guest"
-    /// `default_vhost`.
     package var virtualHost = "/"
-    /// `default_user_tags.TAG`.
     package var tags: Set<String> = ["administrator"]
-    /// `default_permissions.configure`.
     package var configure = ".*"
-    /// `default_permissions.write`.
     package var write = ".*"
-    /// `default_permissions.read`.
     package var read = ".*"
-    /// Whether the user gets no password, because the setting that was to replace it could not be applied.
+    /// Whether the user gets no password, because the setting with the intended password could not be applied.
     package var isLocked = false
     package var guestLimit: GuestLimit?
     /// `default_user_tags` were given.
@@ -139,6 +130,5 @@ package struct FirstUser: Hashable, Sendable {
     static let lockNotice =
         "so the first user of a new cluster cannot log in. After correcting this, empty a new cluster's data directory"
 
-    /// RabbitMQ's defaults.
     package init() {}
 }

@@ -15,7 +15,7 @@ package struct Setting: Hashable, Sendable {
     var isFromFile = false
     /// The value as it was written, if it refers to other keys, variables or files.
     var template: String?
-    /// Whether the value is empty because a reference in it is broken. `origin` then says which.
+    /// Whether the value is empty because a reference in it is broken. `origin` then names that reference.
     var isUnresolved = false
 
     package init(key: String, value: String, origin: String) {
@@ -41,12 +41,12 @@ struct LooseReading: Hashable, Sendable {
 }
 
 extension Setting {
-    /// A line that `ConfigurationFile` reads, with the setting's origin as a comment. Passwords and secrets are hidden.
+    /// The setting as a line of a configuration file, with its origin as a comment. Passwords and secrets are hidden.
     package var line: String { "\(writtenKey) = \(isSecret ? "********" : quotedValue)  # \(origin)" }
 
     func refers(to variable: String) -> Bool { template?.filter { $0 != " " }.contains("$(\(variable))") ?? false }
 
-    /// The setting as messages show it.
+    /// The setting as it appears in error messages, with any secret hidden.
     var shown: String { "\(key) = \(isSecret ? "********" : value)" }
 
     /// The value in lower case and without quotes, for comparing it with a keyword.

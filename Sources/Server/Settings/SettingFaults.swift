@@ -1,9 +1,9 @@
-/// The mistakes in a configuration that a node starts with, and that its health checks report. Each is one line.
+/// The configuration errors that do not prevent a start, but that the health checks report. Each is one line.
 package struct SettingFaults: Hashable, Sendable {
     /// Listeners that are configured and stay closed.
     package internal(set) var closedListeners: [String] = []
     /// Misspelt settings that restrict access.
     package internal(set) var misspelt: [String] = []
-    /// Settings without effect that restrict access in RabbitMQ, or that are unknown and may be meant to.
+    /// Ignored settings that restrict access in RabbitMQ, and unknown settings that may be intended to.
     package internal(set) var ignored: [String] = []
 }

@@ -7,7 +7,7 @@ package struct SettingsLoader {
 
     private let reader: ConfigurationReader
     private let exists: (String) -> Bool
-    /// Ends with a slash.
+    /// RabbitMQ's configuration directory, with a trailing slash.
     private let rabbitMQDirectory: String?
     private var environment: RabbitMQEnvironment
     private var merged = MergedSettings()
@@ -96,7 +96,7 @@ package struct SettingsLoader {
         let own = merged.settings.filter(merged.isOwn) + merged.loginVariables
         for setting in merged.base where !own.contains(setting) {
             guard let name = list(of: setting), let winner = own.last(where: { list(of: $0) == name }) else { continue }
-            // The other role at a position of a chain completes it, and adds no backend.
+            // Keep the other role (`authn` or `authz`) of a chain position, because it adds no backend.
             let position = setting.key.dropLast(".authn".count)
             let isRole = setting.key.hasSuffix(".authn") || setting.key.hasSuffix(".authz")
             if isRole, own.contains(where: { $0.key.hasPrefix(position + ".auth") }) { continue }
@@ -167,7 +167,7 @@ package struct SettingsLoader {
         }
     }
 
-    /// RabbitMQ takes a list from 0, whose numbers therefore rise by one.
+    /// RabbitMQ accepts a node list that starts at 0. Node IDs start at 1, so such a list is shifted up by one.
     private mutating func renumberNodes() {
         let prefix = ServerConfiguration.nodePrefix
         // RabbitMQ's files must not change the numbers in Warren's own.
@@ -211,8 +211,7 @@ package struct SettingsLoader {
         return EnabledPlugins.setting(bytes, origin: path).map { [$0] } ?? []
     }
 
-    /// Returns the file that a variable names, or else the one in RabbitMQ's directory. As in RabbitMQ, neither has to
-    /// exist.
+    /// Returns the file that a variable names, or else the one in RabbitMQ's directory. Neither has to exist.
     private mutating func locate(_ variable: String, or name: String? = nil, suffixes: [String] = [""]) -> String? {
         if let path = environment.take(variable) {
             if let found = (suffixes + [""]).map({ path + $0 }).first(where: exists) { return found }

@@ -16,9 +16,9 @@ struct Spelling: Sendable {
         Spelling.distance(letters, other.letters, limit: limit)
     }
 
-    /// The beginnings of this name that are nearest to `prefix` and leave at least one letter, the likeliest first.
+    /// The prefixes of this name that are most similar to `prefix` and leave at least one letter, most likely first.
     ///
-    /// One that is followed by a whole number is likeliest, and then one that ends with a separator.
+    /// A prefix that is followed by a number ranks first, and a prefix that ends with a separator ranks second.
     func beginnings(near prefix: Spelling) -> (distance: Int, lengths: [Int])? {
         let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
         func rank(_ length: Int) -> Int {

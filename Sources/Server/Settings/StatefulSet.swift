@@ -10,14 +10,14 @@ struct StatefulSet {
     static let suffixKey = "cluster_formation.k8s.hostname_suffix"
     static let keys = [startKey, suffixKey, ServerConfiguration.sizeKey]
 
-    /// The part before the `@` if all nodes have the same, as in RabbitMQ. Otherwise nodes are named after their pods.
+    /// The name before the `@`, if all nodes share it as in RabbitMQ. Otherwise nodes are named after their pods.
     private let sharedName: String?
     /// The pod's name without its ordinal.
     private let stem: String
     private let domain: String
     private let ordinal: Int
     /// The ordinals of the pods that form a new cluster.
-    private let founders: Range<Int>
+    private let initialOrdinals: Range<Int>
 
     /// - Parameter nodeName: `pod`, `pod.domain`, or either of them after `name@`.
     init(nodeName: String, settings: [Setting]) throws(ConfigurationError) {
@@ -50,12 +50,12 @@ struct StatefulSet {
         sharedName = parts.count == 2 && parts[0] != pod ? String(parts[0]) : nil
         stem = String(pod[...dash])
         domain = suffix.isEmpty || suffix.hasPrefix(".") ? suffix : "." + suffix
-        founders = start..<start + size
+        initialOrdinals = start..<start + size
         self.ordinal = ordinal
     }
 
-    /// The founders and this pod. A pod learns of all others from the cluster's metadata.
-    var nodes: [ConfiguredNode] { Set(founders).union([ordinal]).sorted().map(node) }
+    /// The initial members and this pod. A pod learns of all other nodes from the cluster's metadata.
+    var nodes: [ConfiguredNode] { Set(initialOrdinals).union([ordinal]).sorted().map(node) }
 
     var own: ConfiguredNode { node(ordinal) }
 
@@ -64,7 +64,7 @@ struct StatefulSet {
 
     private func node(_ ordinal: Int) -> ConfiguredNode {
         ConfiguredNode(
-            id: NodeID(UInt16(ordinal - founders.lowerBound + 1)), name: sharedName ?? "\(stem)\(ordinal)",
+            id: NodeID(UInt16(ordinal - initialOrdinals.lowerBound + 1)), name: sharedName ?? "\(stem)\(ordinal)",
             address: ListenAddress(host: "\(stem)\(ordinal)\(domain)", port: 25_672))
     }
 }

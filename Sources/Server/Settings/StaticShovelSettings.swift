@@ -18,13 +18,12 @@ package struct StaticShovelSettings: Sendable {
     private var fields: [String: [String: String]] = [:]
     /// Why a key has no value, by the part after the prefix.
     private var brokenReferences: [String: String] = [:]
-    /// Whether a shovel stays in the cluster when it is no longer configured. That is also so while a file with
-    /// shovels cannot be parsed.
+    /// Whether a shovel stays after it is removed from the configuration. An unparsable shovel file also sets this.
     package private(set) var keepsRemoved = false
     /// Set by `ServerConfiguration.resolveStaticShovels`. A shovel that cannot be applied has the value nil.
     package fileprivate(set) var definitions: [String: TopologyValue?] = [:]
 
-    /// Released versions start with any key of the section, so no value is refused.
+    /// No value is refused, because earlier releases accepted any key of the section.
     static func parser(_ key: String) -> ServerConfiguration.Parser? {
         if key == keepKey {
             return { configuration, value in
@@ -47,7 +46,7 @@ package struct StaticShovelSettings: Sendable {
         fields[String(path[..<dot]), default: [:]][String(path[dot...].dropFirst())] = value
     }
 
-    /// An empty exchange or routing key is valid, so a shovel must not take it for the value of a broken reference.
+    /// Records a broken reference, so that its empty value is not mistaken for a valid empty exchange or routing key.
     mutating func recordReference(of setting: Setting) {
         guard setting.key.hasPrefix(Self.prefix) else { return }
         brokenReferences[String(setting.key.dropFirst(Self.prefix.count))] = setting.isUnresolved ? setting.origin : nil

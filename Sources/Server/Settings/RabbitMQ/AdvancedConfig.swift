@@ -94,7 +94,7 @@ struct AdvancedConfig {
         return term.properties == nil ? nested + [unsupported(key)] : nested
     }
 
-    /// Translates the settings about logins whose terms have a form of their own. Returns nil for all others.
+    /// Translates the login settings whose Erlang terms have a special form. Returns nil for all other settings.
     private func loginSettings(_ key: String, _ term: ErlangTerm) -> [ImportedSetting]? {
         let texts = AdvancedConfig.each(of: term) { $0.text }
         switch key {
@@ -143,7 +143,7 @@ struct AdvancedConfig {
             var nodes = term
             if case .tuple(let parts) = term, let first = parts.first { nodes = first }
             guard let names = AdvancedConfig.each(of: nodes, { $0.text }) else { return [unsupported(key)] }
-            // Each node's file may have another order, but all should be told to write the same lines.
+            // Sort the names: each node's file may order them differently, but all must be advised the same lines.
             let list = ImportedSetting(
                 String(ServerConfiguration.nodePrefix.dropLast()), numbering: names.sorted(), origin: origin)
             return names.isEmpty ? [] : [list]
@@ -185,7 +185,7 @@ struct AdvancedConfig {
         return values?.count == term.elements?.count ? values : nil
     }
 
-    /// An encrypted value gets the prefix that it has in `rabbitmq.conf`, for which its key is refused.
+    /// An encrypted value gets the prefix `encrypted:` as in `rabbitmq.conf`, so that its key rejects it.
     private static func value(_ term: ErlangTerm) -> String? {
         guard let pair = term.pair, pair.name == "encrypted" else { return term.text }
         return pair.value.text.map { "encrypted:" + $0 }

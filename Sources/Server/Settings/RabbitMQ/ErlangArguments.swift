@@ -1,6 +1,6 @@
 import Authentication
 
-/// The command line of Erlang's runtime, on which `-application name Value` sets what `advanced.config` can.
+/// The Erlang runtime's command line, on which `-application name Value` sets the same settings as `advanced.config`.
 struct ErlangArguments {
     private let origin: String
     /// Each flag with the words that follow it.

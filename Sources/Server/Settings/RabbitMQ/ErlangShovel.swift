@@ -37,7 +37,7 @@ struct ErlangShovel {
         try read(source, as: "src")
         if values["src-queue"] == .string("") { values["src-queue"] = .string(lastQueue) }
         try read(target, as: "dest")
-        // Through the default exchange, a message for a missing queue would be confirmed and lost.
+        // Use the queue as the destination: the default exchange would confirm and drop a message for a missing queue.
         if values["dest-exchange"] == .string(""), let queue = values.removeValue(forKey: "dest-exchange-key") {
             values["dest-exchange"] = nil
             values["dest-queue"] = queue

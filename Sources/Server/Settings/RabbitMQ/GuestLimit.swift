@@ -1,4 +1,4 @@
-/// Why a new `guest` is created with `LoginOptions.loopbackTag`.
+/// Why a new `guest` user is limited to loopback connections with `LoginOptions.loopbackTag`.
 package enum GuestLimit: String, Sendable {
     /// This applies only to the default user.
     case definitions = "RabbitMQ creates no default user when it loads definitions"

@@ -35,7 +35,7 @@ struct ImportedSetting {
 
     // MARK: Conflicts
 
-    /// Other keys that decide the same thing.
+    /// For each key, the other keys that configure the same thing.
     private static let alternatives: [String: [KeyPattern]] = [
         "auth_ldap.queries.tags": ["auth_ldap.groups.tags.*"],
         "auth_ldap.queries.vhost_access": ["auth_ldap.groups.vhost*"],
@@ -89,12 +89,12 @@ struct ImportedSetting {
         "verify_aud", "verify_fun", "versions", "vhost_access_query", "vhost_path",
     ]
 
-    /// Whether ignoring the setting could admit somebody. A misspelt name counts too.
+    /// Whether ignoring the setting could admit more clients. A misspelt name counts too.
     var restrictsAccess: Bool {
         key.split(separator: ".").contains { String($0).nearest(of: ImportedSetting.accessNames) != nil }
     }
 
-    /// Why the setting cannot take effect, if it cannot.
+    /// Why the setting cannot take effect; nil if it can.
     var defect: String? { failure ?? settings.lazy.compactMap(ImportedSetting.defect).first }
 
     private static func defect(of setting: Setting) -> String? {

@@ -18,9 +18,9 @@ package struct MergedSettings {
     var base: [Setting] = []
     /// The settings of Warren's variables and of the command line, which override all others.
     var overrides: [Setting] = []
-    /// The settings that the variables of login backends make. `CheckedConfiguration` applies them.
+    /// The settings of the login backends' environment variables. `CheckedConfiguration` applies them.
     var loginVariables: [Setting] = []
-    /// The lines of the file of `--config` and of the `conf.d` beside it.
+    /// The origins of the settings in Warren's own files: the `--config` file and the `conf.d` beside it.
     var ownOrigins: Set<String> = []
     var namedPeers: [NamedPeers] = []
 
@@ -30,7 +30,7 @@ package struct MergedSettings {
     var cookie: ImportedSetting?
     /// Whether Erlang terms or variables open `guest` to the network.
     private(set) var importsRemoteGuest = false
-    /// Whether a mount hides the file by which RabbitMQ's image does that.
+    /// Whether a mount hides the file with which RabbitMQ's image opens `guest` to the network.
     var lacksImageDefaults = false
     package internal(set) var warnings: [String] = []
     package internal(set) var problems: [ConfigurationError] = []
@@ -40,7 +40,7 @@ package struct MergedSettings {
     /// A later setting overrides an earlier one.
     package var settings: [Setting] { base + overrides }
 
-    /// Whether a setting is from a source that released versions read too.
+    /// Whether a setting comes from one of Warren's own sources, which earlier releases read too.
     package func isOwn(_ setting: Setting) -> Bool {
         ownOrigins.contains(setting.origin) || overrides.contains(setting)
     }
@@ -55,7 +55,7 @@ package struct MergedSettings {
 
     func has(_ pattern: KeyPattern) -> Bool { settings.contains { pattern.matches($0.key) } }
 
-    /// An unusable setting causes only a warning, unless it restricts access. Then it fails as its key would.
+    /// Adds imported settings. An unusable one causes a warning, or an error if it restricts access.
     mutating func add(_ imports: [ImportedSetting], precedence: Precedence) {
         let earlier = base
         let plugins = value(of: EnabledPlugins.fileName) ?? ""
@@ -65,13 +65,13 @@ package struct MergedSettings {
             }
             if precedence != .leftover && takeMembership(from: imported) { continue }
             let subject = "\(imported.origin): \(imported.key)"
-            let rivals = earlier.filter(imported.competes)
-            let wins = precedence == .overriding || (precedence == .imported && !rivals.contains(where: isOwn))
-            let yields = !wins && !imported.isStricter(than: rivals)
+            let competing = earlier.filter(imported.competes)
+            let wins = precedence == .overriding || (precedence == .imported && !competing.contains(where: isOwn))
+            let yields = !wins && !imported.isStricter(than: competing)
             let isSkipped =
                 precedence == .leftover && yields
                 && LeftoverRules.skips(imported, plugins: plugins)
-            let winners = (yields ? rivals : []) + (loginVariables + overrides).filter(imported.competes)
+            let winners = (yields ? competing : []) + (loginVariables + overrides).filter(imported.competes)
             if let winner = winners.last {
                 guard winners.map(\.value) != imported.settings.map(\.value) else { continue }
                 warnings.append("\(subject) has no effect: \(winner.key) (\(winner.origin)) takes precedence")
@@ -84,7 +84,7 @@ package struct MergedSettings {
                 problems.append(problem)
                 problemKeys[problem] = imported.key
             } else {
-                if let rival = rivals.last, rivals.map(\.value) != imported.settings.map(\.value) {
+                if let rival = competing.last, competing.map(\.value) != imported.settings.map(\.value) {
                     warnings.append("\(subject) overrides \(rival.key) (\(rival.origin))")
                 }
                 base.removeAll(where: imported.competes)
@@ -93,7 +93,7 @@ package struct MergedSettings {
         }
     }
 
-    /// Returns true if nothing more is to be done with the setting.
+    /// Records a setting that names cluster members. Returns true if the setting needs no further processing.
     private mutating func takeMembership(from imported: ImportedSetting) -> Bool {
         if imported.key + "." == ServerConfiguration.nodePrefix && imported.defect == nil {
             // The list has no numbers, and a guess would change a node's identity when the list changes.

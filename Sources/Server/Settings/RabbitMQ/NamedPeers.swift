@@ -1,9 +1,9 @@
 package import Gateway
 import PeerLink
 
-/// A setting of RabbitMQ or of an image that makes a node a member of a cluster, and that Warren cannot use.
+/// A setting of RabbitMQ or of a container image that makes a node join a cluster, and that Warren cannot use.
 struct NamedPeers {
-    /// The words by which Erlang terms ask for a cluster.
+    /// The Erlang setting names that configure a cluster.
     static let erlangNames: Set<Substring> = [
         "cluster_nodes", "peer_discovery_backend", "autocluster", "rabbitmq_clusterer",
     ]
@@ -26,7 +26,8 @@ struct NamedPeers {
     }
 }
 
-/// Keeps a node that was told of a peer from founding a cluster of its own, which would confirm messages from one disk.
+/// Prevents a node that was configured with peers from forming a single-node cluster, which would confirm messages that
+/// are on only one disk.
 package struct MembershipCheck {
     private let merged: MergedSettings
     private let machine: Machine
@@ -40,7 +41,7 @@ package struct MembershipCheck {
         declared = name?.split(separator: "@", maxSplits: 1).map { String($0) } ?? []
     }
 
-    /// Returns the reason why a first start fails. A node that has data starts, and reports it as a fault.
+    /// Returns the error that prevents a first start. A node that already has data starts, and reports a fault instead.
     package func problem(of configuration: inout ServerConfiguration, hasData: Bool) -> ConfigurationError? {
         let isListed = configuration.hasNumber != nil
         guard configuration.discovery == nil, configuration.nodes.count <= 1 || !isListed else { return nil }
@@ -76,7 +77,7 @@ package struct MembershipCheck {
     private func listedPeers(isListed: Bool) -> [NamedPeers] {
         ServerConfiguration.last(of: merged.settings).filter { setting in
             if setting.key == "cluster_formation.k8s.seed_node" { return !merged.isOwn(setting) }
-            // In Warren's own files, a list of one node describes this one, unless it has been given another host.
+            // In Warren's own files, a one-node list means this node, unless the node's name has another host.
             return setting.key.hasPrefix(ServerConfiguration.nodePrefix)
                 && (!merged.isOwn(setting)
                     || isListed && declared.count == 2 && setting.value.hasPrefix(declared[0] + "@"))

@@ -70,7 +70,7 @@ struct RabbitMQEnvironment {
         "*DEFAULT_USER*", "*DEFAULT_PASS*", "NODE_IP_ADDRESS", "*CONFIG_FILE*",
     ]
 
-    /// Returns a word without its quotes, or nil if only a shell can tell its value.
+    /// Returns a word without its quotes, or nil if its value needs shell expansion.
     private static func literal(_ text: Substring) -> String? {
         let quote = text.first.flatMap { $0 == "'" || $0 == "\"" ? $0 : nil }
         let value = quote == nil ? text.prefix { !$0.isWhitespace } : text.dropFirst().prefix { $0 != quote }

@@ -17,8 +17,8 @@ struct RabbitMQVariables {
     private var merged: MergedSettings
     private let defaultPrecedence: MergedSettings.Precedence
     private let file: (String) -> [UInt8]?
-    /// Whether the first user is given in the way of Bitnami's image. Clients use these names too, so they count only
-    /// in a container, and if nothing else gives that user a password.
+    /// Whether the default user is configured with the variables of Bitnami's image. Clients use these names too, so
+    /// they count only in a container, and only if no other setting gives that user a password.
     private var usesBitnamiLogin = false
 
     private init(
@@ -31,7 +31,7 @@ struct RabbitMQVariables {
         defaultPrecedence = precedence
     }
 
-    /// Adds the settings of the variables, and a warning for each variable that has none.
+    /// Adds the settings of the variables, and a warning for each variable that has no effect.
     static func apply(
         _ environment: RabbitMQEnvironment, to merged: MergedSettings, precedence: MergedSettings.Precedence,
         file: @escaping (String) -> [UInt8]?, home: String?
@@ -75,7 +75,7 @@ struct RabbitMQVariables {
         merged.add([ImportedSetting(key, value, origin: origin(name))], precedence: defaultPrecedence)
     }
 
-    /// Sets a default that comes with a variable.
+    /// Sets a default that a variable implies, unless the key is set.
     private mutating func imply(_ key: String, _ value: String, by name: String) {
         if !merged.has(KeyPattern(key)) && !merged.has(KeyPattern(key + ".*")) { set(key, value, by: name) }
     }

@@ -1,12 +1,13 @@
 package import Gateway
 import Primitives
 
-/// Starts a node that has data although RabbitMQ's files or variables have errors, because released versions run
-/// without reading those sources.
+/// Lets a node with data start despite errors in RabbitMQ's files or variables, because earlier releases ran without
+/// reading those sources.
 ///
-/// Each group of keys that fails is taken from Warren's own sources alone, and what it protects stays closed.
+/// Each group of keys with an error is read only from Warren's own sources, and the listeners that it protects stay
+/// closed.
 package struct UpgradeFallback {
-    /// A node must not run with a guess at these.
+    /// The keys whose errors always prevent the start, because a node must not guess their values.
     private static let essentialKeys: [KeyPattern] = ["data_dir", "enabled_plugins"]
 
     /// The keys that depend on each other across sections. Any other section is a group of its own.
@@ -48,7 +49,7 @@ package struct UpgradeFallback {
             accepted = trial
         }
         var configuration = accepted.configuration
-        // The cluster may not have formed yet, and the intended password may be what could not be read.
+        // Lock the default user: the cluster may not have formed yet, and the unreadable source may set its password.
         if configuration.firstUser.password == FirstUser().password { configuration.firstUser.isLocked = true }
         for (group, problem) in failures.sorted(by: { $0.key < $1.key }) {
             report(problem, of: group, in: &configuration)
@@ -59,8 +60,8 @@ package struct UpgradeFallback {
         return (accepted.settings, configuration)
     }
 
-    /// The configuration without RabbitMQ's list of nodes, for data that a lone node has written under the number 1.
-    /// Nil if the list is not RabbitMQ's, or gives this node that number.
+    /// The configuration without RabbitMQ's list of nodes, for data that a single node wrote as node 1. Nil if the list
+    /// is not from RabbitMQ's sources, or if it also makes this node number 1.
     package func alone(
         insteadOf listed: ServerConfiguration, check: ([Setting]) -> CheckedConfiguration
     ) -> (settings: [Setting], configuration: ServerConfiguration)? {
@@ -107,7 +108,7 @@ package struct UpgradeFallback {
     private func report(_ problem: ConfigurationError, of group: String?, in configuration: inout ServerConfiguration) {
         let line = "\(problem); the node starts only because it has data"
         if group == nil || group == "cluster" { configuration.peers.unusableSettings = problem }
-        // These protect no listener. The first user matters only to a new cluster.
+        // These groups protect no listener. The default user matters only to a new cluster.
         let harmless = [UpgradeFallback.firstUserGroup, "cluster", "credential_validator", "definitions", "log"]
         if let group, harmless.contains(group) {
             return configuration.report(ignored: line)
