@@ -3,9 +3,9 @@ struct Amendment {
     /// The gauges for which the cluster's value is the sum over all queues.
     private static let totals: [Measure] = [.ready, .unacknowledged]
 
-    /// Oldest first for each subject.
+    /// The late points of each subject, oldest first.
     private var late: [Subject: [Point]] = [:]
-    /// By how much the correction of each total changes at a time.
+    /// For each time, the change in the correction that each cluster total needs from then on.
     private var shifts: [Int: [Measure: Int64]] = [:]
 
     /// - Parameter reports: oldest first.
@@ -65,7 +65,7 @@ struct Amendment {
             while let next = rest.first, next.start < point.end { result.append(rest.removeFirst()) }
             let previous = result.last?.readings ?? Readings()
             let previousEnd = result.last?.end ?? 0
-            // Reports do not contain the cluster's gauges, and a merged point has later ones.
+            // Keep the existing gauges: reports lack the cluster's gauges, and a merged point already has later ones.
             if subject == .cluster || previousEnd > point.end { point.readings.adoptLevels(of: previous) }
             if previousEnd >= point.end {
                 result[result.count - 1].readings.follow(by: point.readings)

@@ -14,18 +14,18 @@ package struct ClusterHistory: Sendable {
     private static let markTolerance = 10
     /// The range of the byte budget per series: from a few points to more than a full day.
     private static let allowances = 128...32_768
-    /// The report log may use one part in this many of `limit`, in addition to the series.
+    /// The report log may use `limit` divided by this number, in addition to the series.
     private static let reportLogDivisor = 16
     /// For how many seconds a queue counts as dropping messages after it has dropped one.
     private static let dropWindow = 60
 
-    /// For all series, in bytes.
+    /// The memory limit for all series, in bytes.
     package let limit: Int
-    /// In bytes.
+    /// The memory use of all series, in bytes.
     package private(set) var size = 0
     /// The time range that the history covers; nil before the first interval has ended.
     package var times: ClosedRange<Int>? { lastClose.map { began...$0 } }
-    /// Oldest first.
+    /// The chart annotations, oldest first.
     package private(set) var marks: [Mark] = []
     package private(set) var failovers = FailoverLog()
     package private(set) var reports = ReportLog()
@@ -62,13 +62,12 @@ package struct ClusterHistory: Sendable {
         return lastDrops.filter { $0.value > lastClose - ClusterHistory.dropWindow }.map(\.key)
     }
 
-    /// The number of messages that a queue dropped in the last minute.
     package func recentDrops(of queue: GroupID) -> UInt64 {
         let end = lastClose ?? 0
         return self[.queue(queue)].points.count(of: .dropped, from: end - ClusterHistory.dropWindow, to: end)
     }
 
-    /// Returns those of the ascending `times` for which a majority of the nodes have reported. At other times, the
+    /// Filters the ascending `times` to those for which a majority of the nodes have reported. At other times, the
     /// cluster may have been serving on the other side of a partition.
     package func witnessed(_ times: [Int]) -> [Int] {
         var margins: [Int: Int] = [:]
@@ -82,7 +81,7 @@ package struct ClusterHistory: Sendable {
 
     // MARK: Recording
 
-    /// Ignores a report that it already has. The others take effect when the next interval is closed.
+    /// Records a report, unless it is a duplicate. The report takes effect when the next interval is closed.
     package mutating func record(_ dated: DatedReport) throws(DecodingFailure) {
         guard reports.add(dated) else { return }
         pending.append((dated.end, dated.node, try Report(decoding: Bytes(dated.encoded))))
@@ -101,8 +100,7 @@ package struct ClusterHistory: Sendable {
     /// Adds failovers that this node has observed or received.
     package mutating func record(_ log: FailoverLog) { failovers.merge(log) }
 
-    /// Ends the interval at `time`, a multiple of `interval`. When the clocks were set back by more than a minute, the
-    /// history begins anew.
+    /// Ends the interval at `time`, a multiple of `interval`. A clock set back by over a minute resets the history.
     package mutating func close(at time: Int) {
         guard ClusterHistory.interval...Series.lastTime ~= time else { return }
         if let lastClose, time <= lastClose {
@@ -215,7 +213,7 @@ package struct ClusterHistory: Sendable {
     package mutating func forget(checksQueueSeries: Bool = true, where isGone: (Subject) -> Bool) {
         for subject in (checksQueueSeries ? Array(series.keys) : Array(nonQueues)).filter(isGone) { remove(subject) }
         open = open.filter { if case .queue = $0.key { !isGone($0.key) } else { true } }
-        // A deleted queue's last length would otherwise stay in the cluster's totals until now.
+        // Drop pending entries too, or a deleted queue's last length would return to the cluster's totals.
         for index in pending.indices {
             pending[index].report.entries.removeAll {
                 if case .queue = $0.subject { isGone($0.subject) } else { false }
@@ -256,7 +254,7 @@ package struct ClusterHistory: Sendable {
     package mutating func adopt(_ extract: Extract) {
         for (subject, theirs) in extract.series where series[subject] != nil || size < limit {
             reports.refuse(through: theirs.end)
-            // The reports behind the adopted points are skipped from now on, even those that are pending here.
+            // Note the drops here: the reports that the adopted points cover are skipped, even if they are pending.
             if case .queue = subject, let point = theirs.points.last(where: { $0.readings[.dropped] > 0 }) {
                 noteDrops(Report.Entry(subject, point.readings), at: point.end)
             }

@@ -7,7 +7,7 @@ package import Primitives
 package struct Failover: Hashable, Sendable {
     /// The stages of one group's failover, all measured on the new leader's monotonic clock.
     package struct Stages: Hashable, Sendable {
-        /// From the last sign of life of the old leader until it was suspected.
+        /// From the old leader's last message until it was suspected of failure.
         package var detection: Int
         /// From then until a new leader was elected.
         package var election: Int
@@ -28,9 +28,9 @@ package struct Failover: Hashable, Sendable {
 
     /// The previous leader.
     package var node: NodeID
-    /// Why it was replaced, in the words of the events API, such as `silence` or `link_reset`.
+    /// Why the leader was replaced, as the events API names it, such as `silence` or `link_reset`.
     package var reason: String
-    /// The start of the detection stage, since 1970.
+    /// The start of the detection stage, in microseconds since 1970.
     package var began: Int
     /// The stages of the slowest queue, or of the metadata if no queue was affected.
     package var stages: Stages

@@ -13,7 +13,7 @@ package struct FailoverLog: Hashable, Sendable {
 
     package init() {}
 
-    /// Combines what one node has observed into as few records as possible.
+    /// Combines one node's observations into as few records as possible.
     package init(observed: [Failover]) {
         records = FailoverLog.combine(observed.sorted { $0.precedes($1) }).suffix(FailoverLog.capacity)
     }

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// The latencies that were measured in one interval, in microseconds. A figure is nil if there were too few samples.
+/// The latencies that were measured in one interval, in microseconds. A value is nil if there were too few samples.
 package struct Latency: Hashable, Sendable {
     /// The upper bounds of all confirm buckets but the last, which has none.
     private static let bounds = BucketHistogram.times.bounds.map { Double($0 / 1_000) }
@@ -34,7 +34,7 @@ package struct Latency: Hashable, Sendable {
 }
 
 extension Readings {
-    /// Sets the latency measures to what two histograms of `BucketHistogram.times` have gained.
+    /// Sets the latency measures to the increase of two histograms with the buckets of `BucketHistogram.times`.
     package mutating func setLatencies(
         confirms: (before: BucketHistogram, now: BucketHistogram),
         commits: (before: BucketHistogram, now: BucketHistogram)

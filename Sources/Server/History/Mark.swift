@@ -15,7 +15,7 @@ package struct Mark: Hashable, Sendable {
     package var node: NodeID?
     /// The virtual host, if the event concerns a policy.
     package var vhost: String
-    /// The name of a policy, the resource of an alarm (`memory` or `disk`), or the node in a minority that lost `node`.
+    /// A policy's name, an alarm's resource (`memory` or `disk`), or the minority node that lost contact with `node`.
     package var name: String
 
     package init(_ kind: Kind, at time: Int, node: NodeID? = nil, vhost: String = "", name: String = "") {
@@ -40,7 +40,7 @@ package struct Mark: Hashable, Sendable {
         writer.writeLengthPrefixed(name)
     }
 
-    /// Nil for a kind of a later release.
+    /// Returns nil for a kind that a later release has added.
     init?(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let kind = try reader.read(UInt8.self)
         let time = try reader.readVarint()

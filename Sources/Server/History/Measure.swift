@@ -13,7 +13,7 @@ package enum Measure: Int, CaseIterable, Sendable {
     case bytesWritten, bytesReceived, bytesSent
     /// Deliveries by method, and gets that found the queue empty.
     case toConsumers, toAutoAckConsumers, gets, autoAckGets, emptyGets
-    /// Of a queue's `acknowledged`, those that a client has acknowledged.
+    /// The part of a queue's `acknowledged` count that clients acknowledged explicitly.
     case manuallyAcknowledged
     /// The number of commits that were timed, and the sums of the commit and confirm times in microseconds.
     case commits, commitTime, confirmTime

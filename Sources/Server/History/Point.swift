@@ -14,8 +14,7 @@ package struct Point: Hashable, Sendable {
 
 // Queries on one subject's points, oldest first. In a gap between points, counters and gauges did not change.
 extension [Point] {
-    /// Returns the gauge value or cumulative count at each of `times`, which must be ascending. Counts are interpolated
-    /// linearly within a point.
+    /// Returns the gauge or cumulative count at each of the ascending `times`. Counts are interpolated linearly.
     package func values(of measure: Measure, at times: [Int]) -> [UInt64] {
         var next = 0
         var settled = UInt64(0)
@@ -45,7 +44,7 @@ extension [Point] {
         return start < time ? Double(count(of: measure, from: start, to: time)) / Double(time - start) : 0
     }
 
-    /// Returns those of the ascending `times` that fall within a point or at most `slack` seconds after one.
+    /// Filters the ascending `times` to those that fall within a point or at most `slack` seconds after one.
     package func covered(_ times: [Int], slack: Int) -> [Int] {
         var next = 0
         return times.filter { time in

@@ -6,7 +6,7 @@ package struct ReportLog: Sendable {
     package struct Gaps: Codable, Sendable {
         var after: Int
         var through: Int
-        /// For each node ID, the ascending runs of consecutive reports that are not wanted.
+        /// For each node ID, the ascending ranges of consecutive reports that the requesting node already has.
         var known: [UInt16: [ClosedRange<Int>]]
     }
 

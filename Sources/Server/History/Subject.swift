@@ -16,7 +16,7 @@ package enum Subject: Hashable, Sendable {
 
     var isNode: Bool { if case .node = self { true } else { false } }
 
-    /// A node gets a point even if nothing changed, because a gap in its series means that its report is missing.
+    /// Whether to record a point. A node always gets one, because a gap in its series means a missing report.
     func needsPoint(for readings: Readings, after previous: Readings) -> Bool {
         isNode || readings.hasCounts || !readings.hasSameLevels(as: previous)
     }
@@ -43,7 +43,7 @@ package enum Subject: Hashable, Sendable {
         }
     }
 
-    /// Nil for a kind of a later release.
+    /// Returns nil for a kind that a later release has added.
     init?(decoding reader: inout ByteReader) throws(DecodingFailure) {
         switch try reader.readVarint() {
         case 0: self = .cluster

@@ -5,7 +5,7 @@ import NIOPosix
 import Networking
 import Primitives
 
-/// Connects links to other brokers over TCP or TLS.
+/// Connects shovels and federation links to other brokers over TCP or TLS.
 package final class NIOLinkDialer: LinkDialer {
     private let eventLoop: any EventLoop
     private let authorities: LinkAuthorities
@@ -28,7 +28,7 @@ package final class NIOLinkDialer: LinkDialer {
     }
 }
 
-/// One connection. With TLS it counts as connected once TCP is, because the TLS handler buffers early writes.
+/// One connection. With TLS it counts as connected once TCP is connected, because the TLS handler buffers early writes.
 private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
@@ -77,7 +77,7 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
                 .recvAllocator,
                 value: AdaptiveRecvByteBufferAllocator(minimum: 4_096, initial: 65_536, maximum: 131_072)
             )
-            // A link that has no room for more must be able to stop after each read.
+            // A link that applies backpressure must be able to stop reading after each read.
             .channelOption(.maxMessagesPerRead, value: 1)
             .connect(host: uri.host ?? "", port: uri.port)
             .assumeIsolated().whenComplete { result in
@@ -138,7 +138,7 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
 
     private func deliver(_ buffer: ByteBuffer) { buffer.withUnsafeReadableBytes { delegate?.socketReceived($0) } }
 
-    /// Reports the first failure. It does so later, because the failure may occur within a call from the delegate.
+    /// Reports the first failure, asynchronously because it may occur within a call from the delegate.
     private func fail(_ reason: String) {
         guard delegate != nil else { return }
         eventLoop.assumeIsolated().execute {

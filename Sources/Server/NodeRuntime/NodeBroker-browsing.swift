@@ -3,7 +3,7 @@ package import QueueHost
 import Replication
 
 extension NodeBroker {
-    /// Reads a piece of a queue without waiting for its shard; see `QueueService.readPiece`.
+    /// Reads part of a queue's messages for browsing, without waiting for its shard; see `QueueService.readPiece`.
     package func readPiece(_ request: PieceRequest, of group: GroupID, _ answer: @escaping (PieceAnswer) -> Void) {
         lastPieceTicket += 1
         let ticket = lastPieceTicket

@@ -79,8 +79,8 @@ extension NodeBroker {
             guard let (handle, outgoing) = loopHandles.first(where: { $0.handle.eventLoop === channel.eventLoop }),
                 let gateway = handle.gateway()
             else { throw ChannelError.eof }
-            // Some clients beyond the limit are accepted so that they can be told about it. A small limit may be due to
-            // a lack of descriptors, so their number is proportional to it.
+            // Accept some clients beyond the limit, so that they can be told about it. Their number is proportional to
+            // the limit, because a small limit may be due to a lack of file descriptors.
             guard !count.isAbove(2 * limit) else {
                 logger.warning("connection refused: connection limit reached")
                 throw ChannelError.eof
@@ -107,8 +107,7 @@ extension NodeBroker {
     // target state in `isDrained` and in the shard's handover state. A command in progress checks that state before
     // each step, and stops if it has been overridden.
 
-    /// Takes the node out of service: transfers its leaderships, closes its client connections, and accepts no new ones
-    /// until `revive`.
+    /// Takes the node out of service until `revive`: transfers its leaderships, and closes and refuses clients.
     package func drain() -> EventLoopFuture<Void> {
         isDrained = true
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)

@@ -3,7 +3,7 @@ package import QueueHost
 import Replication
 
 extension NodeBroker {
-    /// Takes an image of a queue's messages, if this node leads it; see `QueueService.openImage`.
+    /// Takes a point-in-time image of a queue's messages, if this node leads it; see `QueueService.openImage`.
     package func openImage(of group: GroupID, _ answer: @escaping (QueueImageAnswer) -> Void) {
         imageRequests[withShard(of: group) { $0.queues.openImage(of: group, now: .now) }] = answer
         setNeedsFlush(of: group)

@@ -15,7 +15,7 @@ package final class NodeBroker {
     package let replication: ReplicationNode
     package let queues: QueueService
     private let streamFiles: StreamFileThread
-    /// The callbacks that wait for answers about images, by request number.
+    /// The callbacks of pending requests for queue images (backups), by request number.
     var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
     var pieceRequests: [UInt64: (PieceAnswer) -> Void] = [:]
     var lastPieceTicket: UInt64 = 0
@@ -92,11 +92,11 @@ package final class NodeBroker {
         setNeedsFlush()
     }
 
-    /// Stops I/O on stream files. Call it before closing the node's store.
+    /// Stops I/O on stream files. Call it before closing the node's log store.
     package func closeStreamFiles() -> EventLoopFuture<Void> { streamFiles.stop() }
 
-    /// Whether to wait for the other nodes' zones, without which a new cluster would misplace its first queues. The
-    /// wait ends two seconds after the first call, because some nodes may have no zone.
+    /// Whether to wait for the other nodes' availability zones, without which a new cluster would misplace its first
+    /// queues. The wait ends two seconds after the first call, because some nodes may have no zone.
     package func awaitsZones() -> Bool {
         guard shard.expectsZones else { return false }
         let deadline = zonesDeadline ?? instant + Interval.seconds(2)

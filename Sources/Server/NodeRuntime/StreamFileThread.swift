@@ -7,9 +7,9 @@ import QueueHost
 import Replication
 import StreamLog
 
-/// Runs the jobs on the files of streams, in order, on a thread that starts with the first job.
+/// Runs I/O jobs on stream files, in order, on a thread that starts with the first job.
 final class StreamFileThread {
-    /// Used by the thread alone.
+    /// Only the I/O thread uses this, which makes it safe to send.
     private struct Files: @unchecked Sendable {
         let store: StreamStore<FileDisk>
     }
@@ -55,7 +55,7 @@ final class StreamFileThread {
 
     /// Drops the waiting jobs. Nothing is lost, because the log keeps whatever the files have not synced.
     ///
-    /// - Returns: completes when the current job has.
+    /// - Returns: a future that completes when the current job has finished.
     func stop() -> EventLoopFuture<Void> {
         isStopped = true
         let promise = eventLoop.makePromise(of: Void.self)

@@ -26,7 +26,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     private var rest: ByteBuffer?
     private var isReading = true
     /// NIO asked to read while reading was stopped.
-    private var owesRead = false
+    private var hasPendingRead = false
     private var isClosing = false
 
     init(_ listener: ListenerDescription, gateway: GatewayLoop, outgoing: WriteBuffer) {
@@ -71,7 +71,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
             connection?.httpAuthorization = opened.authorization
             if opened.isRemotePage { connection?.endpoints.isLoopback = false }
         } else if event is WebSocketHandler.Closed {
-            // TLS keeps the socket open for seconds. Deliveries would be acknowledged although nobody can get them.
+            // Disconnect now: TLS keeps the socket open for seconds, and deliveries would be acknowledged but lost.
             isClosing = true
             setReading(true)
             disconnect(on: context.eventLoop)
@@ -85,7 +85,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         if adapter == nil { selectAdapter(&buffer) }
         guard let adapter else { return }
         while var whole = rest {
-            // Only the incomplete frame is copied, so that all others are parsed where they are.
+            // Copy only the incomplete frame, so that all other frames are parsed in place.
             rest = nil
             let count = min(whole.withUnsafeReadableBytes { adapter.wanted(after: $0) }, buffer.readableBytes)
             buffer.readWithUnsafeReadableBytes { bytes in
@@ -145,7 +145,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     }
 
     func read(context: ChannelHandlerContext) {
-        if isReading { context.read() } else { owesRead = true }
+        if isReading { context.read() } else { hasPendingRead = true }
     }
 
     // MARK: ConnectionTransport
@@ -192,8 +192,8 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
 
     func setReading(_ isOn: Bool) {
         isReading = isOn || isClosing
-        guard isReading, owesRead, let context else { return }
-        owesRead = false
+        guard isReading, hasPendingRead, let context else { return }
+        hasPendingRead = false
         context.read()
     }
 
@@ -204,7 +204,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     private func close(mode: CloseMode) {
         guard let context, !isClosing else { return }
         isClosing = true
-        // The client's own close is noticed only by reading.
+        // Keep reading, or the client's own close would not be noticed.
         if mode == .output { setReading(true) }
         let channel = context.channel
         // A client that neither reads nor closes must not keep the socket.

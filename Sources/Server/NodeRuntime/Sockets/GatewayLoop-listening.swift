@@ -4,7 +4,7 @@ import NIOCore
 import NIOPosix
 
 extension GatewayLoop {
-    /// Binds one socket of a listener, on the broker's own event loop.
+    /// Binds one socket of a listener, on the main event loop.
     ///
     /// - Parameters:
     ///   - address: the listener's address, or one address family of it.

@@ -1,9 +1,9 @@
 import NIOCore
 
-/// Gives each read a new buffer, so that an idle connection holds almost none. It suits fleets of quiet devices.
+/// Gives each read a new buffer, so that an idle connection holds almost none. It suits many mostly idle devices.
 ///
-/// With `maxMessagesPerRead` at 1, NIO keeps a channel's first buffer and no other. That one is therefore small, and
-/// NIO never uses it again, because this type names no size in advance and always reports that it may grow.
+/// With `maxMessagesPerRead` at 1, NIO keeps a channel's first buffer and no other. The first buffer is therefore
+/// small. NIO never reuses it, because this type returns no `nextBufferSize` and always reports that it may grow.
 struct UnpooledReceiveBuffers: RecvByteBufferAllocator {
     private var sizes: AdaptiveRecvByteBufferAllocator
     private var isFirst = true

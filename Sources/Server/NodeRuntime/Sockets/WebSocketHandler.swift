@@ -54,7 +54,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
         var buffer = unwrapInboundIn(data)
         var ping: [UInt8]?
         var end: WebSocketErrorCode?
-        // The payloads are moved to the front of the buffer, so that one read stays one read for the adapter.
+        // Compact the payloads to the front of the buffer, so that the adapter receives them in a single read.
         let length = buffer.withUnsafeMutableReadableBytes { bytes in
             var (offset, length) = (0, 0)
             do throws(WebSocketReader.Violation) {

@@ -1,7 +1,6 @@
 import NIOCore
 
-/// The output buffer that all sockets of an event loop share. Its storage is reused whenever a socket accepts a whole
-/// write immediately.
+/// The output buffer that an event loop's sockets share. Its storage is reused if a socket accepts a write at once.
 package final class WriteBuffer {
     var bytes = ByteBuffer()
 

@@ -5,7 +5,7 @@ import Primitives
 extension TLSCertificates {
     /// TLS between the nodes: each presents a certificate and verifies the other's.
     ///
-    /// Any certificate of the authority is accepted. The peers' handshake proves which node presented it, because its
+    /// Any certificate of the authority is accepted. `PeerHandshake` then proves which node presented it, because its
     /// proofs cover both certificates.
     package var peerEncryption: PeerEncryption {
         PeerEncryption { role in

@@ -6,8 +6,7 @@ import NIOSSL
 import Networking
 import Synchronization
 
-/// The certificates of one configuration section. The files are reloaded periodically, and new connections use their
-/// latest contents.
+/// The certificates of one configuration section. New connections use the latest periodic reload of the files.
 package final class TLSCertificates: Sendable {
     /// The parsed certificate, key and CA files.
     private struct Contents: Hashable, Sendable {
@@ -114,7 +113,7 @@ package final class TLSCertificates: Sendable {
         }
     }
 
-    /// Reloads every few seconds until the loop ends, on threads that may wait for the disk.
+    /// Reloads the files every few seconds until the event loop shuts down. The reads run on the thread pool.
     package func watch(on eventLoop: any EventLoop, logger: Logger) {
         let interval = TLSCertificates.interval
         eventLoop.scheduleRepeatedAsyncTask(initialDelay: interval, delay: interval) { [self] _ in
@@ -137,7 +136,7 @@ package final class TLSCertificates: Sendable {
     /// This node's side of a connection that it accepts.
     var serverSide: Side { state.withLock { ($0.context, $0.contents.chain.first) } }
 
-    /// Makes this node's side of a connection to another node, whose certificate the authorities must have signed.
+    /// Creates the client side of a connection to another node, whose certificate a configured CA must have signed.
     func makeClientSide() throws -> Side {
         let contents = state.withLock { $0.contents }
         var configuration = TLSConfiguration.makeClientConfiguration()

@@ -30,7 +30,7 @@ struct TrustStore: Sendable {
         }
     }
 
-    /// Whether this exact certificate is listed and within its validity period. It vouches for no other certificate.
+    /// Whether this exact certificate is listed and within its validity period. A listed certificate is not a CA.
     func accepts(_ certificate: NIOSSLCertificate) -> Bool {
         guard let bytes = try? certificate.toDERBytes(), certificates.contains(bytes) else { return false }
         let now = time(nil)
