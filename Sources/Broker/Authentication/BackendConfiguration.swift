@@ -4,14 +4,14 @@ import Primitives
 
 /// The chains of login backends that a configuration names, with the settings of each backend.
 package struct BackendConfiguration: Sendable {
-    /// One position in a chain: a backend that checks credentials, and the one that gives the permissions.
+    /// One position in a chain: a backend that checks credentials, and the backend that decides permissions.
     private struct Entry: Hashable {
         var authentication: String?
         var authorization: String?
 
         var names: [String] { [authentication, authorization].compactMap(\.self) }
 
-        /// - Parameter role: what follows the position in the key: nothing, `authn` or `authz`.
+        /// - Parameter role: the key's suffix after the position: nil, `authn` or `authz`.
         mutating func set(role: Substring?, to value: String) -> KeyOutcome {
             guard let name = BackendConfiguration.backendName(value) else {
                 return .invalid(expected: BackendConfiguration.knownNames.joined(separator: ", "))
@@ -52,7 +52,7 @@ package struct BackendConfiguration: Sendable {
         return trial.apply(key, value)
     }
 
-    /// The order in which keys must be applied: each one decides whether those after it are in use.
+    /// The order in which keys must be applied. Keys of a lower rank decide whether those of a higher rank are in use.
     package static func rank(of key: String) -> Int {
         key.hasPrefix(chainPrefix) || key.hasPrefix(httpChainPrefix) ? 0 : key.hasPrefix(cachePrefix) ? 1 : 2
     }
@@ -83,7 +83,7 @@ package struct BackendConfiguration: Sendable {
             let parts = key.dropFirst(prefix.count).split(separator: ".", maxSplits: 1)
             let role = parts.dropFirst().first
             guard let position = parts.first.flatMap({ UInt($0) }), [nil, "authn", "authz"].contains(role) else {
-                // Released versions accept any such key that names the internal backend.
+                // Do not fail the start: earlier releases accepted any such key that names the internal backend.
                 let isInternal = BackendConfiguration.backendName(value) == BackendConfiguration.internalName
                 return isInternal ? .ignored(reason: "it names no position in the chain") : .unknown
             }
@@ -114,7 +114,7 @@ package struct BackendConfiguration: Sendable {
         }
     }
 
-    /// What is wrong with the settings together. Each line begins with the key that it is about.
+    /// The errors that involve several settings. Each line begins with the key that it concerns.
     package var problems: [String] {
         var entries =
             chain.map { ("\(Self.chainPrefix)\($0)", $1) } + httpChain.map { ("\(Self.httpChainPrefix)\($0)", $1) }
@@ -128,7 +128,7 @@ package struct BackendConfiguration: Sendable {
             .flatMap { (options[$0.names[0]] ?? $0.init()).problems }
     }
 
-    /// What is valid, but probably not intended.
+    /// Warnings about settings that are valid but probably unintended.
     package var warnings: [String] {
         let entries = Array(chain.values) + httpChain.values + [cached]
         let isAuthorizer = entries.contains { $0.authorization ?? $0.authentication == LDAPOptions.names[0] }
@@ -141,7 +141,7 @@ package struct BackendConfiguration: Sendable {
 
     // MARK: Backends
 
-    /// Creates the backends, each once, and puts their chains into the login options.
+    /// Creates each backend once, and installs the chains in the login options.
     package func install(in logins: inout LoginOptions, logger: Logger) throws(ConfigurationError) {
         var backends: [String: any Authenticator] = [BackendConfiguration.internalName: InternalAuthenticator()]
         for kind in BackendConfiguration.kinds where namesInUse.contains(kind.names[0]) {

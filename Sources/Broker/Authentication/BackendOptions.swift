@@ -17,14 +17,14 @@ package enum KeyOutcome: Hashable, Sendable {
 package protocol BackendOptions: Sendable {
     /// The names in `auth_backends`, the usual one first.
     static var names: [String] { get }
-    /// What all of its keys begin with, such as `auth_http.`.
+    /// The common prefix of the backend's keys, such as `auth_http.`.
     static var keyPrefix: String { get }
 
     init()
 
     /// - Parameter key: without the prefix.
     mutating func apply(_ key: String, _ value: String) -> KeyOutcome
-    /// What is wrong with the settings together. Each line begins with the key that it is about.
+    /// The errors that involve several settings. Each line begins with the key that it concerns.
     var problems: [String] { get }
     /// Reads the files that the settings name. It does not contact the backend.
     func makeBackend(logger: Logger) throws(ConfigurationError) -> any Authenticator

@@ -1,7 +1,7 @@
 import Primitives
 
 extension ClientTLSOptions {
-    /// - Parameter key: what follows `ssl_options.`.
+    /// - Parameter key: the part of the key after `ssl_options.`.
     mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
         switch key {
         case "cacertfile": authorityFile = value
@@ -17,7 +17,7 @@ extension ClientTLSOptions {
             // In Erlang, disabling SNI also disables host name verification.
             if value == "none" { verifiesHostName = false } else { serverName = value }
         case "hostname_verification":
-            // RabbitMQ's `none` only leaves wildcards out. Warren always accepts them.
+            // In RabbitMQ, `none` only disables wildcard matching. Warren always accepts wildcards.
             guard value == "wildcard" || value == "none" else { return .invalid(expected: "wildcard or none") }
         case _ where ["cacerts", "cert", "key."].contains(where: key.hasPrefix):
             return .unsupported(reason: "certificates and keys are read only from cacertfile, certfile and keyfile")

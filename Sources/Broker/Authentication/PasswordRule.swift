@@ -1,6 +1,6 @@
 package import Topology
 
-/// What `credential_validator` requires of a new password.
+/// The requirement that `credential_validator` sets for a new password.
 package enum PasswordRule: Hashable, Sendable {
     case any
     /// In bytes, as in RabbitMQ.

@@ -18,7 +18,7 @@ package struct HTTPBackendOptions: BackendOptions {
 
     private(set) var urls: [Path: HTTPURL] = [:]
     private(set) var usesPost = false
-    /// Shorter than the clients' handshake timeout, so that the next backend of the chain still gets its turn.
+    /// Shorter than the clients' handshake timeout, so that there is time to try the next backend of the chain.
     private(set) var timeout = Interval.seconds(5)
     private(set) var tls = ClientTLSOptions()
 
@@ -41,7 +41,7 @@ package struct HTTPBackendOptions: BackendOptions {
         }
     }
 
-    /// RabbitMQ's defaults name a service on the local machine, to which nobody should send passwords by accident.
+    /// `user_path` is required. RabbitMQ's default names a local service, which must not get passwords by accident.
     package var problems: [String] {
         urls[.user] == nil ? ["auth_http.user_path is not set, but auth_backends lists http"] : []
     }

@@ -1,7 +1,7 @@
 import Topology
 
 package final class LDAPEvaluator {
-    /// The most groups that one search for a nested group visits.
+    /// The maximum number of groups that one search for a nested group visits.
     private static let groupLimit = 1_000
     private static let anyEntry = "(objectClass=*)"
 

@@ -1,17 +1,17 @@
 package import Gateway
 import Topology
 
-/// A user whom the directory has accepted, and the binds and searches that decide what the user may do.
+/// A user whom the LDAP directory has authenticated, and the binds and searches that decide the user's permissions.
 package struct LDAPLogin: Sendable {
     package let name: String
     package let dn: String
     package private(set) var tags: [String] = []
-    /// What was wrong with a query for a tag.
+    /// A warning about a tag query that names a missing group.
     private(set) var warning: String?
     /// The credentials for queries. They are the user's own unless `other_bind` is set.
     private let identity: LDAPIdentity
 
-    /// Returns why a login is refused without asking a server, if it is.
+    /// Returns the refusal for a login that can be rejected without asking a server; otherwise nil.
     package static func refusal(user: String, password: [UInt8]?, _ options: LDAPOptions) -> LoginRefusal? {
         // A directory ignores such spaces, which would give one user many names.
         guard user.split(whereSeparator: \.isWhitespace).joined(separator: " ") == user else {
@@ -110,7 +110,7 @@ package struct LDAPLogin: Sendable {
         "the group '\(missingGroup)' does not exist or cannot be read"
     }
 
-    /// A pattern without `=` yields no DN but a name such as `user@example.com`, in which nothing can be escaped.
+    /// A pattern without `=` yields a name such as `user@example.com` instead of a DN, so its values are not escaped.
     private static func fill(_ pattern: String, _ variables: LDAPText.Variables) -> String {
         pattern.contains("=") ? LDAPText.dn(pattern, variables) : LDAPText.fill(pattern, variables)
     }

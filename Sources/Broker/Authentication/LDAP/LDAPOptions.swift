@@ -46,7 +46,7 @@ package struct LDAPOptions: BackendOptions {
     private var serversByKey: [String: String] = [:]
     private(set) var port: UInt16 = 389
     private(set) var poolSize = 16
-    /// Shorter than the clients' handshake timeout, so that the next backend of the chain still gets its turn.
+    /// Shorter than the clients' handshake timeout, so that there is time to try the next backend of the chain.
     private(set) var timeout = Interval.seconds(5)
     private(set) var idleTimeout = Interval.seconds(300)
     private(set) var usesLDAPS = false
@@ -124,7 +124,7 @@ package struct LDAPOptions: BackendOptions {
         }
     }
 
-    /// Otherwise, every name would bind as the same entry.
+    /// Whether a pattern contains the user name. Without it, every user would bind as the same entry.
     private static func namesUser(_ pattern: String) -> Bool {
         pattern.contains("${username}") || pattern.contains("${ad_user}")
     }

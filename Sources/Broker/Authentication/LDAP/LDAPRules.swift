@@ -2,7 +2,7 @@ import Gateway
 
 /// The queries that decide tags and permissions, from `auth_ldap.queries.*` or the plain keys `auth_ldap.groups.*`.
 struct LDAPRules: Sendable {
-    /// What a query decides, by its key under `queries`.
+    /// The kind of access that a query decides. The raw value is its key under `queries`.
     enum Subject: String, CaseIterable {
         case virtualHost = "vhost_access"
         case resource = "resource_access"
@@ -84,7 +84,8 @@ struct LDAPRules: Sendable {
         tagQueries ?? tagGroups.sorted { $0.key < $1.key }.map { ($0.key, membership($0.value)) }
     }
 
-    /// Without a setting, everything is allowed, as in RabbitMQ. Once one permission has a group, the others need one.
+    /// Without a setting, everything is allowed, as in RabbitMQ. If one permission has a group, those without a group
+    /// are denied.
     func query(_ subject: Subject) -> LDAPQuery {
         guard hasGroups(subject) else { return queries[subject] ?? .constant(true) }
         var branches: [LDAPQuery.Branch] = []

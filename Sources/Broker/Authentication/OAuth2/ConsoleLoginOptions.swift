@@ -31,7 +31,7 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
     /// Whether the login page has no form for a password. The HTTP API is not affected.
     package private(set) var hidesPasswordForm = true
     private var common = Client()
-    /// By the name in their keys.
+    /// The resource servers, by the name in their configuration keys.
     private var named: [String: Resource] = [:]
 
     package init() {}
@@ -66,7 +66,7 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
         }.filter { !$0.isDisabled && $0.client.id != nil }
     }
 
-    /// What is wrong with the settings together. Each line begins with the key that it is about.
+    /// The errors that involve several settings. Each line begins with the key that it concerns.
     ///
     /// - Parameter backend: nil if it is not in use.
     package func problems(with backend: OAuth2Options?) -> [String] {

@@ -9,9 +9,9 @@ package struct OAuth2Options: BackendOptions {
 
     private var root = ResourceServerOptions()
     private var servers: [String: ResourceServerOptions] = [:]
-    /// By name. The provider of the top-level keys has the name nil.
+    /// The identity providers by name. The provider that the top-level keys configure has the name nil.
     private var providers: [String?: ProviderOptions] = [:]
-    /// How often downloaded keys are downloaded again.
+    /// The interval at which downloaded signing keys are refreshed.
     private(set) var refreshInterval = Interval.seconds(60)
 
     package init() {}
@@ -70,7 +70,7 @@ package struct OAuth2Options: BackendOptions {
     /// - Parameter id: nil for the default provider.
     package func issuer(ofResourceServer id: String?) -> String? { provider(ofResourceServer: id).options.issuer }
 
-    /// Returns a provider's settings, and what their keys begin with.
+    /// Returns a provider's settings and the prefix of their keys.
     func provider(named name: String?) -> (options: ProviderOptions, section: String) {
         (providers[name] ?? ProviderOptions(), OAuth2Options.keyPrefix + (name.map { "oauth_providers.\($0)." } ?? ""))
     }

@@ -11,7 +11,7 @@ package struct OAuth2Endpoints: Hashable, Sendable {
     var keySet: HTTPURL?
     var issuer: String?
 
-    /// Fills in what is not set from a discovery document. URLs without TLS are left out.
+    /// Fills in the unset URLs from a discovery document. URLs without TLS are ignored.
     func completed(from document: [String: JSON]) -> OAuth2Endpoints {
         func url(_ name: String) -> HTTPURL? {
             document[name]?.string.flatMap { HTTPURL($0) }.flatMap { $0.isSecure ? $0 : nil }
@@ -86,7 +86,7 @@ struct ProviderOptions: Sendable {
 
     /// Checks the signature and the issuer.
     ///
-    /// - Parameter keys: those that have the token's key ID.
+    /// - Parameter keys: the signing keys that have the token's key ID.
     /// - Parameter discoveredIssuer: the provider's own name for itself, which differs if it has an internal URL.
     func verify(_ token: WebToken, keys: [SigningKey], discoveredIssuer: String?) throws(LoginRefusal) {
         guard !keys.isEmpty else {

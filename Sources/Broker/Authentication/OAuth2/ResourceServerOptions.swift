@@ -1,4 +1,4 @@
-/// The settings of one resource server. What is not set is inherited from the top-level keys.
+/// The settings of one resource server. Unset options are inherited from the top-level keys.
 struct ResourceServerOptions: Sendable {
     var id: String?
     var provider: String?
@@ -7,7 +7,7 @@ struct ResourceServerOptions: Sendable {
     private(set) var additionalScopesKey: String?
     private(set) var verifiesAudience: Bool?
     private(set) var requiresExpiry: Bool?
-    /// By the last part of their keys.
+    /// The `preferred_username_claims`, by the last part of their keys.
     private var usernameClaims: [String: String] = [:]
     private var namedAliases: [String: [String]] = [:]
     /// The form for aliases that cannot be part of a key, by index.
@@ -25,7 +25,7 @@ struct ResourceServerOptions: Sendable {
         return all
     }
 
-    /// - Parameter section: what the keys begin with.
+    /// - Parameter section: the prefix of the keys.
     func problems(section: String) -> [String] {
         indexedAliases.filter { $0.value.alias == nil || $0.value.scopes == nil }.keys.sorted().map {
             "\(section)scope_aliases.\($0).alias and \(section)scope_aliases.\($0).scope must both be set"

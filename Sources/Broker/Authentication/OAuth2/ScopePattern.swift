@@ -1,14 +1,14 @@
 /// One part of a scope: a name with `*` wildcards, percent-encoding and `{variable}` references.
 ///
-/// The value of a variable is always literal, so a user who is called `*` gains nothing by it.
+/// The value of a variable is always literal, so a user named `*` gains no extra access.
 struct ScopePattern: Sendable {
-    private enum Piece: Sendable {
+    private enum Token: Sendable {
         case literal([UInt8])
         case virtualHost
     }
 
     /// The texts between the wildcards. There is at least one.
-    private var segments: [[Piece]] = [[]]
+    private var segments: [[Token]] = [[]]
 
     /// Returns nil for a malformed escape or variable.
     ///
@@ -27,7 +27,7 @@ struct ScopePattern: Sendable {
                 guard name.count < rest.count else { return nil }
                 rest = rest.dropFirst(name.count + 1)
                 let key = String(decoding: name, as: UTF8.self)
-                let value: Piece = key == "vhost" ? .virtualHost : .literal(variables[key] ?? Array(name))
+                let value: Token = key == "vhost" ? .virtualHost : .literal(variables[key] ?? Array(name))
                 segments[segments.count - 1] += [.literal(literal), value]
                 literal = []
             case "%":
@@ -42,13 +42,13 @@ struct ScopePattern: Sendable {
         segments[segments.count - 1].append(.literal(literal))
     }
 
-    /// Takes the earliest occurrence of each segment, which needs no backtracking.
+    /// Matches each segment at its earliest occurrence, which needs no backtracking.
     func matches(_ name: [UInt8], vhost: [UInt8]) -> Bool {
         var rest = name[...]
         for (index, segment) in segments.enumerated() {
             var text: [UInt8] = []
-            for piece in segment {
-                let bytes = if case .literal(let bytes) = piece { bytes } else { vhost }
+            for token in segment {
+                let bytes = if case .literal(let bytes) = token { bytes } else { vhost }
                 guard text.count + bytes.count <= rest.count else { return false }
                 text += bytes
             }

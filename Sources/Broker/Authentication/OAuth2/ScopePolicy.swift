@@ -11,7 +11,7 @@ struct ScopePolicy: AccessPolicy {
 
     private var grants: [Grant] = []
     private(set) var tags: [String] = []
-    /// The scopes without their prefix, with a remark on those that are not in force.
+    /// The scopes without their prefix, with a remark on those that are ignored.
     private(set) var summary: [String] = []
 
     /// - Parameter scopes: without their prefix. Those that are malformed or mean nothing to a broker are ignored.

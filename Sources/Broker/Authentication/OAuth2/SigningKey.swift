@@ -108,7 +108,7 @@ package final class SigningKey: @unchecked Sendable {
         }
     }
 
-    /// A token has the two numbers of an ECDSA signature side by side, and libcrypto takes them in DER.
+    /// A token stores an ECDSA signature as the concatenation of r and s, and libcrypto needs it in DER.
     private static func der(ofECDSA signature: [UInt8], _ key: OpaquePointer) -> [UInt8]? {
         let size = (EVP_PKEY_get_bits(key) + 7) / 8
         guard signature.count == 2 * Int(size), let pair = ECDSA_SIG_new() else { return nil }

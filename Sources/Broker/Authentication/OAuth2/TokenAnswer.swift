@@ -1,6 +1,6 @@
 import ManagementFormat
 
-/// What a provider's token endpoint answered (RFC 6749, section 5).
+/// The response of a provider's token endpoint (RFC 6749, section 5).
 struct TokenAnswer {
     private static let standardErrors = [
         "invalid_request", "invalid_client", "invalid_grant", "unauthorized_client", "unsupported_grant_type",

@@ -9,14 +9,14 @@ import Topology
 package struct WebToken: Sendable {
     package static let sizeLimit = 65_536
 
-    /// What the token claims to be signed with. The key and the configuration decide whether that is allowed.
+    /// The algorithm that the token's header claims. The key and the configuration decide whether it is allowed.
     package let algorithm: SignatureAlgorithm
     package let keyID: String?
     let claims: [String: JSON]
     let signedPart: [UInt8]
     let signature: [UInt8]
 
-    /// Whether a password has the outline of a token: three parts, of which the first encodes a JSON object.
+    /// Whether a password has the form of a token: three parts, of which the first encodes a JSON object.
     package static func isCandidate(_ password: [UInt8]) -> Bool {
         password.first == UInt8(ascii: "e") && password.count { $0 == UInt8(ascii: ".") } == 2
     }
@@ -72,7 +72,7 @@ package struct WebToken: Sendable {
 }
 
 extension JSON {
-    /// Parses an object in strict JSON, so that it cannot mean something else here than to its signer.
+    /// Parses an object as strict JSON, so that this node and the token's signer cannot read it differently.
     static func members(_ text: [UInt8]) -> [String: JSON]? {
         if case .object(let members)? = try? JSONText.strictValue(in: text) { members } else { nil }
     }

@@ -11,7 +11,7 @@ struct BackendHTTPClient: Sendable {
 
     /// Reads the files that the options name.
     ///
-    /// - Parameter section: what the keys of the options begin with, for errors.
+    /// - Parameter section: the prefix of the options' keys, for error messages.
     init(_ tls: ClientTLSOptions, section: String) throws(ConfigurationError) {
         do {
             client = HTTPClient(tls: try TLSClient(tls), eventLoop: BackendLoop.eventLoop)

@@ -4,9 +4,9 @@ import Primitives
 import Synchronization
 import Topology
 
-/// Remembers another backend's logins and decisions for a while, for all connections of the node.
+/// Caches another backend's logins and decisions, for all connections of the node.
 ///
-/// A failure of that backend is never remembered. Credentials are kept only as a keyed hash.
+/// A failure of that backend is never cached. Credentials are kept only as a keyed hash.
 final class CacheBackend: Authenticator {
     private struct Login {
         let result: Result<Principal, LoginRefusal>
@@ -71,7 +71,7 @@ final class CacheBackend: Authenticator {
         }
     }
 
-    /// Gives a login an authorization of its own, whose decisions are shared with other logins of the same credentials.
+    /// Gives a login its own `Authorization`, whose cached decisions are shared by all logins with these credentials.
     private func fresh(_ principal: Principal, _ key: [UInt8], _ request: LoginRequest) -> Principal {
         guard case .external(let authorization) = principal.grants else { return principal }
         var principal = principal
@@ -141,7 +141,7 @@ private struct CachedPolicy: AccessPolicy {
 private final class ExpiringCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     private typealias Generation = [Key: (value: Value, expiry: Instant)]
 
-    /// The size at which the current generation becomes the previous one, and that one is dropped.
+    /// The size at which the current generation replaces the previous one, which is dropped.
     private static var generationSize: Int { 16_384 }
 
     private let state = Mutex<(current: Generation, previous: Generation)>(([:], [:]))

@@ -28,7 +28,7 @@ package final class ConsoleLogin: Sendable {
     package let label: String
     private let client: ConsoleLoginOptions.Client
     private let provider: OAuth2Client
-    /// What the provider last asked for. It is remembered because a refused request may use up its code.
+    /// Whether the provider last required an `Origin` header. It is cached, as a refused request may spend its code.
     private let providerWantsOrigin = Atomic(false)
 
     private init(_ resource: ConsoleLoginOptions.Resource, provider: OAuth2Client) {
@@ -50,7 +50,7 @@ package final class ConsoleLogin: Sendable {
         return logins
     }
 
-    /// Returns where the browser goes to log in, and what it must keep until it comes back.
+    /// Returns the URL at which the browser logs in, and the state and verifier that it must keep until it returns.
     package func begin(redirectURI: String) async throws(LoginRefusal) -> (url: String, state: String, verifier: String)
     {
         let state = ConsoleLogin.randomText()

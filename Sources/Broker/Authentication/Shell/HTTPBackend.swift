@@ -81,7 +81,7 @@ final class HTTPBackend: Authenticator {
 
     /// An unexpected body is not shown, because an error page may repeat the request with its password.
     private static func verdict(of response: HTTPResponse, from url: HTTPURL) throws(BackendFailure) -> Verdict {
-        // Some services deny with a status. If the node logs in to the service, 401 may be about that login.
+        // Some services deny with a status code. If the URL has credentials, a 401 may refer to those instead.
         if response.status == 403 || (response.status == 401 && url.login == nil) {
             return .deny(reason: "the status \(response.status)")
         }

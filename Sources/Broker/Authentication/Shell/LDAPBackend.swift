@@ -8,7 +8,7 @@ final class LDAPBackend: Authenticator {
     fileprivate let pool: LDAPPool
     private let passwords = LDAPPasswords()
     private let logger: Logger
-    /// The answers that need no server.
+    /// The results of the constant queries, which need no server.
     fileprivate let constants: [LDAPRules.Subject: Bool]
 
     init(_ options: LDAPOptions, logger: Logger) throws(ConfigurationError) {

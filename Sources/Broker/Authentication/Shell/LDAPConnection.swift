@@ -6,7 +6,7 @@ import Primitives
 
 /// One connection to an LDAP server. Its calls block, and only one thread may use it at a time.
 final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
-    /// A timer keeps the socket open, so that it cannot shut down a descriptor that has been reused.
+    /// The socket, which a pending timer keeps open. The timer could otherwise shut down a reused descriptor.
     private final class Socket: Sendable {
         let descriptor: Int32
 
@@ -17,13 +17,13 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
     private static let entryLimit: Int32 = 10_000
     /// The result codes noSuchObject and invalidDNSyntax.
     private static let missingEntry: Set<Int32> = [32, 34]
-    /// Also constraintViolation and unwillingToPerform, with which some servers report a locked account, and
-    /// inappropriateAuthentication and invalidCredentials.
+    /// The result codes of a rejected bind: `missingEntry`, inappropriateAuthentication, invalidCredentials, and
+    /// constraintViolation and unwillingToPerform, with which some servers report a locked account.
     private static let rejectedBind = missingEntry.union([19, 48, 49, 53])
 
     private let socket: Socket
     private let handle: OpaquePointer
-    /// Nil after a failed bind.
+    /// The identity that the connection is bound as; nil after a failed bind.
     private var identity: LDAPIdentity? = .anonymous
 
     init(host: String, _ options: LDAPOptions, deadline: NIODeadline) throws(BackendFailure) {
@@ -74,7 +74,7 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
         throw BackendFailure("TLS failed: \(describe(result))\(hint)")
     }
 
-    /// Checks that the server still answers, by reading its root entry. A refusal is an answer too.
+    /// Checks that the server still answers, by reading its root entry. An error result also counts as an answer.
     func probe() throws(BackendFailure) {
         var unused = 0
         let result = warren_ldap_search(

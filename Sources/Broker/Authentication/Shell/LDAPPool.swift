@@ -10,7 +10,7 @@ import Synchronization
 /// Runs LDAP operations on a bounded number of threads, reuses connections, and fails over between servers.
 final class LDAPPool: Sendable {
     private struct State {
-        /// The position of the server that has answered last. It is asked first.
+        /// The index of the server that answered last. It is tried first.
         var preferred = 0
         /// Unused connections to that server, the most recently used one last.
         var idle: [(connection: LDAPConnection, expiry: NIODeadline)] = []
@@ -43,7 +43,7 @@ final class LDAPPool: Sendable {
 
     deinit { threads.shutdownGracefully { _ in } }
 
-    /// A handle with TLS options of its own does not inherit the system's authorities, so they are named here.
+    /// Adds the system's CA file, because a libldap handle with its own TLS options does not inherit it.
     private static func resolved(_ given: ClientTLSOptions) throws(ConfigurationError) -> ClientTLSOptions {
         var tls = given
         if tls.verifiesPeer && tls.authorityFile == nil {
@@ -79,7 +79,7 @@ final class LDAPPool: Sendable {
         for attempt in servers.indices {
             let position = (first + attempt) % servers.count
             let now = NIODeadline.now()
-            // A server that hangs must leave time for the others.
+            // Divide the remaining time, so that a server that hangs leaves time for the others.
             let deadline = now + .nanoseconds((end - now).nanoseconds / Int64(servers.count - attempt))
             do {
                 if let connection = reused.take() {

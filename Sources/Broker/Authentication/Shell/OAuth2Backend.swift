@@ -10,7 +10,7 @@ final class OAuth2Backend: Authenticator {
     private typealias Outcome = Result<Principal, LoginRefusal>
 
     private let options: OAuth2Options
-    /// By the provider's name. Every resource server's provider is here.
+    /// The signing keys by provider name. Every resource server's provider has an entry.
     private let stores: [String?: SigningKeyStore]
 
     init(_ options: OAuth2Options, logger: Logger) throws(ConfigurationError) {
@@ -44,7 +44,7 @@ final class OAuth2Backend: Authenticator {
         authenticate(request, on: gateway, answer)
     }
 
-    /// - Parameter now: the time of day at the moment `began`.
+    /// - Parameter now: the wall time at the instant `began`.
     private func verify(
         _ text: [UInt8], for client: LoginClient, now: WallTime, began: NIODeadline
     ) -> EventLoopFuture<Outcome> {

@@ -16,7 +16,7 @@ enum BackendLoop {
 }
 
 extension EventLoopFuture where Value: Sendable {
-    /// Calls `answer` on the event loop of the caller. A failure makes the backend unavailable for this request.
+    /// Calls `answer` on the event loop of the caller. A failure is reported as `.unavailable`.
     func answerOnCurrentLoop(_ answer: @escaping (Result<Value, LoginRefusal>) -> Void) {
         guard let loop = MultiThreadedEventLoopGroup.currentEventLoop else {
             Swift.preconditionFailure("a broker runs on an event loop")
@@ -27,9 +27,9 @@ extension EventLoopFuture where Value: Sendable {
 
 /// Bounds the requests to one backend: how many run at a time, how many wait, and for how long.
 ///
-/// Users take turns, and one user can occupy only a quarter of the slots. Once a request has timed out and the backend
-/// has answered nothing else for as long, further requests get only half a second until it answers again. Logins then
-/// move on quickly to the next backend of the chain.
+/// Users are served round-robin, and one user can occupy only a quarter of the slots. Once a request has timed out and
+/// the backend has answered no other request in that time, further requests get only half a second until it answers
+/// again. Logins then move on quickly to the next backend of the chain.
 final class RequestLimiter: Sendable {
     private static let waitingLimit = 10_000
     private static let timeoutWhileDown = TimeAmount.milliseconds(500)
@@ -41,7 +41,7 @@ final class RequestLimiter: Sendable {
 
     private final class State {
         var users: [String: (running: Int, waiting: Ring<Request>, isListed: Bool)] = [:]
-        /// The users who have a waiting request and may start one, in turn.
+        /// The round-robin queue of the users who have a waiting request and may start one.
         var turns = Ring<String>()
         var running = 0
         var waiting = 0
@@ -83,7 +83,7 @@ final class RequestLimiter: Sendable {
                 let since = wasDown ? ", and it has stopped answering earlier" : ""
                 promise.fail(BackendFailure("no answer within \(limit.nanoseconds / 1_000_000) ms\(since)"))
             }
-            // The work outlasts the timer, so that the timer names the cause and a late answer shows a recovery.
+            // Let the timer fire first, so that it reports the timeout. A late answer still clears `isDown`.
             let deadline = began + timeout + .milliseconds(10)
             request.start = { ended in
                 work(deadline).hop(to: loop).assumeIsolated().whenComplete { result in

@@ -20,12 +20,12 @@ final class SigningKeyStore: Sendable {
 
     private struct State: Sendable {
         var published = KeySet()
-        /// The latest download. Its result answers for unknown key IDs until the pause has ended.
+        /// The latest download. Until the pause ends, its result is also used for unknown key IDs.
         var download: EventLoopFuture<KeySet>?
         var isDownloading = false
         var pausedUntil = NIODeadline.distantPast
         var waitingLogins = 0
-        /// The provider's name for itself, for keys that did not come through discovery. It outlasts an outage.
+        /// The issuer from the discovery document, for keys from other sources. It is kept during an outage.
         var discoveredIssuer: String?
     }
 
