@@ -1,25 +1,25 @@
 public import Primitives
 
-/// A refusal as the protocol knows it: what `connection.close` or `channel.close` will say.
+/// A protocol error, as `connection.close` or `channel.close` reports it.
 public struct AMQPError: Error, Hashable, Sendable {
-    /// What has to be closed.
+    /// Whether the error closes the channel or the connection.
     public enum Scope: Hashable, Sendable {
-        /// The channel only; its connection and the other channels go on.
+        /// Only the channel closes. Its connection and the other channels stay open.
         case channel
-        /// The connection.
+        /// The whole connection closes.
         case connection
     }
 
-    /// The number on the wire.
+    /// The reply code.
     public var code: ReplyCode
-    /// What closes. A soft error may still close the connection (as at vhost open), never the other way round.
+    /// The scope to close. A soft error may close the connection, as at vhost open, but a hard error always does.
     public var scope: Scope
-    /// What happened, without the code's name.
+    /// The description, without the reply code's name.
     public var text: String
-    /// The method at fault, or 0.0.
+    /// The method that caused the error, or 0.0 if there is none.
     public var method: MethodID
 
-    /// An error whose scope is the specification's for `code`, unless `scope` says otherwise.
+    /// Creates an error. `scope` defaults to the scope that the specification gives for `code`.
     public init(
         _ code: ReplyCode, _ text: String, method: MethodID = MethodID(rawValue: 0), scope: Scope? = nil
     ) {
@@ -29,22 +29,22 @@ public struct AMQPError: Error, Hashable, Sendable {
         self.method = method
     }
 
-    /// As RabbitMQ writes it: `NOT_FOUND - no queue 'q' in vhost '/'`. The encoder cuts it to 255 bytes.
+    /// The text in RabbitMQ's format: `NOT_FOUND - no queue 'q' in vhost '/'`. The encoder truncates it to 255 bytes.
     public var replyText: String { "\(code.name) - \(text)" }
 
-    /// The `connection.close` that reports it.
+    /// The `connection.close` that reports this error.
     public var connectionClose: ConnectionClose {
         ConnectionClose(
             replyCode: code.rawValue, replyText: replyText, classID: method.classID, methodID: method.methodID)
     }
 
-    /// The `channel.close` that reports it.
+    /// The `channel.close` that reports this error.
     public var channelClose: ChannelClose {
         ChannelClose(
             replyCode: code.rawValue, replyText: replyText, classID: method.classID, methodID: method.methodID)
     }
 
-    /// 501, as RabbitMQ has it: arguments or properties did not parse.
+    /// 501, as in RabbitMQ: arguments or properties cannot be decoded.
     public static func syntax(_ failure: DecodingFailure, in method: MethodID, name: String) -> AMQPError {
         let reason =
             switch failure {
@@ -54,16 +54,16 @@ public struct AMQPError: Error, Hashable, Sendable {
         return AMQPError(.frameError, "cannot decode \(name): \(reason)", method: method)
     }
 
-    /// 501: the frame itself is wrong.
+    /// 501: the frame is malformed.
     public static func frame(_ text: String) -> AMQPError { AMQPError(.frameError, text) }
 
-    /// 505: a well-formed frame that has no place here.
+    /// 505: a well-formed frame arrived out of sequence.
     public static func unexpectedFrame(_ text: String) -> AMQPError { AMQPError(.unexpectedFrame, text) }
 
-    /// 503: a method that does not exist or has no place here.
+    /// 503: the method is unknown, or not allowed in the current state.
     public static func commandInvalid(_ text: String) -> AMQPError { AMQPError(.commandInvalid, text) }
 
-    /// 504: the channel is not open, or open already.
+    /// 504: the channel is not open, or is already open.
     public static func channel(_ text: String) -> AMQPError { AMQPError(.channelError, text) }
 }
 

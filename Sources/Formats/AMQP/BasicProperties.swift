@@ -4,7 +4,7 @@ public import Primitives
 public struct PropertyFlags: OptionSet, Hashable, Sendable {
     /// The word on the wire.
     public let rawValue: UInt16
-    /// From the wire's word.
+    /// Creates the flags from their wire format.
     @inlinable public init(rawValue: UInt16) { self.rawValue = rawValue }
 
     /// MIME type of the body.
@@ -15,19 +15,19 @@ public struct PropertyFlags: OptionSet, Hashable, Sendable {
     public static let headers = PropertyFlags(rawValue: 1 << 13)
     /// 1 transient, 2 persistent.
     public static let deliveryMode = PropertyFlags(rawValue: 1 << 12)
-    /// 0 to 9 by the specification; queues decide.
+    /// The priority: 0 to 9 by the specification. Each queue decides how to use it.
     public static let priority = PropertyFlags(rawValue: 1 << 11)
-    /// For matching an answer with its request.
+    /// Matches a reply with its request.
     public static let correlationID = PropertyFlags(rawValue: 1 << 10)
-    /// The queue that answers go to.
+    /// The queue for replies.
     public static let replyTo = PropertyFlags(rawValue: 1 << 9)
-    /// Milliseconds, as decimal text.
+    /// The TTL in milliseconds, as decimal text.
     public static let expiration = PropertyFlags(rawValue: 1 << 8)
-    /// The publisher's name for the message.
+    /// The publisher's ID for the message.
     public static let messageID = PropertyFlags(rawValue: 1 << 7)
     /// Seconds since 1970.
     public static let timestamp = PropertyFlags(rawValue: 1 << 6)
-    /// The publisher's name for the kind of message.
+    /// The application-defined message type.
     public static let type = PropertyFlags(rawValue: 1 << 5)
     /// The user who published; the broker checks it.
     public static let userID = PropertyFlags(rawValue: 1 << 4)
@@ -35,14 +35,14 @@ public struct PropertyFlags: OptionSet, Hashable, Sendable {
     public static let appID = PropertyFlags(rawValue: 1 << 3)
     /// `cluster-id`, reserved since 0-9-1.
     public static let clusterID = PropertyFlags(rawValue: 1 << 2)
-    /// Two bits no property has: bit 1 is unused, bit 0 announces a second word of flags, which 0-9-1 never needs.
+    /// The bits without a property. Bit 1 is unused. Bit 0 announces a second flag word, which 0-9-1 never needs.
     static let undefined = PropertyFlags(rawValue: 0b11)
 }
 
-/// The 14 properties of class basic. For messages that only pass through, keep the raw bytes and use `PropertyScan`.
+/// The 14 properties of class basic. To pass a message through, keep the raw bytes and use `PropertyScan` instead.
 ///
-/// Texts can be any bytes, such as a UUID in `correlation-id`. What is no UTF-8 is repaired in the properties here, and
-/// goes out as it came unless somebody changes it; `subscript(bytes:)` has it as it is.
+/// A string property can hold any bytes, such as a UUID in `correlation-id`. Invalid UTF-8 is repaired in the `String`
+/// value. The original bytes are encoded again unless the value is changed, and `subscript(bytes:)` returns them.
 public struct BasicProperties: Hashable, Sendable {
     /// MIME type of the body.
     public var contentType: String?
@@ -52,19 +52,19 @@ public struct BasicProperties: Hashable, Sendable {
     public var headers: FieldTable?
     /// 1 transient, 2 persistent.
     public var deliveryMode: UInt8?
-    /// 0 to 9 by the specification; queues decide.
+    /// The priority: 0 to 9 by the specification. Each queue decides how to use it.
     public var priority: UInt8?
-    /// For matching an answer with its request.
+    /// Matches a reply with its request.
     public var correlationID: String?
-    /// The queue that answers go to.
+    /// The queue for replies.
     public var replyTo: String?
-    /// Milliseconds, as decimal text.
+    /// The TTL in milliseconds, as decimal text.
     public var expiration: String?
-    /// The publisher's name for the message.
+    /// The publisher's ID for the message.
     public var messageID: String?
     /// Seconds since 1970.
     public var timestamp: UInt64?
-    /// The publisher's name for the kind of message.
+    /// The application-defined message type.
     public var type: String?
     /// The user who published; the broker checks it.
     public var userID: String?
@@ -72,13 +72,13 @@ public struct BasicProperties: Hashable, Sendable {
     public var appID: String?
     /// `cluster-id`, reserved since 0-9-1.
     public var clusterID: String?
-    /// What texts were read from, where that is no UTF-8.
+    /// The original bytes of the string properties that are not valid UTF-8.
     private var originals: [PropertyFlags: Bytes] = [:]
 
-    /// No properties.
+    /// Creates empty properties.
     public init() {}
 
-    /// Decodes flags and list, which must fill `bytes`.
+    /// Decodes the property flags and the property list, which must fill `bytes`.
     ///
     /// - Throws: 501.
     public init(decoding bytes: UnsafeRawBufferPointer) throws(AMQPError) {
@@ -119,7 +119,7 @@ public struct BasicProperties: Hashable, Sendable {
         self.originals = originals
     }
 
-    /// Whether all texts are UTF-8.
+    /// Whether all string properties are valid UTF-8.
     public var areTexts: Bool { originals.isEmpty }
 
     private static func text(_ property: PropertyFlags) -> WritableKeyPath<BasicProperties, String?>? {
@@ -138,8 +138,7 @@ public struct BasicProperties: Hashable, Sendable {
         }
     }
 
-    /// A text as the bytes that it is on the wire, of which at most 255 count; nil for one that is absent, and for
-    /// properties that are no texts.
+    /// The wire bytes of a string property, at most 255. Nil if the property is absent or is not a string.
     public subscript(bytes property: PropertyFlags) -> Bytes? {
         get {
             guard let path = BasicProperties.text(property), let text = self[keyPath: path] else { return nil }
@@ -157,7 +156,7 @@ public struct BasicProperties: Hashable, Sendable {
         }
     }
 
-    /// Those that are set.
+    /// The flags of the properties that are set.
     public var flags: PropertyFlags {
         var flags: PropertyFlags = []
         if contentType != nil { flags.insert(.contentType) }
@@ -177,7 +176,7 @@ public struct BasicProperties: Hashable, Sendable {
         return flags
     }
 
-    /// Appends flags and list.
+    /// Appends the property flags and the property list.
     public func encode(into writer: inout ByteWriter) {
         writer.writeBigEndian(flags.rawValue)
         if let contentType { writer.writeShortString(contentType, original: originals[.contentType]) }
@@ -196,7 +195,7 @@ public struct BasicProperties: Hashable, Sendable {
         if let clusterID { writer.writeShortString(clusterID, original: originals[.clusterID]) }
     }
 
-    /// Flags and list as bytes of their own.
+    /// Returns the encoded property flags and property list.
     public func encoded() -> Bytes {
         var writer = ByteWriter(capacity: 64)
         encode(into: &writer)

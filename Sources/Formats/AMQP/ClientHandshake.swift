@@ -5,7 +5,7 @@ package struct ClientHandshake: Sendable {
     package struct Options: Sendable {
         package var product = "Warren"
         package var connectionName = ""
-        /// Announced in addition to those that all of Warren's clients have.
+        /// The capabilities to announce in addition to those that all of Warren's clients have.
         package var capabilities: [String] = []
         /// `PLAIN` or `EXTERNAL`, in order of preference.
         package var mechanisms = ["PLAIN"]
@@ -31,7 +31,7 @@ package struct ClientHandshake: Sendable {
     package private(set) var serverProperties = FieldTable()
     package private(set) var channelMax = UInt16.max
     package private(set) var frameMax = FrameFormat.minimumMaximumSize
-    /// 0 for none.
+    /// The negotiated heartbeat interval; 0 for none.
     package private(set) var heartbeatSeconds: UInt16 = 0
     /// Whether the server understands ``LinkFrame``.
     package private(set) var supportsLinks = false

@@ -1,15 +1,15 @@
-/// The payload of a content header frame, in place: the buffer must outlive it.
+/// The payload of a content header frame, read in place. The buffer must outlive this value.
 public struct ContentHeader {
-    /// 60, basic; no other class of 0-9-1 carries content.
+    /// Always 60 (basic), because no other class of 0-9-1 carries content.
     public var classID: UInt16
-    /// Octets of the body frames together. Untrusted: check it against a limit before reserving anything.
+    /// The total size of the body. It is untrusted: check it against a limit before reserving memory.
     public var bodySize: UInt64
-    /// Property flags and list as received: what a delivery sends out again without decoding.
+    /// The property flags and list as received. A delivery forwards them without decoding.
     public var properties: UnsafeRawBufferPointer
 
-    /// Splits the payload; the properties are not looked into (see `PropertyScan`).
+    /// Splits the payload without parsing the properties; see `PropertyScan`.
     ///
-    /// - Throws: 501 when it is cut short, 505 for another class than basic.
+    /// - Throws: 501 if the payload is truncated, 505 for a class other than basic.
     @inlinable public init(payload: UnsafeRawBufferPointer) throws(AMQPError) {
         guard payload.count >= 14 else {
             throw AMQPError(.frameError, "content header of \(payload.count) bytes")
@@ -23,7 +23,7 @@ public struct ContentHeader {
     }
 }
 
-/// Where a channel stands between a method with content and the last octet of the body. Pure; holds no bytes.
+/// Tracks which content frame a channel expects next, from a method with content to the end of its body.
 public struct ContentProgress: Hashable, Sendable {
     @usableFromInline enum State: Hashable, Sendable {
         case none
@@ -33,35 +33,35 @@ public struct ContentProgress: Hashable, Sendable {
 
     @usableFromInline var state = State.none
 
-    /// No content under way.
+    /// Creates the state in which a method frame is expected.
     @inlinable public init() {}
 
-    /// No content is under way: a method may come.
+    /// Whether no content is in progress, so that a method frame may arrive.
     @inlinable public var isIdle: Bool { state == .none }
 
-    /// A method frame came; `hasContent` when a header must follow.
+    /// Records a method frame. `hasContent` means that a content header must follow.
     ///
-    /// - Throws: 505 while a content is under way.
+    /// - Throws: 505 while content is in progress.
     @inlinable public mutating func method(hasContent: Bool) throws(AMQPError) {
         guard state == .none else { throw unexpected }
         if hasContent { state = .header }
     }
 
-    /// A header frame came; true when the content is complete, because its body is empty.
+    /// Records a header frame. Returns true if the content is complete, because its body is empty.
     ///
-    /// - Throws: 505 when none was due.
+    /// - Throws: 505 if no header was expected.
     @inlinable public mutating func header(bodySize: UInt64) throws(AMQPError) -> Bool {
         guard state == .header else { throw unexpected }
         state = bodySize == 0 ? .none : .body(remaining: bodySize)
         return bodySize == 0
     }
 
-    /// - Throws: 505 unless a header frame is due, so that a misplaced one is refused whatever it holds.
+    /// - Throws: 505 unless a header frame is expected, so that a misplaced one is refused regardless of its content.
     @inlinable package func expectHeader() throws(AMQPError) { guard state == .header else { throw unexpected } }
 
-    /// A body frame of `count` octets came; true when the content is complete.
+    /// Records a body frame of `count` bytes. Returns true if the content is complete.
     ///
-    /// - Throws: 505 when none was due, 501 when it holds more than was announced.
+    /// - Throws: 505 if no body was expected, 501 if the body exceeds its announced size.
     @inlinable public mutating func body(count: Int) throws(AMQPError) -> Bool {
         guard case .body(let remaining) = state else { throw unexpected }
         guard UInt64(count) <= remaining else { throw .frame("body longer than its header says") }
@@ -69,7 +69,7 @@ public struct ContentProgress: Hashable, Sendable {
         return state == .none
     }
 
-    /// 505 for a frame that is not the one that is due.
+    /// The 505 error for a frame other than the expected one.
     @usableFromInline var unexpected: AMQPError {
         switch state {
         case .none: .unexpectedFrame("expected method frame, got non method frame instead")
@@ -78,6 +78,6 @@ public struct ContentProgress: Hashable, Sendable {
         }
     }
 
-    /// Forgets a content under way, as when the channel closes.
+    /// Discards the content in progress, as when the channel closes.
     @inlinable public mutating func reset() { state = .none }
 }

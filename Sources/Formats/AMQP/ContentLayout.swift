@@ -1,8 +1,8 @@
-/// How a content's header and body become frames: computed once, so that the bytes are reserved once and written raw.
+/// The frame layout of a content header and body. It is computed first, so that the output is reserved only once.
 @usableFromInline struct ContentLayout {
     @usableFromInline let propertiesLength: Int
     @usableFromInline let bodyLength: Int
-    /// Octets of body per frame, at least 1.
+    /// The body bytes per frame, at least 1.
     @usableFromInline let chunk: Int
 
     @inlinable init(propertiesLength: Int, bodyLength: Int, frameMax: UInt32) {
@@ -12,7 +12,7 @@
         self.chunk = limit - FrameFormat.overhead
     }
 
-    /// Octets of all frames together.
+    /// The total size of all frames.
     @inlinable var byteCount: Int {
         let frames = bodyLength <= chunk ? (bodyLength == 0 ? 0 : 1) : (bodyLength + chunk - 1) / chunk
         return FrameFormat.overhead + 12 + propertiesLength + bodyLength + frames * FrameFormat.overhead

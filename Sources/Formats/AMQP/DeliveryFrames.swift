@@ -1,8 +1,8 @@
 public import Primitives
 
-/// One `basic.deliver` with its content, ready to be written raw: ask for `byteCount`, reserve once, `write(to:)`.
+/// Encodes one `basic.deliver` with its content into raw memory. Reserve `byteCount` bytes, then call `write(to:)`.
 ///
-/// All buffers are borrowed and must outlive it. Names of more than 255 octets are our own mistake.
+/// All buffers are borrowed and must outlive this value. A name of more than 255 bytes is a precondition failure.
 public struct DeliveryFrames {
     @usableFromInline let channel: UInt16
     @usableFromInline let consumerTag: UnsafeRawBufferPointer
@@ -36,7 +36,7 @@ public struct DeliveryFrames {
         self.methodSize = 4 + 1 + consumerTag.count + 9 + 1 + exchange.count + 1 + routingKey.count
     }
 
-    /// Octets of all frames.
+    /// The total size of all frames.
     @inlinable public var byteCount: Int { methodSize + FrameFormat.overhead + content.byteCount }
 
     /// Writes exactly `byteCount` octets to `base`, which must have room for them.
@@ -54,7 +54,7 @@ public struct DeliveryFrames {
     }
 }
 
-/// One `basic.publish` with its content, ready to be written raw, like `DeliveryFrames`.
+/// Encodes one `basic.publish` with its content into raw memory, like `DeliveryFrames`.
 public struct PublishFrames {
     @usableFromInline let channel: UInt16
     @usableFromInline let exchange: UnsafeRawBufferPointer
@@ -83,7 +83,7 @@ public struct PublishFrames {
 
     @inlinable var methodSize: Int { 4 + 2 + 1 + exchange.count + 1 + routingKey.count + 1 }
 
-    /// Octets of all frames.
+    /// The total size of all frames.
     @inlinable public var byteCount: Int { methodSize + FrameFormat.overhead + content.byteCount }
 
     /// Writes exactly `byteCount` octets to `base`, which must have room for them.
@@ -100,9 +100,9 @@ public struct PublishFrames {
     }
 }
 
-/// `basic.ack` and `basic.nack` written raw: 21 octets each.
+/// Encodes `basic.ack` and `basic.nack` into raw memory.
 public enum AcknowledgementFrame {
-    /// Octets of either frame.
+    /// The size of either frame in bytes.
     public static let byteCount = 21
 
     /// Writes a `basic.ack`.
@@ -169,7 +169,7 @@ extension ByteWriter {
 }
 
 extension ByteWriter {
-    /// Appends the method frame of a `basic.get-ok`, with names of at most 255 octets of any kind.
+    /// Appends the method frame of a `basic.get-ok`, with names of at most 255 arbitrary bytes.
     public mutating func writeGetOk(
         channel: UInt16, deliveryTag: UInt64, redelivered: Bool, exchange: UnsafeRawBufferPointer,
         routingKey: UnsafeRawBufferPointer, messageCount: UInt32
@@ -183,7 +183,7 @@ extension ByteWriter {
         endFrame(startedAt: start)
     }
 
-    /// Appends the method frame of a `basic.return`, with names of at most 255 octets of any kind.
+    /// Appends the method frame of a `basic.return`, with names of at most 255 arbitrary bytes.
     public mutating func writeReturn(
         channel: UInt16, _ reason: ReplyCode, exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer
     ) {

@@ -1,12 +1,12 @@
 public import Primitives
 
 extension FieldTable {
-    /// Tables and arrays within each other, at most. The specification sets no bound; the stack does.
+    /// The maximum nesting depth of tables and arrays. The specification has no limit, but recursion needs one.
     public static let maximumDepth = 64
 
-    /// Checks the fields of a table (without its length word) and keeps nothing.
+    /// Validates the fields of a table (without its length prefix), without decoding them.
     ///
-    /// - Throws: as `ByteReader.readFieldTable`; what passes here decodes.
+    /// - Throws: like `ByteReader.readFieldTable`. A table that passes can be decoded.
     public static func validate(fields: UnsafeRawBufferPointer) throws(DecodingFailure) {
         var reader = ByteReader(fields)
         try reader.skipFields(depth: 1)
@@ -14,9 +14,9 @@ extension FieldTable {
 }
 
 extension ByteReader {
-    /// A field table with its length word.
+    /// Reads a field table with its length prefix.
     ///
-    /// - Throws: for a length beyond the input, an unknown type letter, more than `FieldTable.maximumDepth` levels.
+    /// - Throws: for a length beyond the input, an unknown type tag, or more than `FieldTable.maximumDepth` levels.
     public mutating func readFieldTable() throws(DecodingFailure) -> FieldTable { try readFieldTable(depth: 1) }
 
     private mutating func readFieldTable(depth: Int) throws(DecodingFailure) -> FieldTable {
@@ -76,7 +76,7 @@ extension ByteReader {
         }
     }
 
-    /// Passes over a value and checks it on the way.
+    /// Validates and skips one value.
     mutating func skipFieldValue(depth: Int) throws(DecodingFailure) {
         switch try read(UInt8.self) {
         case FieldLetter.string, FieldLetter.bytes: _ = try readLongBytes()
@@ -99,7 +99,7 @@ extension ByteReader {
 }
 
 extension ByteWriter {
-    /// A field table with its length word.
+    /// Appends a field table with its length prefix.
     public mutating func writeFieldTable(_ table: FieldTable) {
         let start = count
         writeBigEndian(UInt32(0))
@@ -107,7 +107,7 @@ extension ByteWriter {
         overwriteBigEndian(at: start, with: UInt32(count - start - 4))
     }
 
-    /// The fields of a table alone.
+    /// Appends the fields of a table without a length prefix.
     mutating func writeFields(_ table: FieldTable) {
         for field in table.fields {
             writeShortString(field.name, original: field.originalName)
@@ -115,7 +115,7 @@ extension ByteWriter {
         }
     }
 
-    /// A type letter and the value.
+    /// Appends a type tag and the value.
     public mutating func writeFieldValue(_ value: FieldValue) {
         switch value {
         case .bool(let value): write(letter: FieldLetter.bool, value ? 1 : 0 as UInt8)
@@ -160,7 +160,7 @@ extension ByteWriter {
     }
 }
 
-/// The type letters of field values.
+/// The type tags of field values.
 enum FieldLetter {
     static let bool = UInt8(ascii: "t")
     static let int8 = UInt8(ascii: "b")

@@ -1,24 +1,24 @@
 import Primitives
 
-/// A field table: names and values in the order of the wire. A name may repeat; the first counts, as in RabbitMQ.
+/// A field table, in wire order. A name may repeat; its first value counts, as in RabbitMQ.
 public struct FieldTable: Hashable, Sendable {
     /// One name and its value.
     public struct Field: Hashable, Sendable {
-        /// At most 255 bytes. What came from the wire and is no UTF-8 is repaired here, and goes out as it came.
+        /// At most 255 bytes. A name that is not valid UTF-8 is repaired here, but is encoded with its original bytes.
         public var name: String
         /// The value.
         public var value: FieldValue
-        /// What the name was read from, where that is no UTF-8.
+        /// The original bytes of the name, if they are not valid UTF-8.
         let originalName: Bytes?
 
-        /// A field.
+        /// Creates a field.
         public init(_ name: String, _ value: FieldValue) {
             self.name = name
             self.value = value
             originalName = nil
         }
 
-        /// To Swift a letter is equal to another one with a combining accent.
+        /// Compares bytes, because Swift's `==` treats canonically equivalent Unicode strings as equal.
         fileprivate func isNamed(_ text: String) -> Bool {
             name.utf8.count == text.utf8.count && name.utf8.elementsEqual(text.utf8)
         }
@@ -38,13 +38,13 @@ public struct FieldTable: Hashable, Sendable {
     /// A table of `fields`, empty by default.
     public init(_ fields: [Field] = []) { self.fields = fields }
 
-    /// No fields.
+    /// Whether the table has no fields.
     public var isEmpty: Bool { fields.isEmpty }
     /// The number of fields.
     public var count: Int { fields.count }
 
-    /// The first value of that name, byte for byte; setting replaces it in place or appends, setting nil removes all of
-    /// that name.
+    /// The first value with this name, compared by bytes. Setting replaces that value or appends a field. Setting nil
+    /// removes all fields with the name.
     public subscript(name: String) -> FieldValue? {
         get { fields.first { $0.isNamed(name) }?.value }
         set {

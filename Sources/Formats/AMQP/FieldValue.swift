@@ -1,7 +1,6 @@
 public import Primitives
 
-/// A value of a field table or array, with RabbitMQ's reading of the type letters (AMQP 0-9-1 errata; both `l` and `L`
-/// are signed).
+/// A value of a field table or array. The type tags follow RabbitMQ's errata, in which `l` and `L` are both signed.
 public indirect enum FieldValue: Hashable, Sendable {
     /// `t`
     case bool(Bool)
@@ -27,7 +26,7 @@ public indirect enum FieldValue: Hashable, Sendable {
     case decimal(scale: UInt8, value: UInt32)
     /// `S` holding UTF-8
     case string(String)
-    /// `S` holding anything else: the type does not promise text.
+    /// `S` holding bytes that are not UTF-8, which the specification allows.
     case illFormedString(Bytes)
     /// `x`
     case bytes(Bytes)
@@ -40,7 +39,7 @@ public indirect enum FieldValue: Hashable, Sendable {
     /// `V`
     case void
 
-    /// Any integer type as one, as RabbitMQ takes arguments such as `x-max-length`; nil for other types.
+    /// The value of any integer type, as RabbitMQ reads arguments such as `x-max-length`; nil for other types.
     public var integer: Int64? {
         switch self {
         case .int8(let value): Int64(value)

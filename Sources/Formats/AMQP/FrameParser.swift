@@ -1,25 +1,25 @@
-/// The kinds of frames; other octets are a frame error.
+/// The frame types. Any other type octet is a frame error.
 public enum FrameType: UInt8, Hashable, Sendable {
     /// A method and its arguments.
     case method = 1
     /// A content header: class, body size, properties.
     case header = 2
-    /// A piece of a content body.
+    /// A part of a content body.
     case body = 3
-    /// A sign of life, on channel 0, empty.
+    /// An empty frame on channel 0 that shows that the peer is alive.
     case heartbeat = 8
 }
 
-/// A whole frame found in a buffer. The payload stays where it is.
+/// A complete frame in a buffer. The payload is not copied.
 public struct Frame: Hashable, Sendable {
-    /// The kind.
+    /// The frame type.
     public var type: FrameType
-    /// 0 is the connection itself.
+    /// The channel number; 0 for the connection itself.
     public var channel: UInt16
-    /// Where the payload lies, as offsets in the buffer that was parsed.
+    /// The offsets of the payload in the parsed buffer.
     public var payload: Range<Int>
 
-    /// A frame found at those offsets.
+    /// Creates a frame with the payload at these offsets.
     @inlinable public init(type: FrameType, channel: UInt16, payload: Range<Int>) {
         self.type = type
         self.channel = channel
@@ -35,31 +35,31 @@ public enum FrameFormat {
     public static let headerLength = 7
     /// The last octet of every frame.
     public static let endOctet: UInt8 = 0xCE
-    /// What every peer must accept, and the limit until `connection.tune-ok` (RabbitMQ's `initial_frame_max`).
+    /// The frame size that every peer must accept, and the limit until `connection.tune-ok` (`initial_frame_max`).
     public static let minimumMaximumSize: UInt32 = 8192
-    /// A heartbeat, whole.
+    /// A complete heartbeat frame.
     public static let heartbeat: [UInt8] = [FrameType.heartbeat.rawValue, 0, 0, 0, 0, 0, 0, endOctet]
 }
 
-/// Finds whole frames in place. It keeps no bytes: the caller's buffer does, and is never asked to hold more than
-/// `maximumFrameSize` and eight octets, since a larger size is refused as soon as the header is there.
+/// Finds complete frames in the caller's buffer without copying them. That buffer never needs to hold more than
+/// `maximumFrameSize` plus eight bytes, because a larger frame is refused as soon as its header arrives.
 public struct FrameParser: Hashable, Sendable {
-    /// The negotiated `frame_max`. It means header, payload and end octet together, but some clients fill the payload
-    /// alone up to it (AMQPStorm), and RabbitMQ takes that. 0 is taken as no agreement: `UInt32.max`.
+    /// The negotiated `frame_max`; 0 means no limit. The specification includes the header and end octet in it, but
+    /// some clients (AMQPStorm) fill the payload alone up to it, and RabbitMQ accepts that.
     public var maximumFrameSize: UInt32 {
         didSet { if maximumFrameSize == 0 { maximumFrameSize = .max } }
     }
 
-    /// A parser with the limit that holds before tuning.
+    /// Creates a parser, by default with the limit that applies before `connection.tune-ok`.
     public init(maximumFrameSize: UInt32 = FrameFormat.minimumMaximumSize) {
         self.maximumFrameSize = maximumFrameSize == 0 ? .max : maximumFrameSize
     }
 
-    /// The frame that starts at `offset`, which then moves behind it; nil, and `offset` untouched, while it is
+    /// Returns the frame at `offset` and advances `offset` past it. Returns nil, without advancing, if the frame is
     /// incomplete.
     ///
-    /// - Throws: 501 for an unknown type, a size beyond the limit, a wrong end octet, a heartbeat that is not empty;
-    ///   505 for a heartbeat on a channel.
+    /// - Throws: 501 for an unknown type, a size beyond the limit, a wrong end octet or a non-empty heartbeat; 505 for
+    ///   a heartbeat on a channel other than 0.
     @inlinable @inline(__always) public func next(
         _ buffer: UnsafeRawBufferPointer, at offset: inout Int
     ) throws(AMQPError) -> Frame? {
@@ -87,7 +87,7 @@ public struct FrameParser: Hashable, Sendable {
         return type
     }
 
-    // Texts are made elsewhere, so that the rest is small enough to be inlined.
+    // Errors are built in separate functions, so that `next` is small enough to be inlined.
 
     @usableFromInline static func unknown(_ type: UInt8) -> AMQPError { .frame("frame of unknown type \(type)") }
 

@@ -1,7 +1,7 @@
 public import Primitives
 
 extension ByteWriter {
-    /// Starts a method frame whose size is not known yet; returns what `endFrame` wants.
+    /// Starts a method frame whose size is not known yet. Returns the start offset for `endFrame`.
     mutating func beginMethodFrame(channel: UInt16, id: MethodID) -> Int {
         let start = count
         beginFrame(.method, channel: channel)

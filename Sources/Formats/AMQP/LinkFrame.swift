@@ -4,7 +4,7 @@ package import Primitives
 ///
 /// A link announces `capability`. A server that understands the methods answers with that word in `connection.open-ok`.
 package enum LinkFrame: Hashable, Sendable {
-    /// From the link: the following publishes belong to this round.
+    /// Sent by a link: the following publishes belong to this `LinkRound`.
     case round(LinkRound)
     /// Precedes a publish, where it carries the message's fingerprint, or a delivery, where it carries its identity.
     case mark(UInt64, mayRepeat: Bool)
@@ -14,7 +14,7 @@ package enum LinkFrame: Hashable, Sendable {
     case forget
     /// The answer to `forget`.
     case forgotten
-    /// To a link that has sent `streamArgument`, before `basic.consume-ok`: where its consumer begins.
+    /// Sent before `basic.consume-ok` to a link that has sent `streamArgument`: its consumer's start position.
     case start(StreamStart)
 
     package static let capability = "warren.links"
@@ -86,7 +86,7 @@ package enum LinkFrame: Hashable, Sendable {
 
 /// The start position that a shovel receives when it subscribes, so that it can resume there later.
 package struct StreamStart: Hashable, Sendable {
-    /// Tells the stream from an earlier or later one of the same name; 0 for a queue.
+    /// Distinguishes the stream from an earlier or later one of the same name; 0 for a queue.
     package var stream: UInt64
     /// The first offset that the consumer can get.
     package var offset: UInt64

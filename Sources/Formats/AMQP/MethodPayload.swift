@@ -5,10 +5,10 @@ public struct MethodID: Hashable, Sendable {
     /// `classID << 16 | methodID`.
     public let rawValue: UInt32
 
-    /// From the wire's 32-bit word.
+    /// Creates an ID from its 32-bit wire format.
     @inlinable public init(rawValue: UInt32) { self.rawValue = rawValue }
 
-    /// From the two numbers of the specification.
+    /// Creates an ID from the two numbers of the specification.
     @inlinable public init(classID: UInt16, methodID: UInt16) {
         self.init(rawValue: UInt32(classID) << 16 | UInt32(methodID))
     }
@@ -18,8 +18,7 @@ public struct MethodID: Hashable, Sendable {
     /// The method within its class.
     @inlinable public var methodID: UInt16 { UInt16(truncatingIfNeeded: rawValue) }
 
-    /// The id at the front of a method frame's payload, so that hot paths choose before they decode; nil when cut
-    /// short.
+    /// Reads the ID at the start of a method payload, so that hot paths can dispatch before decoding; nil if truncated.
     @inlinable public static func peek(_ payload: UnsafeRawBufferPointer) -> MethodID? {
         guard payload.count >= 4 else { return nil }
         return MethodID(rawValue: UInt32(bigEndian: payload.loadUnaligned(as: UInt32.self)))
@@ -37,7 +36,7 @@ public protocol MethodPayload: Hashable, Sendable {
     static var id: MethodID { get }
     /// As written in the specification: `basic.publish`.
     static var name: String { get }
-    /// A content header and body follow.
+    /// Whether a content header and body follow.
     static var hasContent: Bool { get }
     /// Reads the arguments, after the method's id.
     init(decoding reader: inout ByteReader) throws(DecodingFailure)
@@ -59,7 +58,7 @@ extension EmptyMethodPayload {
 }
 
 extension MethodPayload {
-    /// Only the methods that carry a message say otherwise.
+    /// False by default. Only the methods that carry a message override it.
     @inlinable public static var hasContent: Bool { false }
 
     /// Decodes the whole payload of a method frame that is known (by `MethodID.peek`) to be of this method.
@@ -89,7 +88,7 @@ extension Method {
     public var id: MethodID { type(of: payload).id }
     /// As written in the specification: `basic.publish`.
     public var name: String { type(of: payload).name }
-    /// A content header and body follow.
+    /// Whether a content header and body follow.
     public var hasContent: Bool { type(of: payload).hasContent }
 
     /// Appends the arguments, without the method's id.

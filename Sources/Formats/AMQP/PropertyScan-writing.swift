@@ -1,9 +1,8 @@
 public import Primitives
 
-// Properties that go on with some of their octets changed: what the broker does not change stays as the publisher sent
-// it.
+// Rewrites scanned properties. All bytes that the broker does not change stay as the publisher sent them.
 extension PropertyScan {
-    /// Appends the scanned properties with these headers set, all other octets as they are.
+    /// Appends the scanned properties with these headers set.
     public func write(
         _ raw: UnsafeRawBufferPointer, settingHeaders values: [(name: StaticString, value: Int64)],
         into writer: inout ByteWriter
@@ -28,7 +27,7 @@ extension PropertyScan {
         writer.write(UnsafeRawBufferPointer(rebasing: raw[rest...]))
     }
 
-    /// Appends the scanned properties, which must have a `reply-to`, with another one of at most 255 bytes.
+    /// Appends the scanned properties with their `reply-to`, which must be present, replaced. The limit is 255 bytes.
     public func write(
         _ raw: UnsafeRawBufferPointer, replacingReplyTo queue: String, into writer: inout ByteWriter
     ) {
@@ -88,7 +87,7 @@ extension PropertyScan {
         writer.write(UnsafeRawBufferPointer(rebasing: raw[expiration.upperBound...]))
     }
 
-    /// A publisher may have set the header itself, as when a consumer publishes again what it got: ours replaces it.
+    /// Skips headers that the broker sets. A publisher may have set them too, as when it republishes a delivery.
     private func copyFields(
         of raw: UnsafeRawBufferPointer, except names: [UnsafeRawBufferPointer], into writer: inout ByteWriter
     ) {
@@ -104,7 +103,7 @@ extension PropertyScan {
         var reader = ByteReader(fields)
         while !reader.isAtEnd {
             let start = reader.offset
-            // The fields were validated by the scan; bytes that fail here are not the ones that were scanned.
+            // The scan validated these fields, so a failure means that `raw` is not the scanned buffer.
             guard let found = try? reader.readShortBytes(), (try? reader.skipFieldValue(depth: 1)) != nil else {
                 return
             }
@@ -116,6 +115,6 @@ extension PropertyScan {
 }
 
 extension StaticString {
-    /// Its octets, which stay where they are.
+    /// The UTF-8 bytes, without copying.
     package var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: utf8Start, count: utf8CodeUnitCount) }
 }

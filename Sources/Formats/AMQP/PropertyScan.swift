@@ -1,10 +1,10 @@
 import Primitives
 
-/// What a broker needs of a publish's properties, found in one pass over the raw bytes, with nothing allocated.
+/// The properties of a publish that the broker needs, found in one pass over the raw bytes without allocating.
 ///
-/// The pass checks everything that decoding would: bytes that scan can be sent to any consumer. Texts may be any bytes,
-/// as in RabbitMQ. Ranges are offsets in the scanned buffer and exclude length octets; an absent property has an empty
-/// range and no flag.
+/// The scan validates everything that decoding would, so scanned bytes can be sent to any consumer. Strings may be any
+/// bytes, as in RabbitMQ. Ranges are offsets in the scanned buffer and exclude length prefixes. An absent property has
+/// an empty range and no flag.
 public struct PropertyScan: Hashable, Sendable {
     /// The properties present.
     public private(set) var flags: PropertyFlags
@@ -14,18 +14,18 @@ public struct PropertyScan: Hashable, Sendable {
     public private(set) var priority: UInt8 = 0
     /// The fields of the header table, without its length word.
     public private(set) var headers = 0..<0
-    /// Where a header table stands or, absent, would stand.
+    /// The offset of the header table, or the offset at which it would be inserted.
     private(set) var headersPosition = 0
-    /// Decimal milliseconds.
+    /// The TTL in milliseconds, as decimal text.
     public private(set) var expiration = 0..<0
-    /// The queue that answers go to.
+    /// The queue for replies.
     public private(set) var replyTo = 0..<0
     /// The user the publisher claims to be.
     public private(set) var userID = 0..<0
-    /// The publisher's name for the message.
+    /// The publisher's ID for the message.
     public private(set) var messageID = 0..<0
 
-    /// Scans flags and list, which must fill `raw`.
+    /// Scans the property flags and the property list, which must fill `raw`.
     ///
     /// - Throws: 501.
     public init(_ raw: UnsafeRawBufferPointer) throws(AMQPError) {
@@ -64,7 +64,7 @@ public struct PropertyScan: Hashable, Sendable {
 
     /// Per-message time to live in milliseconds: nil when absent.
     ///
-    /// - Throws: 406 when it is not a decimal number below 2^32 (RabbitMQ's bound is a Unix timer's).
+    /// - Throws: 406 when it is not a decimal number below 2^32 (RabbitMQ's limit for timers).
     public func expirationMilliseconds(in raw: UnsafeRawBufferPointer) throws(AMQPError) -> UInt64? {
         guard flags.contains(.expiration) else { return nil }
         var value: UInt64 = 0
@@ -107,7 +107,7 @@ public struct PropertyScan: Hashable, Sendable {
         let fields = UnsafeRawBufferPointer(rebasing: raw[headers])
         var reader = ByteReader(fields)
         while !reader.isAtEnd {
-            // The fields were validated by the scan; bytes that fail here are not the ones that were scanned.
+            // The scan validated these fields, so a failure means that `raw` is not the scanned buffer.
             guard let name = try? reader.readShortBytes() else { return }
             let start = reader.offset
             guard (try? reader.skipFieldValue(depth: 1)) != nil else { return }
@@ -116,11 +116,11 @@ public struct PropertyScan: Hashable, Sendable {
     }
 }
 
-/// A header's value where it was received; decoded only if somebody asks.
+/// A header's value in the receive buffer. It is decoded only on demand.
 public struct HeaderValue {
     let raw: UnsafeRawBufferPointer
 
-    /// Octets of the type letter and the value.
+    /// The size of the type tag and the value.
     public var byteCount: Int { raw.count }
 
     /// The bytes of a long string or a byte array, without copying them; nil for other types.
@@ -129,7 +129,7 @@ public struct HeaderValue {
         return UnsafeRawBufferPointer(rebasing: raw[5...])
     }
 
-    /// The type letter and the value, as they were received.
+    /// The type tag and the value, as they were received.
     package var encoded: UnsafeRawBufferPointer { raw }
 
     /// Whether it is a byte array rather than a string.
@@ -138,7 +138,7 @@ public struct HeaderValue {
     /// Whether it is a table or an array.
     package var isCompound: Bool { raw.first == FieldLetter.table || raw.first == FieldLetter.array }
 
-    /// The value; nil for bytes that are none.
+    /// The decoded value; nil if the bytes are invalid.
     public var decoded: FieldValue? {
         var reader = ByteReader(raw)
         return try? reader.readFieldValue(depth: 1)
@@ -146,7 +146,7 @@ public struct HeaderValue {
 }
 
 extension ByteReader {
-    /// The place of a `shortstr`'s bytes.
+    /// Skips a `shortstr` and returns the range of its bytes.
     fileprivate mutating func text() throws(DecodingFailure) -> Range<Int> {
         let count = try readShortBytes().count
         return offset - count..<offset

@@ -1,19 +1,19 @@
-/// The arguments of `basic.publish` in place: nothing is copied or allocated, the buffer must outlive them.
+/// The arguments of `basic.publish`, read in place without copying or allocating. The buffer must outlive them.
 public struct PublishArguments {
-    /// At most 255 octets of any kind; empty is the default exchange.
+    /// At most 255 arbitrary bytes; empty for the default exchange.
     public var exchange: UnsafeRawBufferPointer
-    /// At most 255 octets of any kind.
+    /// At most 255 arbitrary bytes.
     public var routingKey: UnsafeRawBufferPointer
-    /// Unroutable messages are to be returned.
+    /// Whether an unroutable message is returned to the publisher.
     public var mandatory: Bool
-    /// RabbitMQ answers 540 when set.
+    /// Unsupported. RabbitMQ answers 540 if it is set.
     public var immediate: Bool
 
     /// Decodes the payload of a method frame whose id is `BasicPublish.id` (see `MethodID.peek`).
     ///
     /// - Throws: 501 for arguments that do not fill the payload.
     @inlinable public init(payload: UnsafeRawBufferPointer) throws(AMQPError) {
-        // id 4, ticket 2, a length and the exchange, a length and the key, one octet of bits
+        // Layout: method ID (4), ticket (2), exchange and routing key (each a `shortstr`), flag bits (1).
         guard payload.count >= 9 else { throw PublishArguments.malformed }
         let exchangeLength = Int(payload[6])
         guard payload.count >= 9 + exchangeLength else { throw PublishArguments.malformed }

@@ -7,14 +7,14 @@ extension ByteReader {
         return try readBytes(Int(count))
     }
 
-    /// A `shortstr` of a method without content: at most 255 bytes of UTF-8. RabbitMQ too refuses anything else there.
+    /// Reads a `shortstr` of a method without content. As in RabbitMQ, it must be valid UTF-8.
     public mutating func readShortString() throws(DecodingFailure) -> String {
         let bytes = try readShortBytes()
         guard let text = String(validating: bytes, as: UTF8.self) else { throw .invalid("UTF-8 in a short string") }
         return text
     }
 
-    /// A `shortstr` of a method with content, where RabbitMQ takes any bytes: repaired where it is no UTF-8.
+    /// Reads a `shortstr` of a method with content, where RabbitMQ accepts any bytes. Invalid UTF-8 is repaired.
     public mutating func readRepairedString() throws(DecodingFailure) -> String {
         String(decoding: try readShortBytes(), as: UTF8.self).clipped(toBytes: 255)
     }
@@ -32,8 +32,7 @@ extension ByteReader {
 }
 
 extension ByteWriter {
-    /// A `shortstr`. More than 255 bytes are cut at a character: only our own texts can be that long, names come from
-    /// the wire.
+    /// Appends a `shortstr`, truncated to 255 bytes at a character boundary. Only the broker's own texts can be longer.
     public mutating func writeShortString(_ text: String) {
         let text = text.clipped(toBytes: 255)
         write(UInt8(text.utf8.count))
@@ -47,10 +46,9 @@ extension ByteWriter {
         write(bytes)
     }
 
-    /// A `shortstr` as it came.
+    /// Appends a `shortstr`.
     ///
-    /// - Parameter original: what `text` was read from, where that is no UTF-8; it counts as long as nobody has changed
-    ///   the text.
+    /// - Parameter original: the invalid UTF-8 that `text` was decoded from. It is written unless `text` has changed.
     mutating func writeShortString(_ text: String, original: Bytes?) {
         if let original, text.utf8.elementsEqual(String(decoding: original).utf8) {
             original.withUnsafeBytes { writeShortBytes($0) }
@@ -78,7 +76,7 @@ extension ByteWriter {
 }
 
 extension String {
-    /// The first characters, as many as fit into so many bytes of UTF-8.
+    /// The longest prefix of whole characters that fits into `limit` bytes of UTF-8.
     public func clipped(toBytes limit: Int) -> String {
         guard utf8.count > limit else { return self }
         var end = startIndex

@@ -1,7 +1,7 @@
 import Primitives
 
 extension Terminus {
-    /// Whether the client takes the node for a JMS topic.
+    /// Whether the client treats the node as a JMS topic.
     package var isTopic: Bool { capabilities.contains { $0 == "topic" || $0 == Terminus.temporaryTopic } }
 
     package static let temporaryTopic = "temporary-topic"
@@ -22,7 +22,7 @@ package enum AMQP10Address {
     package static let management = "/management"
     package static let topicExchange = "amq.topic"
 
-    /// - Parameter isTopic: the client takes the node for a JMS topic, so a plain name is a routing key.
+    /// - Parameter isTopic: the client treats the node as a JMS topic, so a plain name is a routing key.
     package init(_ text: String, acceptsV1: Bool, isTopic: Bool = false) throws(AMQP10Error) {
         func invalid(_ reason: String) -> AMQP10Error {
             AMQP10Error(.invalidField, "invalid address '\(text.prefix(120))': \(reason)")

@@ -1,11 +1,11 @@
 package import Primitives
 
 extension AMQP10Value {
-    /// The most lists, maps, arrays and described values within each other.
+    /// The maximum nesting depth of lists, maps, arrays and described values.
     package static let maximumDepth = 32
-    /// The most values within one value. A decoded value is much larger than its shortest encoding.
+    /// The maximum number of values within one value. A decoded value is much larger than its shortest encoding.
     package static let maximumCount = 1 << 16
-    /// The most array elements within one value that take no space in the encoding, such as nulls.
+    /// The maximum number of zero-width array elements, such as nulls, within one value.
     package static let maximumBodilessCount = 256
 }
 
@@ -18,7 +18,7 @@ extension ByteReader {
         return try decoder.value(&self, depth: 0)
     }
 
-    /// Passes over one value by its size, without checking its contents.
+    /// Skips one value by its size, without checking its contents.
     package mutating func skipAMQP10Value() throws(DecodingFailure) {
         var pending = 1
         while pending > 0 {
@@ -32,7 +32,7 @@ extension ByteReader {
         }
     }
 
-    /// Reads an unsigned number of any width. Returns nil, without moving on, for a value of another type.
+    /// Reads an unsigned number of any width. Returns nil, without advancing, for a value of another type.
     @inline(__always)
     mutating func readUnsigned() throws(DecodingFailure) -> UInt64? {
         let start = self
@@ -168,7 +168,7 @@ private struct ValueDecoder {
         var elementCode = try inner.readFormatCode()
         while elementCode == .described {
             descriptors.append(try value(&inner, depth: depth + descriptors.count + 1))
-            // The specification reserves other descriptors. Encoding an array compares those of all its elements.
+            // Reject other descriptors: the specification reserves them, and encoding compares them for every element.
             switch descriptors.last {
             case .ulong?: break
             case let other where other?.text?.utf8.count ?? .max <= 255: break

@@ -97,7 +97,7 @@ extension ByteWriter {
         writeConstructor(of: inner)
     }
 
-    /// Appends what follows `writeConstructor`.
+    /// Appends the part of a value that follows its constructor.
     private mutating func writeBody(of value: AMQP10Value) {
         switch value {
         case .null: break

@@ -10,7 +10,6 @@ package struct Will: Hashable, Sendable {
     }
 }
 
-/// A CONNECT packet.
 package struct Connect: Hashable, Sendable {
     package struct UserProperty: Hashable, Sendable {
         package let name: String

@@ -12,9 +12,9 @@ struct EdgeTable: Sendable {
     /// The `next` of a node that is not in the table.
     private static var absent: Int32 { -2 }
 
-    /// The first node of each bucket. Their number is a power of two.
+    /// The first node of each bucket. The number of buckets is a power of two.
     private var buckets = [EdgeTable.end]
-    /// By node.
+    /// The hash and bucket chain link of each node, indexed by node.
     private var links: [Link] = []
     private var count = 0
 

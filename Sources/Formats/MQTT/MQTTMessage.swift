@@ -61,10 +61,10 @@ package struct MQTTMessage: Hashable, Sendable {
 
     package var qos: QoS { QoS(rawValue: flags & 3) ?? .atMostOnce }
     package var retain: Bool { flags & 4 != 0 }
-    /// Whether a client of another protocol published it.
+    /// Whether a client of another protocol published the message.
     package var isForeign: Bool { flags & 16 != 0 }
-    /// Whether persistent sessions keep it. A foreign message is kept at QoS 0 too, because its publisher's confirm
-    /// means that it is stored.
+    /// Whether persistent sessions store the message. A message from another protocol is stored even at QoS 0, because
+    /// its publisher's confirm promises that.
     package var isKeptForSessions: Bool { qos != .atMostOnce || isForeign }
 
     /// The message expiry interval, in seconds.

@@ -1,6 +1,6 @@
 /// A whole packet in a buffer, of which only the fixed header has been read.
 package struct Packet {
-    /// The most bytes that can follow a fixed header.
+    /// The maximum number of bytes after a fixed header.
     package static let maxRemainingLength = (1 << 28) - 1
 
     package let type: PacketType
@@ -38,7 +38,7 @@ package struct Packet {
         version == .v31 && type.flags != 0 && flags == type.flags | 8 ? PacketReader(body) : try reader()
     }
 
-    /// Checks a PINGREQ or PINGRESP packet.
+    /// Checks that a PINGREQ or PINGRESP packet has no body.
     package func expectEmpty() throws(MQTTError) { try reader().expectEnd() }
 }
 
@@ -95,7 +95,6 @@ package struct Acknowledgement: Hashable, Sendable {
     }
 }
 
-/// A DISCONNECT packet.
 package struct Disconnect: Hashable, Sendable {
     package let reason: ReasonCode
     /// The new session expiry interval, in seconds.
@@ -112,7 +111,6 @@ package struct Disconnect: Hashable, Sendable {
     }
 }
 
-/// A CONNACK packet.
 package struct Connack {
     package let isSessionPresent: Bool
     /// The reason code, or the return code of an earlier version. Both are 0 for success.

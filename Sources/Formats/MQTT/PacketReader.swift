@@ -67,7 +67,7 @@ struct PacketReader {
 
 /// The rules for strings (section 1.5.4).
 package enum MQTTText {
-    /// The most bytes of a string or of binary data.
+    /// The maximum length of a string or of binary data, in bytes.
     package static let maxLength = 65_535
 
     /// Returns whether the bytes are UTF-8 without U+0000.

@@ -1,5 +1,5 @@
-/// An array in pages of a fixed size. Neither growing it nor changing a copy of it moves more than one page, whereas a
-/// plain array of a million elements stalls its event loop for that.
+/// An array stored in fixed-size pages. Growing it, or mutating a copy, copies at most one page. A plain array of a
+/// million elements would stall its event loop.
 @usableFromInline
 package struct PagedArray<Element> {
     @inlinable static var pageSize: Int { 1_024 }

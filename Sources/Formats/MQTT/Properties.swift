@@ -51,7 +51,6 @@ package enum Property: UInt8, CaseIterable, Sendable {
     }
 }
 
-/// A set of property identifiers.
 package struct PropertySet: ExpressibleByArrayLiteral, Sendable {
     fileprivate var bits: UInt64 = 0
 

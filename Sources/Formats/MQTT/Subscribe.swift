@@ -51,8 +51,8 @@ package struct Subscribe: Hashable, Sendable {
         } while !reader.isAtEnd
     }
 
-    /// Adds the options that a bridge cannot ask for before MQTT 5.0. They keep its messages from returning to it, and
-    /// let it retain what is retained here.
+    /// Adds the options that a bridge cannot request before MQTT 5.0: No Local prevents message loops, and Retain As
+    /// Published lets the bridge replicate retained messages.
     package mutating func addBridgeOptions() {
         for index in subscriptions.indices {
             subscriptions[index].options.noLocal = !subscriptions[index].isShared

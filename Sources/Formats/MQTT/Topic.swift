@@ -2,7 +2,7 @@ package import Primitives
 
 /// The rules for topic names and topic filters (section 4.7).
 package enum Topic {
-    /// The most levels of a name or a filter. Each level of a stored topic is a node of a ``TopicTree``.
+    /// The maximum number of levels of a name or a filter. Each level of a stored topic is a node of a ``TopicTree``.
     package static let maxLevels = 256
 
     static let separator = UInt8(ascii: "/")
@@ -23,7 +23,7 @@ package enum Topic {
         return levels > maxLevels ? "a topic name must not have more than \(maxLevels) levels" : nil
     }
 
-    /// Returns why a string cannot be a topic filter, or nil if it can. It may be that of a shared subscription.
+    /// Returns why a string is not a valid topic filter or shared subscription filter; nil if it is valid.
     package static func problem(inFilter filter: UnsafeRawBufferPointer) -> String? {
         if filter.isEmpty { return "a topic filter must not be empty" }
         let levels = filter.split(separator: separator, maxSplits: maxLevels, omittingEmptySubsequences: false)

@@ -4,7 +4,7 @@ public import Primitives
 @usableFromInline
 package struct TopicMap<Value> {
     @usableFromInline var tree = TopicTree()
-    /// By slot. A slot has a value exactly if it is a member of `tree`.
+    /// The values, indexed by slot. A slot has a value if and only if it is a member of `tree`.
     @usableFromInline var values: [Value?] = []
 
     package init() {}
@@ -54,7 +54,7 @@ package struct TopicMap<Value> {
         return slots
     }
 
-    /// The same in parts. Returns the number of nodes that this part has visited, which is at most `limit`.
+    /// Continues an incremental search for names. Returns the number of nodes visited, which is at most `limit`.
     package func names(matching filter: Bytes, _ search: inout TopicTree.Search, limit: Int, into slots: inout [Int])
         -> Int
     {

@@ -53,7 +53,7 @@ package struct TopicTree: Sendable {
         var isMember = false
     }
 
-    /// The root is node 0. It stands for no level at all.
+    /// The root is node 0, which represents the empty path.
     private var nodes = PagedArray<Node>()
     private var edges = EdgeTable()
     private var free: [Int32] = []
@@ -163,7 +163,7 @@ package struct TopicTree: Sendable {
 
     // MARK: Edges
 
-    /// Returns the level that begins at `start`, and moves `start` behind its separator.
+    /// Returns the level that begins at `start`, and moves `start` past its separator.
     private static func level(of path: UnsafeRawBufferPointer, at start: inout Int) -> UnsafeRawBufferPointer? {
         guard start <= path.count else { return nil }
         var end = start

@@ -14,7 +14,7 @@ public import Primitives
 /// No origin is 0, so this layout never starts with `00 00`. That prefix is the escape for other formats, and is
 /// followed by a format byte. See ``MessageFormat``.
 @usableFromInline enum Envelope {
-    /// A first byte that announces further keys or, if it is repeated, another format.
+    /// A first byte that announces `FurtherKeys` or, if it is repeated, another format.
     @inlinable static var escape: UInt8 { 0 }
     /// The origin of a message as a publisher sent it.
     @inlinable static var published: UInt8 { 1 }

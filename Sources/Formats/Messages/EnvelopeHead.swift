@@ -1,8 +1,7 @@
 import AMQP
 public import Primitives
 
-/// Writes everything of a stored message that precedes its body. A publisher reuses one head for all its messages, so
-/// that a publish allocates nothing.
+/// Writes the part of a stored message before its body. A publisher reuses one head, so a publish allocates nothing.
 public struct EnvelopeHead: ~Copyable {
     @usableFromInline var writer = ByteWriter()
     /// The offset of the exchange's length.

@@ -1,16 +1,16 @@
 public import Primitives
 
-/// What the broker needs to route a message's dead letters, and cannot take from its headers. Written since
+/// The routing information for a message's dead letters that its headers do not hold. Written since
 /// `ClusterFeature.deadLettersBeforeDeletion`.
 ///
 /// Layout: a u8 that is 1 if `replaceCopies` is set, a varint count, then each hidden key with its length as a varint.
 public struct FurtherKeys: Hashable, Sendable {
-    /// The most keys, and the longest key, that are read.
+    /// The maximum number of keys, and the maximum key length, when decoding.
     private static let limit = 1 << 16
 
     /// The keys of the header `BCC`, which is removed before the message is stored.
     public var hidden: [Bytes]
-    /// The message was dead-lettered with its queue's own routing key, so its header `CC` is no longer used to route.
+    /// Whether the message was dead-lettered with its queue's routing key, so that `CC` no longer routes it.
     public var replaceCopies: Bool
 
     /// Creates the keys of one message.

@@ -2,12 +2,11 @@ import AMQP
 import AMQP10
 import Primitives
 
-/// What the headers of a message tell a queue that deduplicates. In an AMQP 1.0 message, they are annotations or
-/// application properties.
+/// The deduplication key and options in a message's headers, or its AMQP 1.0 annotations and application properties.
 package struct JobMarks {
     /// The `BLAKE2b` hash of the key's text.
     package let hash: (low: UInt64, high: UInt64)
-    /// `x-cancel`.
+    /// Whether `x-cancel` is set.
     package private(set) var cancels = false
     /// `x-cache-ttl`, in milliseconds.
     package private(set) var cacheTTL: UInt64?

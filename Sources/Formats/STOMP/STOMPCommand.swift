@@ -1,4 +1,3 @@
-/// A version of the STOMP specification.
 package enum STOMPVersion: String, CaseIterable, Sendable {
     case v1_0 = "1.0"
     case v1_1 = "1.1"

@@ -2,7 +2,7 @@ import Primitives
 
 /// Why bytes are not a frame. The stream cannot be parsed any further.
 package enum STOMPSyntaxError: Error, Hashable, Sendable {
-    /// The first line, cut to a few bytes, is not a command.
+    /// The first line, truncated to a few bytes, is not a command.
     case unknownCommand([UInt8])
     case headerWithoutColon
     case unknownEscape
@@ -45,10 +45,10 @@ package struct STOMPLimits: Sendable {
     package init() {}
 }
 
-/// Cuts a byte stream into STOMP frames. A frame allocates nothing once the parser's buffers have grown.
+/// Splits a byte stream into STOMP frames. A frame allocates nothing once the parser's buffers have grown.
 ///
 /// The caller keeps the bytes of an incomplete frame and passes them again with more. The parser remembers how far it
-/// got, so each byte is examined once however the stream is cut.
+/// got, so each byte is examined once however the input is split across reads.
 package final class STOMPParser {
     private static let commandLimit = 32
     /// Larger buffers for headers are not kept for the next frame.

@@ -7,8 +7,7 @@ extension ByteWriter {
         write(UInt8(10))
     }
 
-    /// Writes a header. One that contains a NUL byte is left out, because many clients would take it for the end of the
-    /// frame.
+    /// Writes a header, unless it has a NUL byte, which many clients would read as the end of the frame.
     package mutating func writeSTOMPHeader(
         _ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, _ version: STOMPVersion
     ) {

@@ -8,7 +8,7 @@ package enum StreamClientFrame: Hashable, Sendable {
     case heartbeat
     case credit(subscription: UInt8, chunks: UInt16)
     case storeOffset(reference: String, stream: String, offset: UInt64)
-    /// The response to ConsumerUpdate. Without a position, the one of the subscription applies.
+    /// The response to ConsumerUpdate. Without a position, the subscription's position applies.
     case consumerUpdated(correlation: UInt32, StreamCode, StreamOffsetSpecification?)
     /// The response to the server's Close.
     case closed(correlation: UInt32, StreamCode)
@@ -17,7 +17,7 @@ package enum StreamClientFrame: Hashable, Sendable {
     package init(_ frame: StreamFrame) throws(DecodingFailure) {
         var reader = ByteReader(frame.content)
         switch (frame.key, frame.isResponse) {
-        // Clients disagree on whether these two have the response bit.
+        // Clients disagree on whether Tune and ConsumerUpdate have the response bit.
         case (.tune, _): self = .tune(frameMax: try reader.readBigEndian(), heartbeat: try reader.readBigEndian())
         case (.consumerUpdate, _):
             self = .consumerUpdated(

@@ -40,7 +40,7 @@ package struct StreamCommandVersions: Hashable, Sendable {
 }
 
 extension ByteReader {
-    /// The most items of a list that is decoded into an array. An item takes more memory than its encoding.
+    /// The maximum number of items in a decoded list. An item takes more memory than its encoding.
     private static let listLimit = 65_536
 
     /// Reads a string in place. Returns nil for the null string.
@@ -103,7 +103,7 @@ extension ByteReader {
 }
 
 extension ByteWriter {
-    /// Writes a string. One that is too long for its length field is cut.
+    /// Writes a string, truncated if it is too long for its length field.
     mutating func writeText(_ text: String) {
         var text = text
         text.withUTF8 { utf8 in

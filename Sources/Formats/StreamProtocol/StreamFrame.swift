@@ -41,7 +41,7 @@ package struct StreamFrame {
 }
 
 extension ByteWriter {
-    /// Writes a frame whose content `content` writes.
+    /// Writes a frame. The closure writes its content.
     package mutating func writeStreamFrame(
         _ key: StreamKey, isResponse: Bool = false, version: UInt16 = 1, _ content: (inout ByteWriter) -> Void
     ) {

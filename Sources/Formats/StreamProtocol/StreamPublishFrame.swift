@@ -13,7 +13,7 @@ package struct StreamPublishFrame {
         package let recordCount: Int
         /// The size of the message, or of the sub-batch as it was sent.
         package let size: Int
-        /// False for a sub-batch whose header cannot be true.
+        /// False for a sub-batch whose header is inconsistent.
         package let isValid: Bool
     }
 

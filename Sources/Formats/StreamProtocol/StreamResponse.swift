@@ -24,7 +24,7 @@ package struct StreamResponse: Hashable, Sendable {
         case versions([StreamCommandVersions])
         case statistics([Statistic])
 
-        /// What a response to this command contains when there is nothing to tell. Clients expect it in errors too.
+        /// The empty content of a response to this command. Clients expect these fields in error responses too.
         fileprivate init(blank key: StreamKey) {
             switch key {
             case .peerProperties, .open: self = .properties([])
@@ -108,7 +108,7 @@ package struct StreamMetadata: Hashable, Sendable {
 
         package var name: String
         package var code: StreamCode
-        /// References of brokers.
+        /// The `Broker.reference`s of the leader and the replicas.
         package var leader: UInt16
         package var replicas: [UInt16]
 

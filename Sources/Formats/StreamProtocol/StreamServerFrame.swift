@@ -1,7 +1,6 @@
 package import Primitives
 
-/// A frame that a server sends, other than Deliver and PublishConfirm, which `StreamDeliverFrame` and
-/// `StreamConfirmFrame` read in place.
+/// A frame that a server sends. `StreamDeliverFrame` and `StreamConfirmFrame` read the other two types in place.
 package enum StreamServerFrame: Hashable, Sendable {
     /// A message that was not stored.
     package struct PublishError: Hashable, Sendable {

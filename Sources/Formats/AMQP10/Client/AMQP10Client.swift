@@ -28,9 +28,9 @@ package final class AMQP10Client {
 
     // MARK: Output
 
-    /// The bytes that wait for `flush`, apart from a pending disposition.
+    /// The number of bytes that wait for `flush`, apart from a pending disposition.
     package var bufferedByteCount: Int { session.output.count }
-    /// The bytes that have arrived of an incomplete frame.
+    /// The number of buffered bytes of an incomplete frame.
     package var partialByteCount: Int { splitter.partialByteCount }
 
     /// Passes the buffered output to `write`, if there is any. `write` must not call the client.

@@ -1,6 +1,5 @@
 import Primitives
 
-/// The settings of an ``AMQP10Client``.
 package struct AMQP10ClientConfiguration: Sendable {
     package enum Authentication: Hashable, Sendable {
         /// The connection has no SASL layer.

@@ -28,7 +28,7 @@ package enum AMQP10ClientEvent {
     case closed(AMQP10Error?)
 }
 
-/// Why an ``AMQP10Client`` has given up its connection. The owner flushes the client and closes the socket.
+/// Why an ``AMQP10Client`` has failed. The owner flushes the client and closes the socket.
 package enum AMQP10ClientFailure: Error, Hashable, Sendable, CustomStringConvertible {
     /// The server answered with the header of another layer, or (nil) with something that is not AMQP 1.0.
     case unexpectedHeader(AMQP10ProtocolHeader?)

@@ -34,7 +34,7 @@ package final class AMQP10ClientLink {
     /// The messages that a sender may still send, or that a receiver has asked for and not yet received.
     package var credit: UInt32 { role == .sender ? sendCredit.remaining : receiveCredit.remaining }
 
-    /// The bytes that have arrived of a message with several transfers.
+    /// The number of buffered bytes of an incomplete multi-transfer message.
     package var partialByteCount: Int { assembly.count }
 
     var flowState: Performative.Flow.Link {
@@ -45,7 +45,7 @@ package final class AMQP10ClientLink {
         return flow
     }
 
-    /// Takes one frame of a message.
+    /// Processes one frame of a message.
     ///
     /// - Parameter assembled: gets the memory of a message of several frames, which its payload points into.
     /// - Returns: the message, if this frame completes it.

@@ -15,13 +15,13 @@ package final class AMQP10ClientSession {
     private var windowSize: UInt32
     private var maximumFrameSize = AMQP10Frame.minimumMaximumSize
     private var phase = Phase.beginning
-    /// By the client's handle.
+    /// The links, indexed by the client's handle.
     private var links: [AMQP10ClientLink?] = []
     private var sendWindow = SendAllowance()
     private var receiveWindow = ReceiveAllowance()
     /// The ID that the next sent message gets. IDs start at 0, are consecutive over all links, and wrap around.
     package private(set) var nextDeliveryID: UInt32 = 0
-    /// The rest of a message during which the server's window closed. No other message is sent before it.
+    /// The rest of a message that the server's closing window interrupted. No other message is sent before it.
     private var unsent: (link: AMQP10ClientLink, payload: Bytes)?
     /// Consecutive settlements with one outcome, which become one frame.
     private var pendingDisposition: Performative.Disposition?
@@ -145,7 +145,7 @@ package final class AMQP10ClientSession {
         unsent = left == 0 ? nil : (link, payload[(payload.count - left)..<payload.count])
     }
 
-    /// A sender keeps no messages of its own, so it gives up its credit as soon as no frame is waiting.
+    /// Answers drain requests once no frame is waiting. A sender buffers no messages, so it returns all its credit.
     private func answerDrains() {
         guard unsent == nil else { return }
         for case let link? in links where link.role == .sender && link.isDraining && link.state == .attached {

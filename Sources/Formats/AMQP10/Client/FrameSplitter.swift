@@ -1,12 +1,12 @@
 import Primitives
 
-/// Cuts a byte stream into protocol headers and frames. Only those that span two reads are copied.
+/// Splits a byte stream into protocol headers and frames. Only those that span two reads are copied.
 ///
 /// A result is valid until the next call, and no longer than the input.
 struct FrameSplitter: ~Copyable {
     private var buffer = ByteWriter()
 
-    /// The bytes that have arrived of an incomplete frame.
+    /// The number of buffered bytes of an incomplete frame.
     var partialByteCount: Int { buffer.count }
 
     mutating func header(from input: inout UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
@@ -43,6 +43,6 @@ struct FrameSplitter: ~Copyable {
 }
 
 extension ByteWriter {
-    /// What was written. The memory is on the heap and stays as it is until the next write, also after `removeAll`.
+    /// The written bytes. They stay valid until the next write, even after `removeAll`.
     fileprivate var contents: UnsafeRawBufferPointer { withUnsafeBytes { $0 } }
 }

@@ -6,8 +6,7 @@ package enum StoredField: String, Sendable {
     case deliveryCount = "delivery_count"
 }
 
-/// An SQL filter with which an operator selects messages of a queue. The caller reads the fields, so that a message
-/// needs no conversion.
+/// An operator's SQL filter for a queue's messages. The caller supplies the fields, so no message is converted.
 package struct BrowseFilter: Sendable {
     private let expression: SQLExpression
 

@@ -3,9 +3,9 @@ package enum FilterField: Sendable {
     case priority
     case property(PropertyField)
     case applicationProperty(String)
-    /// Only selectors have these; `SelectorFields` reads them.
+    /// A JMS header. Only selectors use it, and `SelectorFields` reads it.
     case jms(JMSHeader)
-    /// Only a `BrowseFilter` has these.
+    /// A field of the stored message. Only a `BrowseFilter` uses it.
     case stored(StoredField)
 
     /// The names of the properties in the specification, in the order of `PropertyField`.

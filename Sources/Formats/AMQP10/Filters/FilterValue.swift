@@ -82,8 +82,7 @@ enum FilterValue: Sendable {
         return order(other) == 0
     }
 
-    /// -1, 0 or 1 as this value is less than, equal to or greater than the other one. Nil unless both are numbers or
-    /// both have bytes.
+    /// Compares the values and returns -1, 0 or 1. Nil unless both are numbers or both have bytes.
     func order(_ other: FilterValue) -> Int? {
         func sign<Number: Comparable>(_ a: Number, _ b: Number) -> Int { a < b ? -1 : a == b ? 0 : 1 }
         // Large integers that differ can have the same approximation.
@@ -91,7 +90,7 @@ enum FilterValue: Sendable {
         if let a = approximation, let b = other.approximation { return sign(a, b) }
         return withBytes { a in
             other.withBytes { b -> Int? in
-                // Fifty comparisons of long values would take too long byte by byte.
+                // Compare 16 bytes at a time, because one expression can compare long values about fifty times.
                 let common = min(a.count, b.count)
                 var offset = a.baseAddress == b.baseAddress ? common : 0
                 while offset + 16 <= common,

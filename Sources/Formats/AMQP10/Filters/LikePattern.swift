@@ -6,9 +6,9 @@ struct LikePattern: Sendable {
         case anyCharacters
     }
 
-    /// The steps that all patterns of an expression may take together, however short their subjects are.
+    /// The step budget that all patterns of an expression share, however short their subjects are.
     private static let baseSteps = 1_000_000
-    /// The most steps that they may take together for long subjects, which is some tens of milliseconds.
+    /// The maximum shared step budget for long subjects, which takes some tens of milliseconds.
     static let stepLimit = 16_000_000
 
     private var elements: [Element] = []
@@ -40,13 +40,13 @@ struct LikePattern: Sendable {
     ///
     /// After a mismatch only the latest `%` takes another character, because it can absorb whatever an earlier one
     /// could. That needs at most length times pattern steps, which could still block an event loop for minutes, so the
-    /// steps are limited to a linear number, and to the pattern's share of `stepLimit`.
+    /// steps are limited to a linear number, and to the pattern's part of `stepLimit`.
     func matches(_ subject: UnsafeRawBufferPointer) -> Bool? {
         var steps = min(LikePattern.baseSteps / patternCount + 4 * subject.count, LikePattern.stepLimit / patternCount)
         return matches(subject, steps: &steps)
     }
 
-    /// As `matches(_:)`, but within the caller's steps.
+    /// Like `matches(_:)`, but uses the caller's step budget.
     func matches(_ subject: UnsafeRawBufferPointer, steps: inout Int) -> Bool? {
         var (element, offset) = (0, 0)
         var retry: (element: Int, offset: Int)?

@@ -32,7 +32,7 @@ package struct MessageFilter: Sendable {
         }
     }
 
-    /// The most entries in the map of a property filter.
+    /// The maximum number of entries in the map of a property filter.
     private static let entryLimit = 16
 
     private var kinds: [Kind] = []
@@ -63,7 +63,7 @@ package struct MessageFilter: Sendable {
         return true
     }
 
-    /// An estimate of the most work that `matches` does, in units of one copied byte.
+    /// An estimate of the worst-case work that `matches` does, in units of one copied byte.
     package func cost(forMessageOf size: Int) -> Int { size + min(size * expressionLength / 16, LikePattern.stepLimit) }
 
     /// Whether the message passes all filters.

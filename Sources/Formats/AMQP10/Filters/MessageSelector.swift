@@ -1,6 +1,6 @@
 /// A JMS message selector: an SQL condition on the header fields and properties of a message.
 package struct MessageSelector: Sendable {
-    /// The most steps for one message. A step is about one byte that `LIKE` looks at.
+    /// The step budget for one message. A step is about one byte that `LIKE` examines.
     package static let stepLimit = 1_000_000
 
     package let text: String

@@ -19,7 +19,7 @@ struct SQLContext {
     private let message: Message
     let dialect: SQLDialect
     let now: Int64?
-    /// The steps that a selector has left. Once they are used up, whatever needs more is unknown.
+    /// The selector's remaining step budget. Once it is exhausted, any operation that needs steps yields unknown.
     private(set) var steps = Int.max
 
     init(_ message: AMQP10Message, now: Int64?) {

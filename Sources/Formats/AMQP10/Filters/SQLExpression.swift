@@ -1,5 +1,4 @@
-/// A parsed SQL filter or JMS selector. The limit on its tokens bounds its depth, and so the recursion of its
-/// evaluation.
+/// A parsed SQL filter or JMS selector. Its token limit bounds the recursion depth of its evaluation.
 indirect enum SQLExpression: Sendable {
     enum Comparison: String {
         case equal = "="

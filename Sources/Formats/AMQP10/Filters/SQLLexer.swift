@@ -1,6 +1,5 @@
 import Primitives
 
-/// A word of an SQL filter.
 struct SQLToken {
     enum Kind {
         /// A keyword, an operator or a punctuation mark.
@@ -17,7 +16,7 @@ struct SQLToken {
 
 /// Splits an SQL filter or a JMS selector into tokens.
 struct SQLLexer {
-    /// In Unicode code points.
+    /// The maximum length of an expression, in Unicode code points.
     private static let lengthLimit = 4_096
     private static let tokenLimit = 200
 
@@ -26,9 +25,9 @@ struct SQLLexer {
     private static let reservedWords = keywords.union([
         "TRUE", "FALSE", "EXISTS", "NAN", "INF", "LOWER", "UPPER", "LEFT", "RIGHT", "SUBSTRING", "DATE",
     ])
-    /// In a selector, these can be in any mix of cases.
+    /// The keywords of a JMS selector, which are case-insensitive.
     private static let jmsKeywords: Set = ["AND", "OR", "NOT", "BETWEEN", "LIKE", "ESCAPE", "IN", "IS", "NULL"]
-    /// Those of two characters come first, so that the longest one is found.
+    /// Two-character operators come first, so that the longest match wins.
     private static let operators = ["<>", "!=", "<=", ">=", "=", "<", ">", "+", "-", "*", "/", "%", "(", ")", ","]
 
     private let scalars: [Unicode.Scalar]
@@ -201,7 +200,6 @@ struct SQLLexer {
         return true
     }
 
-    /// - Returns: whether there was anything to skip.
     @discardableResult
     private mutating func skip(_ isSkipped: (Unicode.Scalar) -> Bool) -> Bool {
         let before = offset

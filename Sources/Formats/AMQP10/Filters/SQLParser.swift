@@ -1,11 +1,11 @@
 /// Parses an SQL filter by recursive descent, with one function for each level of precedence, the lowest first.
 struct SQLParser {
-    /// The most parentheses and `NOT`s around an operand.
+    /// The maximum nesting depth of parentheses and `NOT`.
     private static let nestingLimit = 64
 
     private let tokens: [SQLToken]
     private let dialect: SQLDialect
-    /// Never passes the last token, which is `end`.
+    /// The current token. It never passes the last one, which is `end`.
     private var index = 0
     private var nesting = 0
 

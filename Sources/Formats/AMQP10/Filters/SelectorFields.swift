@@ -21,7 +21,7 @@ package enum JMSHeader: String, Sendable {
 
 /// The fields of one AMQP 1.0 message, as a JMS consumer sees them. Each is decoded when the first selector reads it.
 package final class SelectorFields {
-    /// The steps for passing one application property.
+    /// The step cost of skipping one application property.
     private static let stepsPerProperty = 8
 
     private var header: EncodedValue?
@@ -49,7 +49,6 @@ package final class SelectorFields {
         }
     }
 
-    /// Copies a message.
     package convenience init(_ sections: Bytes) {
         let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: sections.count, alignment: 1)
         sections.withUnsafeBytes { copy.copyMemory(from: $0) }

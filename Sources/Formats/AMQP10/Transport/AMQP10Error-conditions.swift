@@ -25,7 +25,7 @@ extension AMQP10Error {
         case transactionRollback = "amqp:transaction:rollback"
     }
 
-    /// The longest description, in bytes, with which an error still fits into the smallest frame.
+    /// The maximum length of a description, in bytes, so that an error fits into the smallest frame.
     private static let descriptionLimit = 360
 
     package init(_ condition: Condition, _ description: String, info: [AMQP10Value.Pair] = []) {

@@ -20,7 +20,7 @@ package enum AMQP10ProtocolHeader: UInt8, Sendable {
 
 /// One frame. A transfer's tag and payload are read in place, so it must not outlive its buffer.
 package enum AMQP10Frame {
-    /// An empty frame, which only shows that the peer is alive.
+    /// An empty frame that only keeps the connection alive.
     case heartbeat
     case sasl(SASLFrame)
     case performative(Performative, channel: UInt16)
@@ -100,7 +100,7 @@ extension ByteWriter {
         return UnsafeRawBufferPointer(rebasing: payload[taken...])
     }
 
-    /// Writes a transfer frame up to its payload, and returns how many bytes of that the caller has to append.
+    /// Writes a transfer frame up to its payload, and returns the number of payload bytes that the caller must append.
     package mutating func writeHead(of transfer: Transfer, payloadSize: Int, channel: UInt16, maximumSize: Int) -> Int {
         let start = count
         beginFrame(.amqp, channel: channel)

@@ -24,13 +24,13 @@ package enum ReceiverSettleMode: UInt8, Sendable {
 /// The source or the target of a link.
 package struct Terminus: Hashable, Sendable {
     package var address: String?
-    /// 0 for nothing, 1 for the terminus itself, 2 for its unsettled deliveries too.
+    /// What survives a restart: 0 nothing, 1 the terminus configuration, 2 also its unsettled deliveries.
     package var durability: UInt32 = 0
     /// Nil for the default, `session-end`.
     package var expiryPolicy: String?
     /// In seconds.
     package var timeout: UInt32 = 0
-    /// The peer is to create a node and to name it.
+    /// Whether the peer is asked to create a node and choose its address.
     package var isDynamic = false
     package var dynamicNodeProperties: [AMQP10Value.Pair] = []
     package var capabilities: [String] = []
@@ -61,7 +61,7 @@ package struct SourceTerminus: Hashable, Sendable {
     package var terminus: Terminus
     /// `move` or `copy`.
     package var distributionMode: String?
-    /// By name. A sender's answer must list only the filters that are in force.
+    /// The filters by name. A sender's `attach` must list only the filters that it applies.
     package var filters: [AMQP10Value.Pair] = []
     package var defaultOutcome: DeliveryState?
     package var outcomes: [String] = []
@@ -117,17 +117,17 @@ package enum TargetTerminus: Hashable, Sendable {
 }
 
 extension Performative {
-    /// The unsettled deliveries of a resumed link are not kept.
+    /// The `attach` performative. Its `unsettled` map, for resumed links, is not decoded.
     package struct Attach: Hashable, Sendable {
         package var name: String
         package var handle: UInt32
         package var role: AMQP10Role
         package var senderSettleMode = SenderSettleMode.mixed
         package var receiverSettleMode = ReceiverSettleMode.first
-        /// An answer without its own terminus refuses the link.
+        /// A peer refuses a link by omitting its own terminus from its `attach`.
         package var source: SourceTerminus?
         package var target: TargetTerminus?
-        /// A sender must give it.
+        /// Required if the role is sender.
         package var initialDeliveryCount: UInt32?
         /// In bytes; 0 for no limit.
         package var maximumMessageSize: UInt64 = 0

@@ -79,7 +79,7 @@ struct FieldReader {
         return flag
     }
 
-    /// Takes an unsigned number of any width, as long as it fits.
+    /// Reads an unsigned number of any width, as long as it fits.
     mutating func number<Number: FixedWidthInteger>(_ field: StaticString) throws(DecodingFailure) -> Number? {
         guard try advance() else { return nil }
         guard let number = try reader.readUnsigned().flatMap({ Number(exactly: $0) }) else { throw invalid(field) }
@@ -92,7 +92,7 @@ struct FieldReader {
         return choice
     }
 
-    /// Takes a string or a symbol, because clients confuse them.
+    /// Accepts both a string and a symbol, because clients confuse the two types.
     mutating func text(_ field: StaticString) throws(DecodingFailure) -> String? {
         guard let value = try value() else { return nil }
         guard let text = value.text else { throw invalid(field) }

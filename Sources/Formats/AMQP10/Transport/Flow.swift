@@ -5,24 +5,24 @@ extension Performative {
     package struct Flow: Hashable, Sendable {
         package struct Link: Hashable, Sendable {
             package var handle: UInt32
-            /// Nil from a receiver that has not seen the sender's `attach` yet.
+            /// Nil if sent by a receiver that has not seen the sender's `attach` yet.
             package var deliveryCount: UInt32?
             package var credit: UInt32?
             /// The messages that the sender could send.
             package var available: UInt32?
-            /// The sender is to use up its credit, even if it has no messages.
+            /// Whether the sender must use up its credit, even if it has no messages.
             package var drains = false
 
             package init(handle: UInt32) { self.handle = handle }
         }
 
-        /// Nil from a peer that has not seen the other's `begin` yet.
+        /// Nil if sent by a peer that has not seen the other's `begin` yet.
         package var nextIncomingID: UInt32?
         package var incomingWindow: UInt32
         package var nextOutgoingID: UInt32
         package var outgoingWindow: UInt32
         package var link: Link?
-        /// The peer is to answer with its own state.
+        /// Whether the peer must reply with its own flow state.
         package var wantsEcho = false
         package var properties: [AMQP10Value.Pair] = []
 
@@ -68,12 +68,12 @@ extension Performative {
     }
 }
 
-/// What a peer may still send: transfer frames of a session, or messages of a link.
+/// The credit that a sender has left: transfer frames of a session, or messages of a link.
 ///
 /// The receiver grants an allowance relative to its own count, which lags behind the sender's. Counts wrap around, and
-/// start at 0, because some clients assume that before they have been told.
+/// start at 0, because some clients assume so before they have received the initial count.
 package struct SendAllowance: Hashable, Sendable {
-    /// How many have been sent.
+    /// The number that have been sent.
     package private(set) var count: UInt32
     package private(set) var remaining: UInt32 = 0
     private let initialCount: UInt32
@@ -83,9 +83,9 @@ package struct SendAllowance: Hashable, Sendable {
         initialCount = count
     }
 
-    /// Takes a receiver's `next-incoming-id` and `incoming-window`, or its `delivery-count` and `link-credit`.
+    /// Applies a receiver's `next-incoming-id` and `incoming-window`, or its `delivery-count` and `link-credit`.
     package mutating func grant(_ allowance: UInt32, after receiverCount: UInt32?) {
-        // A receiver may lower its allowance below what is in flight. One that claims to be ahead gains nothing.
+        // A receiver may lower its credit below the number in flight. A count ahead of the sender's adds no credit.
         let inFlight = UInt32(max(0, Int32(bitPattern: count &- (receiverCount ?? initialCount))))
         remaining = allowance - min(allowance, inFlight)
     }
@@ -97,6 +97,6 @@ package struct SendAllowance: Hashable, Sendable {
         return true
     }
 
-    /// Counts the rest as sent, for a receiver that drains its link.
+    /// Counts the remaining credit as used, for a receiver that drains its link.
     package mutating func drain() { (count, remaining) = (count &+ remaining, 0) }
 }

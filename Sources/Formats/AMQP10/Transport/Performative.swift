@@ -47,7 +47,7 @@ package enum Performative: Hashable, Sendable {
         }
     }
 
-    /// What both ends of a connection, a session or a link announce besides their limits.
+    /// The capabilities and properties that each end of a connection, session or link announces.
     package struct Extensions: Hashable, Sendable {
         package var offered: [String] = []
         package var desired: [String] = []
@@ -68,7 +68,7 @@ package enum Performative: Hashable, Sendable {
         }
     }
 
-    /// The locales are not kept.
+    /// The `open` performative. Its locales are not decoded.
     package struct Open: Hashable, Sendable {
         package var containerID: String
         package var hostname: String?
@@ -102,7 +102,7 @@ package enum Performative: Hashable, Sendable {
     }
 
     package struct Begin: Hashable, Sendable {
-        /// Nil unless it answers the peer's `begin`.
+        /// Set only in the reply to the peer's `begin`.
         package var remoteChannel: UInt16?
         package var nextOutgoingID: UInt32
         package var incomingWindow: UInt32

@@ -11,14 +11,14 @@ package struct Transfer {
     package var tag: UnsafeRawBufferPointer?
     package var messageFormat: UInt32?
     package var isSettled = false
-    /// Further frames of the message follow.
+    /// Whether further frames of the message follow.
     package var hasMore = false
     /// Nil for the mode of the link.
     package var receiverSettleMode: ReceiverSettleMode?
     package var state: DeliveryState?
-    /// It repeats a delivery of a link that has been resumed.
+    /// Whether the transfer repeats a delivery of a resumed link.
     package var isResumed = false
-    /// The frames of the message so far are to be discarded.
+    /// Whether the message's earlier frames must be discarded.
     package var isAborted = false
 
     package init(handle: UInt32) { self.handle = handle }
@@ -60,7 +60,7 @@ package struct Transfer {
     }
 }
 
-/// How far a delivery has come (parts 3 and 4 of the specification).
+/// The state or outcome of a delivery (parts 3 and 4 of the specification).
 package enum DeliveryState: Hashable, Sendable {
     /// Not an outcome: a part of the message has arrived.
     case received(section: UInt32, offset: UInt64)

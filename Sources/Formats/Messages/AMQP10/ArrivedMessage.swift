@@ -5,7 +5,8 @@ package import Primitives
 /// The fields that the broker acts on in an AMQP 1.0 message from a publisher. They are read in place, without decoding
 /// the rest, and an ordinary message allocates nothing.
 package struct ArrivedMessage {
-    /// The annotations and application properties that become headers of the broker's properties.
+    /// The names of *directives*: annotations and application properties that instruct the broker, and so become
+    /// headers of the broker's properties.
     private static let directives: Set = [
         "x-delay", "x-trace", "x-publishing-id", "x-publisher-name", "x-stream-filter-value",
     ]
@@ -14,8 +15,7 @@ package struct ArrivedMessage {
     package private(set) var to: UnsafeRawBufferPointer?
     /// The property `subject`, which some version 1 addresses use as the routing key.
     package private(set) var subject: UnsafeRawBufferPointer?
-    /// The annotation `x-opt-jms-dest`, which says what `to` names: 0 for a queue, 1 for a topic, and 2 and 3 for their
-    /// temporary kinds.
+    /// The annotation `x-opt-jms-dest`: `to` names a queue (0), a topic (1), or a temporary queue (2) or topic (3).
     package var jmsDestination: UInt8?
     package var isForJMSTopic: Bool { jmsDestination == 1 || jmsDestination == 3 }
     package var isForTemporaryJMSQueue: Bool { jmsDestination == 2 }
@@ -81,12 +81,12 @@ package struct ArrivedMessage {
         }
     }
 
-    /// Annotations come first and take precedence. A message that is published again has the broker's marks there.
+    /// Annotations come first and take precedence, because a republished message has the broker's markers there.
     private mutating func readDirective(
         _ name: String, _ value: EncodedValue, in section: MessageSection, now: () -> WallTime
     ) throws(DecodingFailure) {
         func decode() throws(DecodingFailure) -> FieldValue {
-            // Each value has a budget of its own for decoding.
+            // Bound the number of directives, because each value has its own decoding budget.
             directiveCount += 1
             guard directiveCount <= 2 * ArrivedMessage.directives.count + 1 else { throw .invalid("\(name): repeated") }
             return FieldValue(try value.decoded())
@@ -124,8 +124,8 @@ package struct ArrivedMessage {
         }
         if header.name == "x-delay", let earlier = headers?[header.name]?.integer {
             let delay = header.value.integer ?? header.value.text.flatMap { Int64($0) } ?? 0
-            // A negative value is the broker's mark of a delay that is over, and gives way to a new delay. An
-            // application property is delivered unchanged, so it is new only if it differs from the mark.
+            // A negative value is the broker's marker for an elapsed delay, and a new delay replaces it. An application
+            // property is delivered unchanged, so it is a new delay only if it differs from the marker.
             if earlier < 0 && delay > 0 { replaces = isAnnotation || name != "x-delay" || delay + earlier != 0 }
             if earlier > 0 && delay < 0 { replaces = false }
         }

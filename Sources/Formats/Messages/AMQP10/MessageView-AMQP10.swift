@@ -36,7 +36,7 @@ extension MessageView {
                 if section != .messageAnnotations { writer.write(bytes) }
             }
         } catch {
-            // Publishers' messages are checked, so this is a damaged one. Its consumer can still reject it.
+            // Published messages are validated, so this one is damaged. Deliver it, so that a consumer can reject it.
             hasAnnotations = true
         }
         if !hasAnnotations { appendAnnotations(own, nil, to: &writer) }
@@ -64,8 +64,7 @@ extension MessageView {
         header.write(to: &writer)
     }
 
-    /// Appends the message's address, the broker's headers, and those of the publisher's annotations that they do not
-    /// replace.
+    /// Appends the message's address, the broker's headers, and the publisher's annotations that these do not replace.
     private func appendAnnotations(_ own: [AMQP10Value.Pair], _ published: EncodedValue?, to writer: inout ByteWriter) {
         let (exchangeName, keyName): (StaticString, StaticString) = ("x-exchange", "x-routing-key")
         let delay = own.isEmpty ? nil : UsedDirective.delay(in: own)

@@ -2,10 +2,10 @@ import AMQP
 import AMQP10
 import Primitives
 
-/// A number in a publisher's own sections that the broker has acted on, and that consumers get negated.
+/// A number in a publisher's own sections that the broker has acted on, and that it delivers negated.
 ///
-/// The broker's marks are annotations, which a consumer may drop when it publishes a message again. A bare message with
-/// its original `x-publishing-id` would then be the same bytes as the publisher's own repetition, and would be dropped.
+/// The broker's markers are annotations, which a consumer may drop when it republishes a message. With its original
+/// `x-publishing-id`, the message would then look like a retry by the publisher, and be dropped as a duplicate.
 struct UsedDirective {
     private let name: StaticString
 
@@ -14,7 +14,7 @@ struct UsedDirective {
         marks[key: "x-publishing-id"]?.integer ?? 0 < 0 ? UsedDirective(name: "x-publishing-id") : nil
     }
 
-    /// A positive `x-opt-delivery-delay` beside the mark is then known to ask for a second delay.
+    /// Negating the delay shows that a positive `x-opt-delivery-delay` on a republished message asks for a new delay.
     static func delay(in marks: [AMQP10Value.Pair]) -> UsedDirective? {
         marks[key: "x-delay"]?.integer ?? 0 < 0 ? UsedDirective(name: "x-opt-delivery-delay") : nil
     }

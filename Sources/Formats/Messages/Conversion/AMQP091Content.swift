@@ -24,7 +24,7 @@ struct AMQP091Content {
             return
         }
         self.init(message, ttl: own.expiration.flatMap { UInt32($0) }.map { .uint($0) } ?? .null)
-        // The broker has checked this one.
+        // Use the user ID that the broker has validated.
         properties[bytes: .userID] = own[bytes: .userID]
         for field in own.headers?.fields ?? [] { properties.setHeader(field.name, field.value) }
     }
@@ -81,13 +81,13 @@ struct AMQP091Content {
         let layout =
             properties.headers?[ConversionName.body]?.text.flatMap { BodyLayout(header: $0, body: envelope.body) }
             ?? (isMarked && BodyLayout.isEncoded(envelope.body) ? .encoded : .data)
-        // A string or a binary value keeps the mark as an annotation, or it would return as plain bytes.
+        // A string or binary value keeps the type marker as an annotation, or it would convert back to plain bytes.
         let mapping = ItemMapping(isTypeTaken: layout == .encoded && BodyLayout.plainValue(envelope.body) == nil)
         if mapping.isTypeTaken { properties.type = nil }
         let attached = properties.headers?[ConversionName.sections]?.rawBytes?.withUnsafeBytes {
             (try? AMQP10Message($0)).map { AMQP10Item.items(of: $0) }
         }
-        // The broker vouches for the user and for the route, so a header must not introduce them.
+        // The broker validates the user and the route, so a header must not introduce them.
         let restorable = (attached ?? []).filter {
             $0.propertyField != .userID && !ConversionName.isAddedAnnotation($0.annotationName)
         }

@@ -10,7 +10,7 @@ struct AMQP091Item: MessageItem {
 
     /// `.headers` for a header.
     let property: PropertyFlags
-    /// A property has the empty name, and a text as a long string.
+    /// A property is stored as a field with an empty name. A string property's value is a long string.
     let field: FieldTable.Field
 
     init(_ property: PropertyFlags, _ value: FieldValue) {
@@ -50,7 +50,7 @@ struct AMQP091Item: MessageItem {
     }
 
     func isIdentical(to other: AMQP091Item) -> Bool {
-        // A NaN is equal to itself only in its encoding.
+        // Also compare encodings, because NaN is not equal to itself.
         property == other.property && (field == other.field || encoded == other.encoded)
     }
 

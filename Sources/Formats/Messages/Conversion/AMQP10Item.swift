@@ -48,7 +48,7 @@ struct AMQP10Item: MessageItem {
 
     func isIdentical(to other: AMQP10Item) -> Bool {
         guard location == other.location, key == other.key else { return false }
-        // A NaN is equal to itself only in its encoding.
+        // Also compare encodings, because NaN is not equal to itself.
         return value == other.value || Bytes { $0.writeAMQP10(value) } == Bytes { $0.writeAMQP10(other.value) }
     }
 

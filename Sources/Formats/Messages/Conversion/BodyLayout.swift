@@ -1,7 +1,7 @@
 import AMQP10
 import Primitives
 
-/// The AMQP 1.0 sections for which the body of an AMQP 0-9-1 message stands.
+/// The AMQP 1.0 body sections that the body of an AMQP 0-9-1 message represents.
 enum BodyLayout: Equatable {
     /// One `data` section.
     case data
@@ -17,7 +17,7 @@ enum BodyLayout: Equatable {
 
     /// The property `type` of a message whose body is in AMQP 1.0's encoding.
     static let encodedType: StaticString = "amqp-1.0"
-    /// More sections are joined for good, because their lengths have to fit into a header.
+    /// Beyond this many sections, the split is not preserved, because their lengths must fit into a header.
     private static let maximumSections = 1_000
     private static let splitPrefix = "data:"
 
@@ -43,7 +43,7 @@ enum BodyLayout: Equatable {
         return sections.count == body.count
     }
 
-    /// Parses the header `x-opt-amqp-body`. Returns nil if the header does not suit the body.
+    /// Parses the header `x-opt-amqp-body`. Returns nil if the header does not match the body.
     init?(header: String, body: UnsafeRawBufferPointer) {
         switch header {
         case "data": self = .data
@@ -71,7 +71,7 @@ enum BodyLayout: Equatable {
         }
     }
 
-    /// Appends the sections for a body that this layout suits.
+    /// Appends the sections for a body that matches this layout.
     func appendSections(of body: UnsafeRawBufferPointer, to writer: inout ByteWriter) {
         switch self {
         case .data, .binary:

@@ -2,7 +2,7 @@ import AMQP
 import AMQP10
 import Primitives
 
-/// Converts the record of a dead letter between the header `x-death` and RabbitMQ's annotation `x-opt-deaths`.
+/// Converts a dead letter's death records between the header `x-death` and RabbitMQ's annotation `x-opt-deaths`.
 enum Deaths {
     static let header = "x-death"
     static let annotation = "x-opt-deaths"

@@ -84,7 +84,7 @@ struct ItemMapping {
         extraHeaders.first { $0.field == field }.map { AMQP091Item(header: $0.name, value) }
     }
 
-    /// An ID that is no short string becomes a header.
+    /// An ID that does not fit a short string becomes a header.
     private static func identifier(_ id: AMQP10Value, _ property: PropertyFlags, orHeader name: String) -> AMQP091Item {
         switch id {
         case .ulong(let number): AMQP091Item(property, .string(String(number)))
@@ -162,7 +162,7 @@ extension AMQP10Value {
 }
 
 extension FieldValue {
-    /// The most tables and arrays within each other; 0 for a simple value.
+    /// The nesting depth of tables and arrays; 0 for a simple value.
     fileprivate var depth: Int {
         switch self {
         case .array(let values): 1 + values.reduce(0) { max($0, $1.depth) }

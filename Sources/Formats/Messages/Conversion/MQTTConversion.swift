@@ -2,8 +2,8 @@ package import AMQP
 package import MQTT
 import Primitives
 
-/// Converts messages between MQTT and AMQP 0-9-1 as RabbitMQ does. What RabbitMQ would lose on the way to AMQP travels
-/// in headers that begin with `x-mqtt-`, and is restored if the message comes back.
+/// Converts messages between MQTT and AMQP 0-9-1 as RabbitMQ does. Fields that RabbitMQ's conversion would lose are
+/// kept in `x-mqtt-` headers, and are restored when the message is converted back.
 package enum MQTTConversion {
     private static let topicHeader = "x-mqtt-topic"
     private static let qosHeader = "x-mqtt-publish-qos"
@@ -44,7 +44,7 @@ package enum MQTTConversion {
                     if hasDots(value.bytes) { add(responseTopicHeader, .string(text(value.bytes))) }
                 case .userProperty:
                     let name = text(value.name)
-                    // The broker would take `CC` and `BCC` for further routing keys.
+                    // The broker would treat `CC` and `BCC` as additional routing keys.
                     if value.name.count <= 255, !ownHeaders.contains(name), name != "CC", name != "BCC",
                         names.insert(Bytes(name)).inserted
                     {
@@ -74,7 +74,7 @@ package enum MQTTConversion {
         topic(forRoutingKey: key, original: headers(topicHeader))
     }
 
-    /// The original counts only if it has this routing key, for which the publisher's permissions were checked.
+    /// Uses the original topic only if it maps to this routing key, for which the publisher's permissions were checked.
     private static func topic(forRoutingKey key: UnsafeRawBufferPointer, original: FieldValue?) -> [UInt8]? {
         guard let translated = Topic.name(forRoutingKey: key) else { return nil }
         guard let original = original?.text.map({ Array($0.utf8) }) else { return translated }

@@ -6,7 +6,7 @@ package import Primitives
 extension MessageConversion {
     private static let offsetHeader: StaticString = "x-stream-offset"
 
-    /// Appends the envelope that is equivalent to an AMQP 1.0 message. Bytes that are no such message become the body.
+    /// Appends the envelope that is equivalent to an AMQP 1.0 message. Malformed bytes become the body.
     ///
     /// - Parameters:
     ///   - stream: the routing key of a message that names none; at most 255 bytes.

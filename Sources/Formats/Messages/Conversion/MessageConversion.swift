@@ -32,7 +32,7 @@ package enum MessageConversion {
         return AMQP091Content(amqp10: envelope).properties
     }
 
-    /// Finds out cheaply that the application properties of an envelope in the format of AMQP 1.0 cannot fit into
+    /// Detects cheaply that the application properties of an envelope in the format of AMQP 1.0 cannot fit into
     /// `limit` bytes of headers. Converting thousands of them would occupy an event loop.
     ///
     /// - Returns: a lower bound of the headers' size, or nil if they may fit.
@@ -43,7 +43,7 @@ package enum MessageConversion {
         var names = Set<String>()
         var size = 0
         for pair in message.applicationProperties {
-            // Some names with this prefix are the broker's, and are left out if there is no room.
+            // Skip `x-` names: some are the broker's, and are omitted if there is no room.
             guard let name = pair.key.text, name.utf8.count <= 255, !name.utf8.starts(with: "x-".utf8),
                 names.insert(name).inserted
             else { continue }

@@ -58,7 +58,7 @@ struct ItemConversion<Source: MessageItem, Target: MessageItem> {
 
 /// Items that have the same slot before or after a conversion. Only the first one is converted.
 private struct ItemGroup<Source: MessageItem, Target: MessageItem> {
-    /// What the first member becomes; nil if the other protocol has no place for it.
+    /// The conversion of the first member; nil if the other protocol cannot represent it.
     let image: Target?
     var members: [Source] = []
 
@@ -97,8 +97,8 @@ extension FieldValue {
         return longString
     }
 
-    /// Compares values as an application sees them. Client libraries choose the width of a number and the order of a
-    /// table anew when they publish a message again.
+    /// Compares values as an application sees them. Client libraries may change the width of a number and the order of
+    /// a table when they republish a message.
     fileprivate func isEquivalent(to other: FieldValue) -> Bool {
         if let integer { return integer == other.integer }
         if let rawBytes { return rawBytes == other.rawBytes }

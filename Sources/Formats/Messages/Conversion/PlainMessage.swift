@@ -134,7 +134,7 @@ struct PlainMessage {
         writer.writeIdentifier(fields.correlationID)
         writer.writeSymbolOrNull(fields.contentType)
         writer.writeSymbolOrNull(fields.contentEncoding)
-        // It has no `absolute-expiry-time` either.
+        // AMQP 0-9-1 has no `absolute-expiry-time`.
         writer.writeAMQP10(.null)
         writer.writeAMQP10(fields.timestamp.map { AMQP10Value(seconds: $0) } ?? .null)
         if let app = fields.appID { writer.writeAMQP10(string: app) } else { writer.writeAMQP10(.null) }

@@ -4,11 +4,11 @@ import Primitives
 
 // Single fields of a message in either format. They are read in place, because a search visits millions of messages.
 extension MessageView {
-    /// Where a dead letter has failed, and why: its newest death that a consumer caused, or else its newest. Earlier
-    /// ones may be those of a delay queue, whose exchange has also reached queues that handled the message.
+    /// Where and why a dead letter failed: its newest death that a consumer caused, or else its newest death. Earlier
+    /// deaths may be those of a delay queue, whose exchange also reached queues that handled the message.
     package var origin: (queue: String?, reason: String?) {
         guard case .array(let entries)? = header("x-death")?.decoded else { return firstDeath }
-        // A publisher may have written the entries behind the broker's own.
+        // Use only the broker's own entries, if there are any. A publisher may have written those after them.
         let known = entries.prefix(deaths > 0 ? deaths : entries.count).compactMap(\.table)
         let death = known.first { ["rejected", "delivery_limit"].contains($0["reason"]?.text) } ?? known.first
         func text(_ field: String) -> String? { death?[field]?.text.flatMap { 1...255 ~= $0.utf8.count ? $0 : nil } }

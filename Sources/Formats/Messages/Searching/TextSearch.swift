@@ -5,7 +5,7 @@ struct TextSearch: Sendable {
     /// For each prefix of the text, the length of the longest shorter prefix with which it ends.
     private var borders = [0]
 
-    /// Nil for the empty text, which is in every subject.
+    /// Returns nil for the empty text, which matches every subject.
     init?(_ string: String) {
         guard !string.isEmpty else { return nil }
         text = Array(string.utf8)
