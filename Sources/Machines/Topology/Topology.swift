@@ -38,15 +38,15 @@ package struct Topology: Sendable {
         return applied
     }
 
-    /// The present records, for other threads to follow.
+    /// The current records, for other threads to follow.
     /// - Parameter applied: the results of the entries since the previous version.
     package func version(after applied: [TopologyApplied]) -> TopologyVersion {
         TopologyVersion(box: box, applied: applied)
     }
 
-    /// Shares the records of the next version, and updates the own routing tables. No version with results may be
-    /// skipped.
-    /// - Returns: what applying the version's entries would have returned.
+    /// Adopts the records of the next version, and updates this value's routing tables. The caller must not skip a
+    /// version that has results.
+    /// - Returns: the results of the version's entries.
     package mutating func follow(_ version: TopologyVersion) -> [TopologyApplied] {
         let applied = adopt(version)
         routing.apply(applied, box.state)
@@ -68,7 +68,7 @@ package struct Topology: Sendable {
 
 /// The immutable records of the metadata after an entry, and the results since the previous version.
 package struct TopologyVersion: Sendable {
-    /// About how many bytes of tree nodes a version keeps alive that the next one has replaced.
+    /// The estimated bytes of tree nodes that a version keeps alive after the next version has replaced them.
     package static let approximateSize = 4 << 10
 
     fileprivate let box: Topology.Box
@@ -91,8 +91,7 @@ extension Topology {
     /// Increases with every request that reports a change. Cached routes are valid while it is unchanged.
     package var generation: UInt64 { box.state.generation }
 
-    /// Increases with every change of users, permissions, limits or virtual hosts. Cached access checks are valid while
-    /// it is unchanged.
+    /// Increases with each change of users, permissions, limits or virtual hosts. It invalidates cached access checks.
     package var accessGeneration: UInt64 { box.state.accessGeneration }
 
     /// Whether the defaults of a new cluster were created.
@@ -105,7 +104,6 @@ extension Topology {
 // MARK: - Routing
 
 extension Topology {
-    /// A handle on a virtual host, for `route`.
     package func virtualHostRef(_ name: String) -> VirtualHostRef? { routing.ref(name) }
 
     /// The exchange of this name, found without making a string. Nil when there is none, or the virtual host is gone.
@@ -189,11 +187,10 @@ extension Topology {
     /// The queues and streams of all virtual hosts, sorted by id. MQTT stores are left out.
     package var queues: [QueueRecord] { groups.filter { !$0.isMQTTStore } }
 
-    /// In canonical order; empty when there is no such virtual host. The implicit bindings of the default exchange are
-    /// not among them.
+    /// In canonical order, without the default exchange's implicit bindings; empty for an unknown virtual host.
     package func bindings(vhost: String) -> [Binding] { box.state.hosts[Bytes(vhost)]?.sortedBindings ?? [] }
 
-    /// The outcome of declaring an exchange or a binding that exists; nil if the command has to be applied.
+    /// The outcome of redeclaring an existing exchange or binding; nil if the command has to be applied.
     package func outcome(ofRepeating command: TopologyCommand) -> TopologyOutcome? {
         box.state.outcome(ofRepeating: command)
     }
@@ -216,7 +213,7 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.bindings(destination: destination) ?? []
     }
 
-    /// Whether a queue is an auto-delete queue that may take an auto-delete exchange with it.
+    /// Whether the queue is auto-delete, and its deletion may also delete an auto-delete exchange.
     package func autoDeletesExchange(withQueue group: GroupID) -> Bool {
         guard let queue = queue(group: group), queue.autoDelete else { return false }
         return bindings(destination: .queue(queue.name), vhost: queue.vhost).contains {

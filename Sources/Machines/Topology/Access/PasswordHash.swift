@@ -25,7 +25,7 @@ package enum PasswordAlgorithm: String, Hashable, Sendable, CaseIterable {
         return String(decoding: text.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
     }
 
-    /// Empty when libcrypto refuses the algorithm, as a system under FIPS 140 does MD5.
+    /// Empty if libcrypto refuses the algorithm, as it refuses MD5 under FIPS 140.
     func digest(_ bytes: [UInt8]) -> [UInt8] {
         let algorithm =
             switch self {
@@ -47,7 +47,7 @@ package struct PasswordHash: Hashable, Sendable {
     static let saltLength = 4
     static let lengthLimit = saltLength + 64
 
-    /// Salt and digest; their length tells the algorithm.
+    /// The salt and the digest. Their length identifies the algorithm.
     package let bytes: [UInt8]
     package let algorithm: PasswordAlgorithm
 

@@ -38,8 +38,7 @@ package struct Permissions: Hashable, Sendable {
     }
 }
 
-/// A compiled permission pattern: searched for anywhere in the name, as Erlang's `re:run` does; an empty one is found
-/// in the empty name only.
+/// A compiled pattern. As with Erlang's `re:run`, it matches anywhere in a name. An empty one matches only "".
 package struct PermissionPattern: Hashable, Sendable {
     /// The pattern as the user wrote it.
     package let text: String
@@ -80,7 +79,6 @@ package struct PermissionPattern: Hashable, Sendable {
 
     package static func isValid(_ text: String) -> Bool { text.isEmpty || CompiledPattern(text) != nil }
 
-    /// Returns a pattern that matches `text` literally.
     static func escape(_ text: String) -> String {
         var pattern = ""
         for character in text.unicodeScalars {

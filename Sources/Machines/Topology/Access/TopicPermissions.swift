@@ -6,7 +6,7 @@ import Primitives
 package struct TopicPermissions: Hashable, Sendable {
     package let user: String
     package let vhost: String
-    /// The exchange; empty for the default one, which is no topic exchange.
+    /// Empty for the default exchange, which is not a topic exchange.
     package let exchange: String
     /// The pattern for publishing, before variable expansion.
     package let write: String
@@ -28,7 +28,7 @@ package struct TopicPermissions: Hashable, Sendable {
             let text = pattern.replacing("{username}", with: PermissionPattern.escape(user))
                 .replacing("{vhost}", with: PermissionPattern.escape(vhost))
             guard let clientID else { return PermissionPattern(text) }
-            // A filter's wildcard would equal such an identifier, and match the topics of all other clients.
+            // An identifier such as `#` would equal a filter's wildcard, and grant the topics of all other clients.
             let isWildcard = clientID.utf8.split(separator: UInt8(ascii: ".")).contains {
                 $0.elementsEqual("*".utf8) || $0.elementsEqual("#".utf8)
             }

@@ -1,4 +1,4 @@
-/// One published flag can switch on several things. A gate uses the name of the thing that it gates.
+/// Aliases for feature flags. One flag can enable several capabilities, and each check names the one it needs.
 extension ClusterFeature {
     package static var browsingInDeliveryOrder: ClusterFeature { .numberedDeadLetters }
     package static var keylessDuplicateChecks: ClusterFeature { .numberedDeadLetters }

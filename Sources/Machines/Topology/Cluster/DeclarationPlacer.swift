@@ -11,8 +11,8 @@ package struct DeclarationPlacer: Sendable {
 
     /// - Parameters:
     ///   - anchor: a node that must be a member unless it has an alarm. It is the preferred leader unless `isBalanced`.
-    ///   - nodes: at least one is up. Departing ones are left out, unless the group needs them for a live majority.
-    ///   - isBalanced: prefers the live member that the fewest queues prefer.
+    ///   - nodes: at least one is up. Departing nodes are left out, unless the group needs them for a live majority.
+    ///   - isBalanced: the preferred leader is the live member that is preferred leader of the fewest queues.
     package mutating func place(
         size: Int, anchor: NodeID?, among nodes: EligibleNodes, isBalanced: Bool, in topology: Topology
     ) -> QueuePlacement {

@@ -2,8 +2,8 @@ package import Primitives
 
 /// Keeps new groups off a node that is about to be removed, which would otherwise attract them as the emptiest node.
 ///
-/// A departure is a global parameter that holds its end. It expires unless it is renewed, so an abandoned removal needs
-/// no cleanup. A wrong clock only changes where groups are placed.
+/// A departure is a global parameter that holds its expiry time. It expires unless it is renewed, so an abandoned
+/// removal needs no cleanup. A wrong clock only changes where groups are placed.
 package enum Departure {
     package static let parameterPrefix = "internal_departure_"
     fileprivate static let durationMilliseconds: UInt64 = 60_000
@@ -15,7 +15,7 @@ package enum Departure {
 extension Topology {
     package func isDeparting(_ node: NodeID, at time: WallTime) -> Bool { box.state.isDeparting(node, at: time) }
 
-    /// The command that begins or renews a node's departure; nil if that is not due, or if the cluster cannot do it.
+    /// The command that begins or renews a departure; nil if no renewal is due, or without the feature `zones`.
     package func departure(of node: NodeID, at time: WallTime) -> TopologyCommand? {
         let end = time.milliseconds + Departure.durationMilliseconds
         let isRecent = isDeparting(node, at: WallTime(milliseconds: end - Departure.renewalMilliseconds))

@@ -3,7 +3,6 @@ package import Primitives
 /// The nodes that may receive a replica. Declarations, rebalancing and self-healing all choose from it. Every list
 /// keeps the order of the members, which breaks ties.
 package struct EligibleNodes: Sendable {
-    /// The nodes that are up.
     package let live: [NodeID]
     package let down: [NodeID]
     /// The nodes that are about to be removed from the cluster.
@@ -29,6 +28,6 @@ package struct EligibleNodes: Sendable {
 
     /// The live nodes that stay in the cluster.
     var staying: [NodeID] { live.filter { !departing.contains($0) } }
-    /// The nodes on which a replica works at once.
+    /// The live, staying nodes that have no alarm.
     package var preferred: [NodeID] { staying.filter { !alarmed.contains($0) } }
 }

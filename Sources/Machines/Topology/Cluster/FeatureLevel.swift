@@ -63,7 +63,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case deadLettersBeforeDeletion = "queue_rules_4"
     /// Nodes report which peers they reach, and leaders move to nodes that reach more.
     case partialPartitions = "partial_partition_handling"
-    /// Nodes record and compare the starts of all data directories, so that two histories are never merged.
+    /// Nodes record and compare the starts of all data directories, so that diverged clusters never merge.
     case storeHistories = "data_directory_histories"
     /// Queues follow the fifth version of their rules.
     case queueBacklogBytes = "queue_rules_5"
@@ -71,9 +71,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case pausedDeliveries = "paused_deliveries"
     /// Policies for classic queues apply to queues that were declared without a type.
     case untypedQueuePolicies = "classic_policies_for_untyped_queues"
-    /// Nodes report the traffic of each virtual host to the history.
+    /// Nodes report the traffic of each virtual host to the metrics history.
     case virtualHostHistory = "virtual_host_history"
-    /// Streams, and the histories of quorum queues.
+    /// Streams, and quorum queues that archive acknowledged messages.
     case streams = "streams"
     /// Shovels and federation.
     case links = "shovels_and_federation"
@@ -107,15 +107,15 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case zones = "zones"
     /// More than seven nodes, of which only some vote on the metadata.
     case largeClusters = "large_clusters"
-    /// A forced recovery founds a new epoch of the cluster.
+    /// A forced recovery begins a new epoch of the cluster.
     case epochs = "cluster_epochs"
     /// The metadata records which added replicas are still being copied.
     case joiningReplicas = "joining_replicas"
     /// A `drop-head` queue refuses an operator's messages for which it would have to drop others.
     case fittingInsertions = "fitting_insertions"
-    /// A candidate asks for votes before its own is synced. No node can return to a release that would reuse the term.
+    /// A candidate requests votes before its own vote is synced. This forbids a downgrade, which could reuse the term.
     case earlyVoteRequests = "early_vote_requests"
-    /// The metadata keeps the messages that are confirmed for a node-local queue on a silent node.
+    /// Hinted handoff: the metadata keeps confirmed messages for a node-local queue whose node is unresponsive.
     case spools = "spools_for_silent_nodes"
     /// Queues follow the seventh version of their rules.
     case numberedDeadLetters = "queue_rules_7"
@@ -254,7 +254,7 @@ extension UserRecord {
 
 extension Topology {
     /// The cluster's feature level. A level above `FeatureLevel.newest` means that a newer release wrote the metadata,
-    /// and this release must not use them.
+    /// and this release must not use it.
     package var featureLevel: FeatureLevel { box.state.featureLevel }
 
     package func isEnabled(_ feature: ClusterFeature) -> Bool { feature.level <= featureLevel }
@@ -271,10 +271,9 @@ extension TopologyState {
         to level: FeatureLevel, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
         guard level > featureLevel else { return .done }
-        // A cluster upgraded from an earlier release is already past the first level. These queues were therefore
-        // declared in a new cluster, before all its nodes had connected.
+        // Only a new cluster is at the first level: this release declared its queues before all nodes had connected.
         if featureLevel == .first && level >= ClusterFeature.queueTypes.level { followTypes() }
-        // Release 0.3.0 has given its clusters RabbitMQ's defaults already, and does not know this parameter.
+        // Clusters that ran release 0.3.0 already have RabbitMQ's defaults, and are not marked.
         if hasEarlierDefaults && level > ClusterFeature.untypedQueueDefaults.level { recordEarlierDefaults() }
         let wideGroups = ClusterFeature.numberedDeadLetters.level
         if featureLevel < wideGroups && level >= wideGroups { keepNarrowGroups() }

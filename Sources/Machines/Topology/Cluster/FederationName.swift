@@ -1,25 +1,24 @@
 import Primitives
 
 extension Topology {
-    /// The name of a cluster that the operator has not named.
     package static let defaultClusterName = "warren"
 
-    /// The name by which federation tells this cluster from others. It is the cluster's name, unless that is the
-    /// default, which all clusters share. The default gets a suffix from the first data directory of the first founding
-    /// node, which the metadata keep even after that node has been removed.
+    /// The name by which federation distinguishes this cluster from others. It is the cluster's name, unless that is
+    /// the default, which all clusters share. The default gets a suffix from the first data directory of the first
+    /// initial member, which the metadata keeps even after that node has been removed.
     ///
     /// - Parameter configured: the setting `cluster_name`.
     package func federationName(configured: String) -> String {
         let name = clusterName ?? configured
         guard name == Topology.defaultClusterName else { return name }
-        let founders = box.state.stores.filter { $0.value.first?.since == 0 }
-        guard let store = founders.min(by: { $0.key < $1.key })?.value.first?.store else { return name }
+        let initialMembers = box.state.stores.filter { $0.value.first?.since == 0 }
+        guard let store = initialMembers.min(by: { $0.key < $1.key })?.value.first?.store else { return name }
         let digits = String(StableHash.mix(store.high ^ StableHash.mix(store.low)) | 1 << 63, radix: 16)
         return name + "-" + digits.suffix(12)
     }
 
-    /// The server property `cluster_name`. RabbitMQ's links write it into the messages that they take, so a cluster
-    /// that can get these messages back, because it has an upstream, announces its ``federationName(configured:)``.
+    /// The server property `cluster_name`. RabbitMQ's links write it into the messages that they consume. A cluster
+    /// with an upstream can get these messages back, so it announces its ``federationName(configured:)``.
     package func announcedName(configured: String) -> String {
         let name = clusterName ?? configured
         guard name == Topology.defaultClusterName, hasUpstreams else { return name }

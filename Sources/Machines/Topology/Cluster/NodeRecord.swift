@@ -5,7 +5,7 @@ package struct NodeRecord: Hashable, Sendable {
     package var id: NodeID
     /// Like `warren@host`; at most 255 bytes.
     package var name: String
-    /// The data directory with which the node is a member.
+    /// The ID of the node's current data directory.
     package var store: StoreID
     /// `host:port` of the peer listener.
     package var peerAddress: String

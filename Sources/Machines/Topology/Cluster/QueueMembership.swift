@@ -8,7 +8,7 @@ package struct QueueReplica: Hashable, Sendable {
     package var since: UInt64
     /// The replica is being removed. The node keeps it until the Raft configuration no longer includes it.
     package var isLeaving: Bool
-    /// The replica is not known to have the data and a vote, because the change that concerns it has not finished.
+    /// The membership change has not finished, so the replica may still lack the data or a vote.
     package var isJoining: Bool
 
     package init(node: NodeID, since: UInt64, isLeaving: Bool = false, isJoining: Bool = false) {
@@ -25,7 +25,7 @@ package struct QueueMembership: Hashable, Sendable {
     package var revision: UInt64
     /// The member that leads whenever possible.
     package var preferredLeader: NodeID
-    /// Sorted by node, each once; 1 to 7 of them are not leaving: the members.
+    /// Sorted by node, without duplicates. The 1 to 7 replicas that are not leaving are the members.
     package var replicas: [QueueReplica]
 
     /// The nodes that should have the queue, sorted.
@@ -37,10 +37,10 @@ package struct QueueMembership: Hashable, Sendable {
 }
 
 extension QueueRecord {
-    /// Grows with each change of its members; 0 as long as they are those of its declaration.
+    /// Increases with each membership change; 0 before the first change.
     package var membershipRevision: UInt64 { membership?.revision ?? 0 }
 
-    /// The nodes that should have the queue, sorted; of a transient queue its owner alone.
+    /// The nodes that should have the queue, sorted. For a transient queue, only its owner.
     package var members: [NodeID] {
         if let membership { return membership.members }
         switch declaration.placement {

@@ -5,7 +5,6 @@ package import Primitives
 package struct QueueRebalancer: Sendable {
     package struct Move: Hashable, Sendable {
         package let queue: UInt64
-        /// Sorted.
         package let members: [NodeID]
         /// One of `members`.
         package let preferredLeader: NodeID
@@ -29,13 +28,13 @@ package struct QueueRebalancer: Sendable {
     private let nodes: [NodeID]
     private let eligible: EligibleNodes
     private let liveNodes: [NodeID]
-    /// The nodes to which replicas are spread. The other live ones only replace a replica.
+    /// The nodes to which replicas are spread. Other live nodes only receive replacements for missing replicas.
     private let preferredHosts: [NodeID]
     private let sizes: [Int]
     private var members: [[NodeID]]
     private var leaders: [NodeID]
     private var placer: ReplicaPlacer
-    private var leads: [NodeID: Int] = [:]
+    private var leaderships: [NodeID: Int] = [:]
 
     /// - Parameters:
     ///   - queues: the queues to rebalance; transient queues are ignored.
@@ -61,7 +60,7 @@ package struct QueueRebalancer: Sendable {
     /// Computes the moves; empty if no node is up.
     package mutating func moves() -> [Move] {
         guard !liveNodes.isEmpty else { return [] }
-        for node in nodes { leads[node] = 0 }
+        for node in nodes { leaderships[node] = 0 }
         for group in members { for node in group { placer.count(1, on: node) } }
         for index in queues.indices { replaceRemovedMembers(index) }
         for index in queues.indices {
@@ -98,7 +97,7 @@ package struct QueueRebalancer: Sendable {
     /// Removes the members that are not in `nodes`, then adds members up to the queue's target size.
     private mutating func replaceRemovedMembers(_ index: Int) {
         if !members[index].allSatisfy(nodes.contains) {
-            // A leaving replica would have to wait for a copy to a node that is down.
+            // Drop joining replicas on nodes that are down, or the leaving replica would wait for their copy.
             let stuck = queues[index].replicas.filter { $0.isJoining && !liveNodes.contains($0.node) }.map(\.node)
             members[index].removeAll { [nodes] in !nodes.contains($0) || stuck.contains($0) }
         }
@@ -122,22 +121,23 @@ package struct QueueRebalancer: Sendable {
         if !members[index].contains(leaders[index]), let next = successor(index) ?? members[index].first {
             leaders[index] = next
         }
-        leads[leaders[index]]? += 1
+        leaderships[leaders[index]]? += 1
     }
 
     /// The member with the fewest leaderships, of those that are up.
     private func successor(_ index: Int) -> NodeID? {
-        members[index].filter { liveNodes.contains($0) }.min { (leads[$0] ?? 0) < (leads[$1] ?? 0) }
+        members[index].filter { liveNodes.contains($0) }.min { (leaderships[$0] ?? 0) < (leaderships[$1] ?? 0) }
     }
 
     private mutating func balanceLeaders() -> Bool {
         var isChanged = false
         for index in queues.indices {
             let leader = leaders[index]
-            guard let next = successor(index), (leads[leader] ?? 0) - (leads[next] ?? 0) > 1 else { continue }
+            guard let next = successor(index) else { continue }
+            guard (leaderships[leader] ?? 0) - (leaderships[next] ?? 0) > 1 else { continue }
             leaders[index] = next
-            leads[leader]? -= 1
-            leads[next]? += 1
+            leaderships[leader]? -= 1
+            leaderships[next]? += 1
             isChanged = true
         }
         return isChanged

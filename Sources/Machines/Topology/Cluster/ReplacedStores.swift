@@ -88,10 +88,10 @@ extension TopologyState {
     mutating func storeLeft(
         _ store: StoreID, _ queues: [UInt64], _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
-        guard var left = replaced[store] else { return .done }
-        for queue in queues { left.remove(queue) }
-        replaced[store] = left.isEmpty ? nil : left
-        if left.isEmpty, let node = owner(of: store) { changes.append(.storeRetired(node, store)) }
+        guard var remaining = replaced[store] else { return .done }
+        for queue in queues { remaining.remove(queue) }
+        replaced[store] = remaining.isEmpty ? nil : remaining
+        if remaining.isEmpty, let node = owner(of: store) { changes.append(.storeRetired(node, store)) }
         return .done
     }
 

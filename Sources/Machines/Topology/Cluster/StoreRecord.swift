@@ -3,8 +3,7 @@ package import Primitives
 /// A data directory that a node has, or had.
 package struct StoreRecord: Hashable, Sendable {
     package let store: StoreID
-    /// A value of the queue ID counter. The directory applies to all queues with higher IDs, until it is replaced. 0
-    /// for the first directory of a founding node.
+    /// The directory applies to queues with higher IDs, until it is replaced. 0 for an initial member's first one.
     package let since: UInt64
 
     /// Whether this record marks the node's removal from the cluster, which invalidates all its directories.
@@ -26,7 +25,7 @@ extension Topology {
     /// others were lost or replaced (`isRetired`).
     package func stores(of node: NodeID) -> [StoreRecord] { box.state.stores[node] ?? [] }
 
-    /// The data directory of a node; nil for one that was never registered nor replaced, or was forgotten.
+    /// The current data directory of a node; nil if the node is unknown or was removed.
     package func store(of node: NodeID) -> StoreID? {
         box.state.stores[node]?.last.flatMap { $0.isGone ? nil : $0.store }
     }

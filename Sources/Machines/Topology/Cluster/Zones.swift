@@ -1,10 +1,10 @@
 import HashTreeCollections
 package import Primitives
 
-/// The replicated groups that would lose their majority with one zone.
+/// The replicated groups that would lose their majority if one zone failed.
 package struct ZoneExposure: Sendable {
     package var count = 0
-    /// The oldest of them, sorted by ID.
+    /// The oldest of these groups, sorted by ID.
     package var examples: [QueueRecord] = []
 }
 

@@ -78,7 +78,7 @@ extension ExchangeRecord {
 }
 
 extension ExchangeType {
-    /// The number in the log.
+    /// The type's code in the log.
     fileprivate var code: UInt8 {
         switch self {
         case .direct: 1
@@ -158,7 +158,7 @@ extension QueuePlacement {
         }
     }
 
-    /// Members are sorted, not repeated, at least one, and hold the preferred leader.
+    /// Whether the members are sorted, have no duplicates and include the preferred leader.
     private var isWellFormed: Bool {
         guard case .quorum(let members, let preferredLeader) = self else { return true }
         return members.contains(preferredLeader) && zip(members, members.dropFirst()).allSatisfy { $0 < $1 }

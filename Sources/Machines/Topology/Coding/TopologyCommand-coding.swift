@@ -88,10 +88,10 @@ extension TopologyCommand {
             writer.write(node.rawValue)
             writer.write(flag: zone != nil)
             if let zone { writer.writeLengthPrefixed(zone) }
-        case .appendToSpool(let id, let offset, let piece):
+        case .appendToSpool(let id, let offset, let chunk):
             id.encode(into: &writer)
             writer.write(offset)
-            writer.writeLengthPrefixed(piece)
+            writer.writeLengthPrefixed(chunk)
         case .appendToSpools(let append): append.encode(into: &writer)
         case .endSpool(let id, let isDelivered):
             id.encode(into: &writer)

@@ -2,7 +2,7 @@ import HashTreeCollections
 
 extension Topology {
     /// The changes to report when the snapshot `newer` replaces this state: deleted queues, virtual hosts and users,
-    /// then `.replaced`, which stands for everything not listed, then new queues and membership changes. Empty if
+    /// then `.replaced`, which covers everything not listed, then new queues and membership changes. Empty if
     /// `generation` is unchanged.
     package func changes(to newer: Topology) -> [TopologyChange] {
         guard newer.generation != generation else { return [] }
@@ -28,8 +28,7 @@ extension Topology {
         return changes
     }
 
-    /// About how many bytes `encodeSnapshot` makes, within a factor of four or so. Costs time in proportion to the
-    /// exchanges and users.
+    /// Estimates the snapshot's size within a factor of about four, in time linear in the exchanges and users.
     package var approximateSnapshotSize: Int {
         var size = 64 + state.nodes.count * 96 + state.incarnations.count * 8
         for storeRecords in state.stores.values { size += 4 + storeRecords.count * 24 }

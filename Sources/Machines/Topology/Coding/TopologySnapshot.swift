@@ -3,18 +3,36 @@ package import Primitives
 
 // The canonical encoding of the state: equal states have equal bytes on every machine. Routing is rebuilt, not stored.
 //
-// Layout, little-endian, version 4 or 6 to 11: u8 version, from 6 on u8 feature level, u64 lastApplied, u64 lastID, u64
-// generation, u64 accessGeneration, flag bootstrapped; then virtual hosts, users with permissions, nodes, incarnations,
-// stores of nodes, global parameters, each with a varint count and in sorted order. A virtual host is its record, its
-// declared exchanges, its queues (u64 id, u64 created, declaration, from version 5 on a flag and membership, in version
-// 8 the flag `followsType`), its bindings, policies and limits. Version 5 has memberships but no level. From version 7
-// on, a snapshot ends with the applied requests of nodes (u16 node, `AppliedRequests`), their log high-water marks
-// (`StoreHighWaterMark`), and the replaced stores that may rejoin (store, varint count, u64 queue ids). Version 9,
-// which is written only if a node has a zone, is version 8 followed by the zones (varint count; u16 node, name).
-// From feature level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`. Version 10,
-// which is written only while there is a spool, is version 9 with any number of zones, followed by the `Spools`.
-// Version 11 takes its place while spools share pieces.
-// From level 13 on, the byte of `followsType` may also include 2, `QueueRecord.hasNarrowGroups`.
+// Layout, little-endian; `SnapshotFormat` says which parts each version has. Lists are sorted and have a varint count.
+// - u8 version, u8 feature level, u64 lastApplied, u64 lastID, u64 generation, u64 accessGeneration, flag bootstrapped.
+// - Virtual hosts: record, declared exchanges, queues, bindings, policies, limits. A queue is u64 ID, u64 creation
+//   time, declaration, flag and membership, u8 flags (1: `followsType`; from level 13 on, 2: `hasNarrowGroups`). From
+//   level 13 on, the flags of a replica in a membership may include 2, `QueueReplica.isJoining`.
+// - Users with their permissions, nodes, incarnations, data directories of nodes, global parameters.
+// - Applied requests (u16 node, `AppliedRequests`), log high-water marks (`StoreHighWaterMark`), and replaced data
+//   directories that may rejoin (ID, list of u64 queue IDs).
+// - Zones (u16 node, name), and `Spools` (hinted handoff for node-local queues).
+
+/// The parts that each version of the snapshot has. This release writes the versions 4 and 6 to 11.
+private struct SnapshotFormat {
+    let version: UInt8
+
+    var hasDataDirectories: Bool { version >= 2 }
+    var hasPolicies: Bool { version >= 3 }
+    var hasParameters: Bool { version >= 4 }
+    var hasLimitsAndTopicPermissions: Bool { version >= 4 }
+    var hasMemberships: Bool { version >= 5 }
+    var hasFeatureLevel: Bool { version >= 6 }
+    var hasRequestsAndReplacedDirectories: Bool { version >= 7 }
+    var hasQueueFlags: Bool { version >= 8 }
+    var hasZones: Bool { version >= 9 }
+    var hasSpools: Bool { version >= 10 }
+    /// Version 11 is written only while spools share chunks.
+    var hasSharedChunks: Bool { version >= 11 }
+    /// Version 9 is written only if a node has a zone, and version 10 only while there is a spool.
+    var requiresZones: Bool { version == 9 }
+    var requiresSpools: Bool { version == 10 }
+}
 
 extension Topology {
     package func encodeSnapshot(into writer: inout ByteWriter) { state.encode(into: &writer) }
@@ -44,15 +62,16 @@ extension TopologyState {
             } else {
                 featureLevel > .first ? 6 : 4
             }
+        let format = SnapshotFormat(version: version)
         writer.write(version)
-        if version > 5 { writer.write(featureLevel.rawValue) }
+        if format.hasFeatureLevel { writer.write(featureLevel.rawValue) }
         writer.write(lastApplied.rawValue)
         writer.write(lastID)
         writer.write(generation)
         writer.write(accessGeneration)
         writer.write(flag: isBootstrapped)
         writer.writeVarint(UInt64(hosts.count))
-        for host in sortedHosts { host.encode(into: &writer, version) }
+        for host in sortedHosts { host.encode(into: &writer, format) }
         writer.writeVarint(UInt64(users.count))
         for user in sorted(users) {
             user.record.encode(into: &writer)
@@ -91,9 +110,9 @@ extension TopologyState {
             writer.writeLengthPrefixed(parameter.name)
             writer.write(value: parameter.value)
         }
-        if version > 6 { encodeReturningStores(into: &writer) }
-        if version > 8 { encodeZones(into: &writer) }
-        if version > 9 { spools.encode(into: &writer) }
+        if format.hasRequestsAndReplacedDirectories { encodeReturningStores(into: &writer) }
+        if format.hasZones { encodeZones(into: &writer) }
+        if format.hasSpools { spools.encode(into: &writer) }
     }
 
     private func encodeReturningStores(into writer: inout ByteWriter) {
@@ -133,10 +152,11 @@ extension TopologyState {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let version = try reader.read(UInt8.self)
         guard (1...TopologyState.version).contains(version) else { throw .invalid("snapshot version") }
-        if version > 5 {
+        let format = SnapshotFormat(version: version)
+        if format.hasFeatureLevel {
             guard let level = FeatureLevel(try reader.read()), level > .first else { throw .invalid("feature level") }
             featureLevel = level
-        } else if version == 5 {
+        } else if format.hasMemberships {
             featureLevel = ClusterFeature.membership.level
         }
         lastApplied = LogIndex(try reader.read())
@@ -147,8 +167,8 @@ extension TopologyState {
             throw .invalid("snapshot counter")
         }
         isBootstrapped = try reader.readFlag()
-        for _ in 0..<(try reader.readCount(limit: .max)) { try decodeHost(&reader, version) }
-        for _ in 0..<(try reader.readCount(limit: .max)) { try decodeUser(&reader, version) }
+        for _ in 0..<(try reader.readCount(limit: .max)) { try decodeHost(&reader, format) }
+        for _ in 0..<(try reader.readCount(limit: .max)) { try decodeUser(&reader, format) }
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let node = try NodeRecord(decoding: &reader)
             nodes[node.id] = node
@@ -158,20 +178,20 @@ extension TopologyState {
             incarnations[node] = Incarnation(try reader.read())
             _ = try reader.readFlag()
         }
-        guard version > 1 else {
+        guard format.hasDataDirectories else {
             stores = nodes.mapValues { [StoreRecord(store: $0.store, since: 0)] }
             return
         }
         for _ in 0..<(try reader.readCount(limit: .max)) { try decodeStores(&reader) }
-        guard version > 3 else { return }
+        guard format.hasParameters else { return }
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let name = try reader.readText()
             parameters[Bytes(name)] = GlobalParameter(name: name, value: try reader.readValue())
         }
-        if version > 6 { try decodeReturningStores(&reader) }
-        if version > 8 { try decodeZones(&reader) }
-        if version > 9 { spools = try Spools(decoding: &reader, hasSharedPieces: version > 10) }
-        guard version != 9 || !zones.isEmpty, version != 10 || !spools.isEmpty else {
+        if format.hasRequestsAndReplacedDirectories { try decodeReturningStores(&reader) }
+        if format.hasZones { try decodeZones(&reader) }
+        if format.hasSpools { spools = try Spools(decoding: &reader, hasSharedPieces: format.hasSharedChunks) }
+        guard !format.requiresZones || !zones.isEmpty, !format.requiresSpools || !spools.isEmpty else {
             throw .invalid("snapshot version")
         }
     }
@@ -197,7 +217,7 @@ extension TopologyState {
         }
     }
 
-    private mutating func decodeHost(_ reader: inout ByteReader, _ version: UInt8) throws(DecodingFailure) {
+    private mutating func decodeHost(_ reader: inout ByteReader, _ format: SnapshotFormat) throws(DecodingFailure) {
         let record = try VirtualHostRecord(decoding: &reader)
         guard hosts[Bytes(record.name)] == nil else { throw .invalid("vhost twice") }
         var host = VirtualHost(record)
@@ -210,8 +230,10 @@ extension TopologyState {
             let id: UInt64 = try reader.read()
             let createdAt = WallTime(milliseconds: try reader.read())
             var queue = QueueRecord(id: id, declaration: try QueueDeclaration(decoding: &reader), createdAt: createdAt)
-            if version > 4, try reader.readFlag() { queue.membership = try QueueMembership(decoding: &reader) }
-            if version > 7 {
+            if format.hasMemberships, try reader.readFlag() {
+                queue.membership = try QueueMembership(decoding: &reader)
+            }
+            if format.hasQueueFlags {
                 let flags = try reader.read(UInt8.self)
                 guard flags < 4 else { throw .invalid("queue's flags") }
                 (queue.followsType, queue.hasNarrowGroups) = (flags & 1 != 0, flags & 2 != 0)
@@ -228,14 +250,14 @@ extension TopologyState {
             }
             host.add(binding, key: binding.key)
         }
-        if version > 2 {
+        if format.hasPolicies {
             for _ in 0..<(try reader.readCount(limit: .max)) { host.policies.put(try PolicyRecord(decoding: &reader)) }
         }
-        if version > 3 { host.limits = try UsageLimits(decoding: &reader) }
+        if format.hasLimitsAndTopicPermissions { host.limits = try UsageLimits(decoding: &reader) }
         hosts[Bytes(record.name)] = host
     }
 
-    private mutating func decodeUser(_ reader: inout ByteReader, _ version: UInt8) throws(DecodingFailure) {
+    private mutating func decodeUser(_ reader: inout ByteReader, _ format: SnapshotFormat) throws(DecodingFailure) {
         var user = User(record: try UserRecord(decoding: &reader))
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let vhost = try reader.readText()
@@ -243,7 +265,7 @@ extension TopologyState {
             user.permissions[Bytes(vhost)] = Permissions(
                 user: user.record.name, vhost: vhost, configure: patterns.0, write: patterns.1, read: patterns.2)
         }
-        if version > 3 {
+        if format.hasLimitsAndTopicPermissions {
             for _ in 0..<(try reader.readCount(limit: .max)) {
                 let vhost = try reader.readText()
                 let (exchange, write, read) = try reader.readPatterns()
@@ -257,7 +279,7 @@ extension TopologyState {
 }
 
 extension VirtualHost {
-    fileprivate func encode(into writer: inout ByteWriter, _ version: UInt8) {
+    fileprivate func encode(into writer: inout ByteWriter, _ format: SnapshotFormat) {
         record.encode(into: &writer)
         let declared = sortedExchanges.map(\.record).filter { !isPredeclared($0) }
         writer.writeVarint(UInt64(declared.count))
@@ -267,10 +289,10 @@ extension VirtualHost {
             writer.write(queue.id)
             writer.write(queue.createdAt.milliseconds)
             queue.declaration.encode(into: &writer)
-            guard version > 4 else { continue }
+            guard format.hasMemberships else { continue }
             writer.write(flag: queue.membership != nil)
             queue.membership?.encode(into: &writer)
-            if version > 7 { writer.write(UInt8(queue.followsType ? 1 : 0) | (queue.hasNarrowGroups ? 2 : 0)) }
+            if format.hasQueueFlags { writer.write(UInt8(queue.followsType ? 1 : 0) | (queue.hasNarrowGroups ? 2 : 0)) }
         }
         let bindings = sortedBindings
         writer.writeVarint(UInt64(bindings.count))

@@ -88,14 +88,13 @@ extension Topology {
         [incarnation(of: node), box.state.requests[node]?.incarnation].compactMap { $0 }.max()
     }
 
-    /// Whether a request was applied, as far as the state remembers.
+    /// Whether a request was applied. Only the latest incarnation of each node is tracked.
     package func hasApplied(_ id: TopologyRequestID) -> Bool {
         guard let known = box.state.requests[id.node], known.incarnation == id.incarnation else { return false }
         return known.contains(id.counter)
     }
 
-    /// Reconstructs outcomes for commands that were already applied but whose answers were lost. The state is not
-    /// changed.
+    /// Reconstructs the outcomes of applied commands whose answers were lost, without changing the state.
     package func answers(to commands: [TopologyCommand]) -> [TopologyOutcome] {
         zip(commands, dryRun(commands)).map { command, outcome in
             // If the dry run creates the resource, it was deleted after the original command.

@@ -10,10 +10,9 @@ package enum TopologyCommand: Hashable, Sendable {
 
     /// Creates a virtual host, or replaces its metadata.
     case putVirtualHost(VirtualHostRecord)
-    /// Deletes it with all exchanges, queues, bindings and permissions in it.
+    /// Deletes a virtual host with all its exchanges, queues, bindings and permissions.
     case deleteVirtualHost(String)
 
-    /// Creates or replaces a user.
     case putUser(UserRecord)
     /// Deletes a user and the user's permissions.
     case deleteUser(String)
@@ -25,24 +24,22 @@ package enum TopologyCommand: Hashable, Sendable {
     case setTopicPermissions(user: String, vhost: String, exchange: String, write: String, read: String)
     /// Removes the user's topic permissions for one exchange, or for the whole virtual host if `exchange` is nil.
     case clearTopicPermissions(user: String, vhost: String, exchange: String?)
-    /// Sets a limit of a virtual host or user, which must exist; nil takes it away.
+    /// Sets a limit of a virtual host or user, which must exist; nil removes the limit.
     case setLimit(UsageLimit, of: UsageOwner, Int64?)
-    /// Sets a global parameter; nil deletes it.
     case setParameter(name: String, TopologyValue?)
 
-    /// Creates or replaces a policy.
     case putPolicy(PolicyRecord)
     /// Removes a policy; a missing one is no error.
     case deletePolicy(PolicyKind, vhost: String, name: String)
 
     /// Creates an exchange. An equivalent redeclaration returns the existing one.
     case declareExchange(ExchangeRecord)
-    /// Deletes an exchange with its bindings; `ifUnused` refuses while bindings come from it.
+    /// Deletes an exchange and its bindings. With `ifUnused`, it fails if the exchange has outgoing bindings.
     case deleteExchange(vhost: String, name: String, ifUnused: Bool)
     /// Creates a queue. An equivalent redeclaration returns the existing one.
     case declareQueue(QueueDeclaration)
-    /// Deletes a queue and the bindings to it. With `expected` only the queue of that id, so that a delete proposed
-    /// again does not hit a successor of the same name.
+    /// Deletes a queue and the bindings to it. If `expected` is set, the queue must have that ID, so that a retry does
+    /// not delete a newer queue of the same name.
     case deleteQueue(vhost: String, name: String, expected: UInt64?)
     case bind(Binding)
     /// Removes a binding; a missing one is no error.
@@ -53,16 +50,16 @@ package enum TopologyCommand: Hashable, Sendable {
     case setQueueMembers(UInt64, [NodeID], preferredLeader: NodeID)
     /// Reports that a queue's Raft group has exactly the members of this revision, so removed replicas can be deleted.
     case queueMembersSettled(UInt64, revision: UInt64)
-    /// Gives up a queue's leaving replicas before its new ones have the data.
+    /// Drops a queue's leaving replicas before its joining replicas have the data.
     case releaseLeavingMembers(UInt64, revision: UInt64)
 
     /// Deletes the exclusive queues of a closed connection.
     case connectionClosed(ConnectionOwner)
-    /// Records a member. Another store id for a known node is refused.
+    /// Records a member. A known node with a different data directory is refused.
     case registerNode(NodeRecord)
-    /// Adds a node to the cluster. Its data directory must not be one with which it was a member before.
+    /// Adds a node to the cluster. A removed node cannot return with a data directory that it used before.
     case admitNode(NodeRecord)
-    /// Takes the node with this data directory out of the cluster; refused while it has a quorum queue.
+    /// Removes the node with this data directory from the cluster; refused while the node has a replica.
     case forgetNode(NodeID, StoreID)
     /// Replaces a node's data directory; `stale` if the old one is not the node's current one. The same command lets
     /// the old directory rejoin while queues may depend on it, unless `by` is a placeholder (`isAwaited`).
@@ -79,10 +76,10 @@ package enum TopologyCommand: Hashable, Sendable {
     case storesReached([StoreHighWaterMark])
     /// Records the zone of a node; nil if it has none. No replica moves because of it.
     case setZone(NodeID, String?)
-    /// Adds bytes to a spool, which the first piece creates.
+    /// Appends a chunk to a spool (hinted handoff for a node-local queue). The first chunk creates the spool.
     case appendToSpool(SpoolID, offset: UInt32, Bytes)
     case appendToSpools(SpoolAppend)
-    /// Removes a spool whose messages have been delivered, or else leaves them to the queue's node.
+    /// Removes a spool whose messages were delivered. Otherwise the queue's node has to replay the spool.
     case endSpool(SpoolID, isDelivered: Bool)
     /// Applies the command if the precondition holds; otherwise the outcome is `stale`. It cannot be nested.
     indirect case ifUnchanged(TopologyBasis, TopologyCommand)
@@ -96,7 +93,6 @@ package struct TopologyBootstrap: Hashable, Sendable {
     package var write: String
     package var read: String
 
-    /// The password hash in `user` includes its salt.
     package init(
         vhost: String = "/", user: UserRecord, configure: String = ".*", write: String = ".*", read: String = ".*"
     ) {

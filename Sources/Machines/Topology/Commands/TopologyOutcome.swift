@@ -1,6 +1,5 @@
 package import Primitives
 
-/// A named resource that an error refers to.
 package enum TopologyResource: Hashable, Sendable {
     case virtualHost(String)
     case user(String)
@@ -44,13 +43,13 @@ package enum TopologyOutcome: Hashable, Sendable {
     case queue(QueueRecord, created: Bool)
     /// The exchange as it is now; `created` when this command made it.
     case exchange(ExchangeRecord, created: Bool)
-    /// It exists with other properties (406).
+    /// The resource exists with other properties (406).
     case inequivalent(Inequivalence)
     /// Something the command needs does not exist (404).
     case notFound(TopologyResource)
-    /// Deletion asked for if-unused, and it is used (406).
+    /// The deletion has `if-unused`, and the resource is in use (406).
     case inUse(TopologyResource)
-    /// The queue is exclusive to another connection, or is not exclusive and was declared so (405).
+    /// The queue is exclusive to another connection, or an exclusive declaration names a shared queue (405).
     case locked(TopologyResource)
     /// The command contradicts itself or the state; the text says how (406).
     case invalid(String)
@@ -80,25 +79,20 @@ package enum TopologyChange: Hashable, Sendable {
     case queueLeft(QueueRecord, by: [NodeID])
     /// Reported after the deletion of the queue's bindings.
     case queueDeleted(QueueRecord)
-    /// The binding's source and destination both exist.
     case bindingCreated(Binding)
     /// The binding was unbound, or its source or destination was deleted.
     case bindingDeleted(Binding)
-    /// A policy is new, or has replaced the one of its name: `Topology.effectiveArguments` of queues in its virtual
-    /// host may be different now.
+    /// A policy was created or replaced, which may change `Topology.effectiveArguments` in its virtual host.
     case policySet(PolicyRecord)
     /// A policy was deleted, which may also change the effective arguments of queues.
     case policyCleared(PolicyRecord)
-    /// The new user has no permissions.
     case userCreated(UserRecord)
     /// The user's password or tags changed.
     case userChanged(UserRecord, from: UserRecord)
     /// Implies the deletion of all the user's permissions.
     case userDeleted(String)
-    /// Permissions were created or replaced.
     case permissionsSet(Permissions)
     case permissionsCleared(user: String, vhost: String)
-    /// Topic permissions were created or replaced.
     case topicPermissionsSet(TopicPermissions)
     /// Topic permissions were removed for one exchange or for the whole virtual host.
     case topicPermissionsCleared(user: String, vhost: String)
@@ -110,14 +104,14 @@ package enum TopologyChange: Hashable, Sendable {
     case nodeRegistered(NodeRecord)
     case nodeForgotten(NodeID)
     case zoneChanged(NodeID)
-    /// A node's data directory was lost, and this one has taken its place.
+    /// A node's data directory was replaced by the given one.
     case storeReplaced(NodeID, by: StoreID)
     /// No queue depends on this replaced data directory any more.
     case storeRetired(NodeID, StoreID)
     /// A new incarnation was first seen. The deletions of the node's transient queues follow.
     case nodeIncarnation(NodeID, Incarnation)
     case featureLevelRaised(FeatureLevel)
-    /// The node of this queue has to replay a spool.
+    /// This queue's node has to replay a spool (hinted handoff) that its writer did not deliver.
     case spoolOrphaned(GroupID)
     /// A snapshot replaced the state, so anything cached from the old state may be invalid.
     case replaced
@@ -136,7 +130,7 @@ package struct TopologyApplied: Hashable, Sendable {
 }
 
 extension Topology {
-    /// The queue that a declaration with this outcome has found under its name, if it still exists.
+    /// The existing queue that a declaration with this outcome found; nil if it has been deleted since.
     package func existingQueue(foundBy outcome: TopologyOutcome) -> QueueRecord? {
         switch outcome {
         case .locked(.queue(let name, let vhost)): queue(name, vhost: vhost)

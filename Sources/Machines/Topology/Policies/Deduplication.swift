@@ -4,7 +4,7 @@ package struct Deduplication: Sendable {
     package private(set) var isActive = false
     /// The header that holds a message's key.
     package private(set) var header = DeduplicationKey.header.argument
-    /// Whether the newer of two messages stays.
+    /// Whether a new message replaces an older one with the same key, instead of being dropped.
     package private(set) var replaces = false
     /// In milliseconds; 0 if a key is not remembered after the delivery.
     package private(set) var cacheTTL: UInt64 = 0

@@ -46,7 +46,7 @@ package enum DeduplicationKey: String, Sendable, CaseIterable {
 extension PolicyRecord {
     func value(of key: DeduplicationKey) -> TopologyValue? { definition[key.rawValue] ?? definition[key.argument] }
 
-    /// Why this policy cannot have a setting; nil if it can, or if the name is no `DeduplicationKey`.
+    /// Why this policy cannot have a setting; nil if it can, or if the name is not a `DeduplicationKey`.
     func deduplicationProblem(_ name: String, _ given: TopologyValue) -> String? {
         guard let key = DeduplicationKey(policyKey: name) else { return nil }
         if scope == .streams { return "streams do not support \(name)" }

@@ -37,7 +37,7 @@ extension Topology {
         queue.arguments[argument] != nil || policyCount(vhost: queue.vhost) > 0
     }
 
-    /// Whether the queue may send a fast worker messages before its acknowledgements are committed.
+    /// Whether the queue may deliver speculatively, before the consumer's acknowledgements are committed.
     package func deliversAhead(_ queue: QueueRecord) -> Bool {
         !maySet("x-deliver-ahead", of: queue) || effectiveArguments(of: queue)["deliver-ahead"]?.flag != false
     }
@@ -57,7 +57,6 @@ extension Topology {
         PolicyRecord.merge(policy(.user, of: exchange), policy(.operator, of: exchange))
     }
 
-    /// The policy of this kind that applies to a queue.
     package func policy(_ kind: PolicyKind, of queue: QueueRecord) -> PolicyRecord? {
         guard let table = policies(queue.vhost), !table.isEmpty else { return nil }
         return table.policy(
@@ -76,7 +75,6 @@ extension Topology {
         return (applied, other)
     }
 
-    /// The policy of this kind that applies to an exchange.
     package func policy(_ kind: PolicyKind, of exchange: ExchangeRecord) -> PolicyRecord? {
         policies(exchange.vhost)?.policy(kind, ofExchange: exchange.name)
     }

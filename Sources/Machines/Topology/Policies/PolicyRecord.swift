@@ -27,7 +27,7 @@ package struct PolicyRecord: Hashable, Sendable {
     package var scope: PolicyScope
     /// The settings, keyed by `PolicySetting` names.
     package var definition: TopologyArguments
-    /// Where several match, the one of highest priority applies, and no other.
+    /// Of several matching policies, only the one with the highest priority applies.
     package var priority: Int64
 
     /// Does not validate. Code that accepts a policy from a user must check `problem`.

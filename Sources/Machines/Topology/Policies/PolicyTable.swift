@@ -38,7 +38,6 @@ struct PolicyTable: Sendable {
         rows.insert(row, at: rows.firstIndex { row.precedes($0) } ?? rows.count)
     }
 
-    /// Returns nil when there is none of that name.
     mutating func remove(_ kind: PolicyKind, _ name: String) -> PolicyRecord? {
         guard let index = rows.firstIndex(where: { $0.isNamed(kind, name) }) else { return nil }
         return rows.remove(at: index).record
@@ -53,14 +52,14 @@ struct PolicyTable: Sendable {
     func policy(_ kind: PolicyKind, of queue: QueueRecord, includesClassic: Bool, prefersClassic: Bool) -> PolicyRecord?
     {
         guard !queue.isHistory, queue.isRoutable else { return nil }
-        func first(_ isMeant: (PolicyRecord) -> Bool) -> PolicyRecord? {
-            rows.first { $0.record.kind == kind && isMeant($0.record) && $0.pattern.matches(queue.name) }?.record
+        func first(_ isTargeted: (PolicyRecord) -> Bool) -> PolicyRecord? {
+            rows.first { $0.record.kind == kind && isTargeted($0.record) && $0.pattern.matches(queue.name) }?.record
         }
         let type = queue.type
-        guard includesClassic, type == .quorum, queue.declaredType == nil else { return first(type.isMeant) }
+        guard includesClassic, type == .quorum, queue.declaredType == nil else { return first(type.isTargeted) }
         let best = first(\.appliesToUntypedQueues)
         let preferred: QueueType = prefersClassic ? .classic : .quorum
-        guard let best, !preferred.isMeant(by: best), let own = first(preferred.isMeant),
+        guard let best, !preferred.isTargeted(by: best), let own = first(preferred.isTargeted),
             own.scope == (prefersClassic ? .classicQueues : .quorumQueues)
         else {
             return best
@@ -68,7 +67,6 @@ struct PolicyTable: Sendable {
         return own
     }
 
-    /// The one policy of its kind that applies to an exchange.
     func policy(_ kind: PolicyKind, ofExchange name: String) -> PolicyRecord? {
         rows.first { row in
             row.record.kind == kind && (row.record.scope == .all || row.record.scope == .exchanges)
@@ -80,7 +78,7 @@ struct PolicyTable: Sendable {
 extension PolicyRecord {
     fileprivate var appliesToUntypedQueues: Bool {
         guard scope == .all || scope == .queues else {
-            return QueueType.quorum.isMeant(by: self) || QueueType.classic.isMeant(by: self)
+            return QueueType.quorum.isTargeted(by: self) || QueueType.classic.isTargeted(by: self)
         }
         return !definition.fields.contains { PolicySetting.onlyForStreams.contains($0.name) }
     }
@@ -88,7 +86,7 @@ extension PolicyRecord {
 
 extension QueueType {
     /// Whether the policy applies to queues of the type.
-    fileprivate func isMeant(by policy: PolicyRecord) -> Bool {
+    fileprivate func isTargeted(by policy: PolicyRecord) -> Bool {
         let foreign: Set<String>
         switch (policy.scope, self) {
         case (.all, .quorum), (.queues, .quorum), (.quorumQueues, .quorum):

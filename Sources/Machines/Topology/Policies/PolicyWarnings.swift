@@ -38,8 +38,8 @@ extension PolicyRecord {
         return "\(key) has no effect on \(scope == .exchanges ? "exchanges" : "queues")"
     }
 
-    /// As in RabbitMQ, a policy does not apply at all to a queue whose type lacks one of its keys. That a key for
-    /// quorum queues leaves classic queues out is worth a warning only if the policy is meant for these.
+    /// As in RabbitMQ, a policy does not apply at all to a queue whose type lacks one of its keys. A quorum-queue key
+    /// excludes classic queues, but that causes a warning only if the policy targets classic queues.
     private func queuesExcluded(by key: String) -> String? {
         guard scope != .exchanges else { return nil }
         if scope == .streams { return PolicySetting.foreignToStreams.contains(key) ? "applying to any stream" : nil }

@@ -14,7 +14,7 @@ package enum WorkQueueKey: String, Sendable, CaseIterable {
     case burst = "delivery-burst"
     case maxUnacknowledged = "max-unacknowledged"
 
-    /// The largest number of any key. The product of two fits into 63 bits.
+    /// The largest value of any key. The product of two values fits into 63 bits.
     static let maximum = Int64(Int32.max)
     private static let properties = ["correlation_id", "message_id", "type", "user_id", "app_id", "group_id"]
 
@@ -53,7 +53,7 @@ package enum WorkQueueKey: String, Sendable, CaseIterable {
         let name = parts[1]
         switch plain(parts[0]) {
         case "header":
-            // With `header: tenant`, no message would have a key.
+            // Reject stray spaces: with `header: tenant`, no message would have a group key.
             let isName = (1...TopologyLimit.name).contains(name.utf8.count) && name.first != " " && name.last != " "
             return isName ? "header:\(name)" : nil
         case "property":
@@ -69,14 +69,13 @@ extension PolicyRecord {
     package var feature: ClusterFeature? {
         for field in definition.fields {
             guard let key = DeduplicationKey(policyKey: field.name) else { continue }
-            // An operator must be able to opt out before an upgrade gives the queues' arguments their effect.
+            // Allow `false` without the feature, so that operators can opt out before an upgrade enables deduplication.
             if key.normalized(field.value) != .bool(false) { return .singleMessages }
         }
         return definition.fields.contains { WorkQueueKey(rawValue: $0.name) != nil } ? .workQueues : nil
     }
 
-    /// Why this policy cannot have a setting; nil if it can, or if the name is no `WorkQueueKey` or
-    /// `DeduplicationKey`.
+    /// Why this policy cannot have a work-queue or deduplication setting; nil if it can, and for other settings.
     func workQueueProblem(_ name: String, _ value: TopologyValue) -> String? {
         guard let key = WorkQueueKey(rawValue: name) else { return deduplicationProblem(name, value) }
         if scope == .streams { return "streams do not support \(name)" }

@@ -1,6 +1,6 @@
 /// The valid `WorkQueueKey`s of a queue's arguments, of a policy, or of several of these together.
 struct WorkQueueSettings {
-    /// A rate belongs to the interval that was given beside it.
+    /// A rate with the interval from the same arguments or policy.
     private struct Rate {
         let messages: Int64
         let interval: Int64
@@ -24,13 +24,13 @@ struct WorkQueueSettings {
         }
     }
 
-    /// Takes the stricter of each two limits, and this `group-by` if both have one.
+    /// Takes the stricter value of each limit. If both sides have `group-by`, the value of `self` wins.
     func merging(_ policy: PolicyRecord?) -> WorkQueueSettings {
         guard let policy else { return self }
         var (merged, other) = (self, WorkQueueSettings(policy.definition))
         if policy.kind == .operator {
             other.values[.groupBy] = nil
-            // An operator's ceiling must not raise a default. A higher concurrency would give up the order.
+            // An operator's ceiling must not raise a default: a higher concurrency would break the ordering.
             for (key, isInUse) in [
                 (WorkQueueKey.groupConcurrency, values[.groupBy] != nil), (.burst, rates[.rate] != nil),
             ]
@@ -55,7 +55,7 @@ struct WorkQueueSettings {
         return WorkQueueKey.allCases.compactMap { key in all[key].map { (key.rawValue, $0) } }
     }
 
-    /// The least common multiple of the intervals. If that is too long, the longer one, which rounds a rate down.
+    /// The least common multiple of the intervals. If that is too large, the longer interval, which rounds a rate down.
     private var commonInterval: Int64? {
         let intervals = rates.values.map(\.interval)
         guard let longer = intervals.max(), let shorter = intervals.min() else { return nil }

@@ -11,8 +11,7 @@ package enum BindingDestination: Hashable, Sendable {
     }
 }
 
-/// A binding. Two bindings are the same when all parts are, as in RabbitMQ: the same pair may be bound with several
-/// keys and arguments.
+/// As in RabbitMQ, all fields are part of a binding's identity, so a source and a destination can have several.
 package struct Binding: Hashable, Sendable {
     /// The virtual host of both ends.
     package var vhost: String

@@ -21,7 +21,7 @@ extension QueueRecord {
         let resource = TopologyResource.queue(name, vhost: vhost)
         var names = QueueRecord.meaningfulArguments
         if type == .stream { names += QueueRecord.streamArguments }
-        // A declaration without a type accepts the queue's. A queue without a type passes for any type but a stream.
+        // A declaration without a type matches any queue. A queue without a type matches any type except stream.
         let asked = other.arguments["x-queue-type"]
         if asked == nil || (arguments["x-queue-type"] == nil && asked != .string(QueueType.stream.rawValue)) {
             names.removeAll { $0 == "x-queue-type" }
@@ -45,7 +45,7 @@ extension QueueRecord {
             .difference(differing.map(\.name), received: asked, current: arguments)
     }
 
-    /// Other queues ignore these, and accept any value at a redeclaration.
+    /// Only streams compare these arguments on redeclaration.
     private static let streamArguments = [
         "x-max-age", "x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes", "x-initial-cluster-size",
         "x-stream-initial-offset",

@@ -24,7 +24,7 @@ package enum ExchangeType: String, Hashable, Sendable, CaseIterable {
     case federationUpstream = "x-federation-upstream"
 }
 
-/// An exchange: what `exchange.declare` asks for and what the topology keeps.
+/// An exchange, as declared with `exchange.declare`.
 package struct ExchangeRecord: Hashable, Sendable {
     package var vhost: String
     /// At most 255 bytes; empty for the default exchange.

@@ -13,7 +13,6 @@ package struct GlobalParameter: Hashable, Sendable {
 }
 
 extension Topology {
-    /// The parameter with the cluster's name.
     package static let clusterNameParameter = "cluster_name"
 
     /// The cluster name that an operator has set, if any.

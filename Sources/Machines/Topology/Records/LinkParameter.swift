@@ -2,7 +2,8 @@ import Primitives
 
 /// The definition of a shovel, a federation upstream or an upstream set.
 ///
-/// The metadata store it as a global parameter with a reserved name, which the API does not show as such.
+/// The metadata stores it as a global parameter with a reserved name, which the API does not list among the global
+/// parameters.
 package struct LinkParameter: Hashable, Sendable {
     /// RabbitMQ's names for the kinds of definition.
     package enum Component: String, Hashable, Sendable, CaseIterable {
@@ -60,7 +61,7 @@ package struct LinkParameter: Hashable, Sendable {
     /// Whether a global parameter belongs to links, so that users must not see or set it.
     package static func isReserved(_ name: String) -> Bool { name.utf8.starts(with: prefix.utf8) }
 
-    /// A digest keeps the name short, and a cryptographic one keeps users from overwriting each other's definitions.
+    /// The parameter's name. Hashing keeps it short, and SHA-256 keeps users from overwriting each other's definitions.
     fileprivate static func key(_ component: Component, vhost: String, name: String) -> String {
         var writer = ByteWriter()
         for part in [component.rawValue, vhost, name] { writer.writeLengthPrefixed(part) }

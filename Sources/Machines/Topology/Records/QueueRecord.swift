@@ -37,8 +37,8 @@ package struct QueueDeclaration: Hashable, Sendable {
     package var placement: QueuePlacement
     /// The user that declares it, for management.
     package var user: String
-    /// Nobody has asked for a quorum queue, so the queue has the defaults of a classic one. It is not compared when the
-    /// queue is declared again. See `Topology.hasClassicDefaults(_:)`.
+    /// No declaration has asked for a quorum queue, so the queue has the defaults of a classic queue. Not compared on
+    /// redeclaration. See `Topology.hasClassicDefaults(_:)`.
     package var wantsClassicDefaults = false
 
     package init(
@@ -64,7 +64,7 @@ package struct QueueRecord: Hashable, Sendable {
     package let createdAt: WallTime
     /// Whether the queue follows the rules of its type. False if it predates `ClusterFeature.queueTypes`.
     package internal(set) var followsType = false
-    /// Whether the queue had message groups before `queue_rules_7`. Its keys keep their group IDs, and so their order.
+    /// Whether the queue had message groups before `queue_rules_7`. It keeps the narrow group IDs, to preserve order.
     package internal(set) var hasNarrowGroups = false
     /// Nil as long as the members are those of the declaration.
     package internal(set) var membership: QueueMembership?
@@ -73,12 +73,11 @@ package struct QueueRecord: Hashable, Sendable {
     package var name: String { declaration.name }
     package var durable: Bool { declaration.durable }
     package var autoDelete: Bool { declaration.autoDelete }
-    /// As the client sent them.
     package var arguments: TopologyArguments { declaration.arguments }
     /// The initial placement; see `members` for the current one.
     package var placement: QueuePlacement { declaration.placement }
 
-    /// Its Raft group: what the message path addresses.
+    /// The queue's Raft group, by which the message path addresses the queue.
     package var group: GroupID { GroupID(id) }
 
     /// Whether the queue is node-local, and so lasts no longer than its owner's incarnation.

@@ -6,7 +6,6 @@ import Primitives
 package enum QueueType: String, Hashable, Sendable, CaseIterable {
     /// Has message priorities from 0 to 31, and a delivery limit.
     case quorum
-    /// RabbitMQ's older type.
     case classic
     /// An append-only log, which any number of consumers read from any offset.
     case stream

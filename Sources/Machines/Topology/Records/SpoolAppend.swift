@@ -1,12 +1,12 @@
 package import Primitives
 
-/// Adds to several spools at once, and holds what they have in common only once.
+/// A command that appends to several spools (hinted handoff, see `Spools`), and holds shared chunks only once.
 package struct SpoolAppend: Hashable, Sendable {
-    /// What a writer has yet to add to one spool.
+    /// The chunks that a writer has yet to append to one spool.
     package struct Backlog {
         package let spool: SpoolID
         package fileprivate(set) var offset: Int
-        /// Indices into the table of all backlogs.
+        /// Indices into the chunk table that all backlogs share.
         package fileprivate(set) var pieces: ArraySlice<Int>
 
         package init(spool: SpoolID, offset: Int, pieces: [Int]) {
@@ -17,11 +17,11 @@ package struct SpoolAppend: Hashable, Sendable {
     struct Part: Hashable, Sendable {
         let spool: SpoolID
         let offset: UInt32
-        /// Indices into the command's `pieces`; not empty.
+        /// Indices into the command's `chunks`; not empty.
         var pieces: [UInt16] = []
     }
 
-    /// With `Spools.pieceLimit`, these keep a command within `TopologyRequest.sizeLimit`.
+    /// With `Spools.chunkLimit`, these keep a command within `TopologyRequest.sizeLimit`.
     private static let partLimit = 2_048
     private static let useLimit = 16_384
 
@@ -30,9 +30,9 @@ package struct SpoolAppend: Hashable, Sendable {
 
     package var isEmpty: Bool { parts.isEmpty }
 
-    /// Takes as much as fits into one command. The backlogs take turns, so that those with equal pieces stay in step.
+    /// Takes as many chunks as fit into one command, round-robin, so that equal chunks land in the same command.
     ///
-    /// - Parameter table: none of its pieces is empty, or longer than `Spools.pieceLimit`.
+    /// - Parameter table: the chunks, of 1 to `Spools.chunkLimit` bytes each.
     package init(taking backlogs: inout [Backlog], of table: [Bytes]) {
         let chosen = backlogs.indices.filter { !backlogs[$0].pieces.isEmpty }.prefix(Self.partLimit).map(\.self)
         parts = chosen.map { Part(spool: backlogs[$0].spool, offset: UInt32(backlogs[$0].offset)) }
@@ -41,13 +41,13 @@ package struct SpoolAppend: Hashable, Sendable {
         while !active.isEmpty, uses + active.count <= Self.useLimit {
             active = active.filter { part in
                 let index = chosen[part]
-                guard let piece = backlogs[index].pieces.first, case let length = table[piece].count,
+                guard let chunk = backlogs[index].pieces.first, case let length = table[chunk].count,
                     backlogs[index].offset - Int(parts[part].offset) + length <= Spools.pieceLimit,
-                    numbers[piece] != nil || bytes + length <= Spools.pieceLimit
+                    numbers[chunk] != nil || bytes + length <= Spools.pieceLimit
                 else { return false }
-                let number = numbers[piece] ?? UInt16(pieces.count)
-                if numbers.updateValue(number, forKey: piece) == nil {
-                    pieces.append(table[piece])
+                let number = numbers[chunk] ?? UInt16(pieces.count)
+                if numbers.updateValue(number, forKey: chunk) == nil {
+                    pieces.append(table[chunk])
                     bytes += length
                 }
                 parts[part].pieces.append(number)
@@ -60,7 +60,7 @@ package struct SpoolAppend: Hashable, Sendable {
         parts.removeAll { $0.pieces.isEmpty }
     }
 
-    /// Commands with the same effect, but a copy for each spool, for clusters without the feature `shared_spools`.
+    /// Equivalent commands with a copy of the chunks for each spool, for clusters without the feature `shared_spools`.
     package var unshared: [TopologyCommand] {
         parts.map { part in
             var writer = ByteWriter()
@@ -69,11 +69,11 @@ package struct SpoolAppend: Hashable, Sendable {
         }
     }
 
-    /// Two lists with varint counts: the length-prefixed pieces, and the parts. Each of those has its spool's ID, its
-    /// offset (u32), and a list of indices (u16).
+    /// Two lists with varint counts: the length-prefixed chunks, and the parts. Each part has its spool's ID, its
+    /// offset (u32), and a list of chunk indices (u16).
     func encode(into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(pieces.count))
-        for piece in pieces { writer.writeLengthPrefixed(piece) }
+        for chunk in pieces { writer.writeLengthPrefixed(chunk) }
         writer.writeVarint(UInt64(parts.count))
         for part in parts {
             part.spool.encode(into: &writer)

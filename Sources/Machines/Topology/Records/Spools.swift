@@ -1,7 +1,7 @@
 import HashTreeCollections
 package import Primitives
 
-/// Names the spool that one process writes for one node-local queue.
+/// Identifies a spool: the messages that one process keeps for one node-local queue whose node is unresponsive.
 package struct SpoolID: Hashable, Comparable, Sendable {
     package let queue: GroupID
     package let writer: NodeID
@@ -37,7 +37,7 @@ package struct SpoolID: Hashable, Comparable, Sendable {
     }
 }
 
-/// Replicated copies of the messages that nodes have confirmed for node-local queues on a silent node.
+/// Hinted handoff: replicated copies of the messages that were confirmed for node-local queues on an unresponsive node.
 ///
 /// The writer of a spool delivers the messages itself, and then removes the spool. If it cannot, the spool becomes an
 /// *orphan*, which the queue's node replays.
@@ -46,24 +46,24 @@ package struct Spools: Sendable {
     package static let pieceLimit = 256 << 10
     /// Every node has all spools in memory, so the limit is for the whole cluster.
     package static let byteLimit = 16 << 20
-    /// An estimate of the memory that a piece needs besides its bytes.
+    /// An estimate of the memory that a chunk needs besides its bytes.
     package static let pieceOverhead = 128
 
     /// Bytes that several spools may contain.
-    private final class Piece: Hashable, Sendable {
+    private final class Chunk: Hashable, Sendable {
         let bytes: Bytes
         private let digest: Int
 
         init(_ bytes: Bytes) { (self.bytes, digest) = (bytes, bytes.hashValue) }
 
-        static func == (a: Piece, b: Piece) -> Bool { a === b || a.digest == b.digest && a.bytes == b.bytes }
+        static func == (a: Chunk, b: Chunk) -> Bool { a === b || a.digest == b.digest && a.bytes == b.bytes }
         func hash(into hasher: inout Hasher) { hasher.combine(digest) }
     }
 
-    /// What one command has added to a spool.
+    /// The data that one command appended to a spool.
     private enum Addition: Sendable {
         case own(Bytes)
-        case shared([Piece])
+        case shared([Chunk])
 
         var size: Int {
             switch self {
@@ -84,8 +84,8 @@ package struct Spools: Sendable {
 
     /// No dictionary of a queue is empty.
     private var byQueue: TreeDictionary<GroupID, [SpoolID: Spool]> = [:]
-    /// The one copy of each shared piece, and how often the spools contain it.
-    private var shared: TreeDictionary<Piece, (piece: Piece, uses: Int)> = [:]
+    /// The one copy of each shared chunk, and how often the spools contain it.
+    private var shared: TreeDictionary<Chunk, (chunk: Chunk, uses: Int)> = [:]
     package private(set) var size = 0
 
     var hasSharedPieces: Bool { !shared.isEmpty }
@@ -96,7 +96,7 @@ package struct Spools: Sendable {
         size + count + (1 + (count - 1) / Spools.pieceLimit) * Spools.pieceOverhead <= Spools.byteLimit
     }
 
-    /// The bytes of a spool; 0 if there is none.
+    /// The length of a spool in bytes; 0 if it does not exist.
     package func length(of id: SpoolID) -> Int { self[id]?.length ?? 0 }
 
     package func orphans(of queue: GroupID) -> [SpoolID] {
@@ -108,7 +108,7 @@ package struct Spools: Sendable {
         for addition in self[id]?.inOrder ?? [] {
             switch addition {
             case .own(let bytes): writer.write(bytes)
-            case .shared(let pieces): for piece in pieces { writer.write(piece.bytes) }
+            case .shared(let pieces): for chunk in pieces { writer.write(chunk.bytes) }
             }
         }
         return writer.take()
@@ -140,17 +140,17 @@ package struct Spools: Sendable {
         self[id] = spool
     }
 
-    mutating func append(_ piece: Bytes, at offset: Int, to id: SpoolID) -> TopologyOutcome {
-        if case .own(piece)? = self[id]?.additions[offset] { return .done }
-        guard continues(at: offset, id), !piece.isEmpty else { return .stale }
-        guard hasRoom(for: piece.count) else { return .invalid("spools are full") }
-        add(.own(piece), length: piece.count, to: id)
+    mutating func append(_ chunk: Bytes, at offset: Int, to id: SpoolID) -> TopologyOutcome {
+        if case .own(chunk)? = self[id]?.additions[offset] { return .done }
+        guard continues(at: offset, id), !chunk.isEmpty else { return .stale }
+        guard hasRoom(for: chunk.count) else { return .invalid("spools are full") }
+        add(.own(chunk), length: chunk.count, to: id)
         return .done
     }
 
-    /// Skips the parts that do not continue their spools.
+    /// Skips each part whose offset is not the end of its spool, or whose spool is an orphan.
     mutating func append(_ parts: [SpoolAppend.Part], of table: [Bytes]) -> TopologyOutcome {
-        let pieces = table.map { Piece($0) }.map { shared[$0]?.piece ?? $0 }
+        let pieces = table.map { Chunk($0) }.map { shared[$0]?.chunk ?? $0 }
         var next = self
         for part in parts where next.continues(at: Int(part.offset), part.spool) {
             next.share(part.pieces.map { pieces[Int($0)] }, with: part.spool)
@@ -162,16 +162,16 @@ package struct Spools: Sendable {
         return .done
     }
 
-    private mutating func share(_ pieces: [Piece], with id: SpoolID) {
+    private mutating func share(_ pieces: [Chunk], with id: SpoolID) {
         let copies = pieces.map { countUses(of: $0, adding: 1) }
         add(.shared(copies), length: pieces.reduce(0) { $0 + $1.bytes.count }, to: id)
     }
 
-    /// Returns the one copy of the piece.
-    private mutating func countUses(of piece: Piece, adding change: Int) -> Piece {
-        let (copy, uses) = shared[piece] ?? (piece, 0)
+    /// Adjusts a chunk's reference count, and returns its shared copy.
+    private mutating func countUses(of chunk: Chunk, adding change: Int) -> Chunk {
+        let (copy, uses) = shared[chunk] ?? (chunk, 0)
         shared[copy] = uses + change == 0 ? nil : (copy, uses + change)
-        if uses == 0 || uses + change == 0 { size += change * (piece.bytes.count + Spools.pieceOverhead) }
+        if uses == 0 || uses + change == 0 { size += change * (chunk.bytes.count + Spools.pieceOverhead) }
         return copy
     }
 
@@ -179,7 +179,7 @@ package struct Spools: Sendable {
         for (_, addition) in self[id]?.additions ?? [:] {
             size -= addition.size
             guard case .shared(let pieces) = addition else { continue }
-            for piece in pieces { _ = countUses(of: piece, adding: -1) }
+            for chunk in pieces { _ = countUses(of: chunk, adding: -1) }
         }
         self[id] = nil
     }
@@ -201,12 +201,13 @@ package struct Spools: Sendable {
 }
 
 // A varint count; for each spool its ID, the flag `isOrphan`, and its additions with a varint count. Without shared
-// pieces, each addition is length-prefixed bytes. With them, each begins with its number of pieces (varint), and only 0
-// is followed by such bytes. Pieces are numbered as they first appear (varint), and then followed by their bytes.
+// chunks, each addition is length-prefixed bytes. With them, each begins with its number of chunks (varint), and only 0
+// is followed by such bytes. A chunk is its number (varint, in order of first appearance), followed by its bytes the
+// first time.
 extension Spools {
     func encode(into writer: inout ByteWriter) {
         let all = byQueue.values.joined().sorted { $0.key < $1.key }
-        var numbers: [Piece: Int] = [:]
+        var numbers: [Chunk: Int] = [:]
         writer.writeVarint(UInt64(all.count))
         for (id, spool) in all {
             id.encode(into: &writer)
@@ -219,10 +220,10 @@ extension Spools {
                     writer.writeLengthPrefixed(bytes)
                 case .shared(let pieces):
                     writer.writeVarint(UInt64(pieces.count))
-                    for piece in pieces {
-                        let number = numbers[piece] ?? numbers.count
+                    for chunk in pieces {
+                        let number = numbers[chunk] ?? numbers.count
                         writer.writeVarint(UInt64(number))
-                        if numbers.updateValue(number, forKey: piece) == nil { writer.writeLengthPrefixed(piece.bytes) }
+                        if numbers.updateValue(number, forKey: chunk) == nil { writer.writeLengthPrefixed(chunk.bytes) }
                     }
                 }
             }
@@ -230,17 +231,17 @@ extension Spools {
     }
 
     init(decoding reader: inout ByteReader, hasSharedPieces: Bool) throws(DecodingFailure) {
-        var known: [Piece] = []
+        var known: [Chunk] = []
         for _ in 0..<(try reader.readCount(limit: .max)) {
             let id = try SpoolID(decoding: &reader)
             let isOrphan = try reader.readFlag()
             guard self[id] == nil else { throw .invalid("spool twice") }
             for _ in 0..<(try reader.readCount(limit: .max)) {
-                var pieces: [Piece] = []
+                var pieces: [Chunk] = []
                 for _ in 0..<(hasSharedPieces ? try reader.readCount(limit: .max) : 0) {
                     let number = try reader.readVarint()
                     guard number <= known.count else { throw .invalid("spool's piece") }
-                    if number == known.count { known.append(Piece(try reader.readSpoolPiece())) }
+                    if number == known.count { known.append(Chunk(try reader.readSpoolPiece())) }
                     pieces.append(known[Int(number)])
                 }
                 if pieces.isEmpty {
@@ -260,21 +261,21 @@ extension Spools {
 
 extension ByteReader {
     mutating func readSpoolPiece() throws(DecodingFailure) -> Bytes {
-        let piece = Bytes(copying: try readLengthPrefixed(limit: Spools.pieceLimit))
-        guard !piece.isEmpty else { throw .invalid("spool's piece") }
-        return piece
+        let chunk = Bytes(copying: try readLengthPrefixed(limit: Spools.pieceLimit))
+        guard !chunk.isEmpty else { throw .invalid("spool's piece") }
+        return chunk
     }
 }
 
 extension TopologyState {
-    /// Nothing would end a spool of a process that has ended, or of a queue that is gone.
+    /// Refuses appends from an ended process or for a deleted queue, because nothing would ever remove such a spool.
     private func mayGrow(_ id: SpoolID) -> Bool {
         queue(id: id.queue.rawValue)?.isTransient == true && isMember(id.writer)
             && incarnations[id.writer] == id.incarnation
     }
 
-    mutating func append(_ piece: Bytes, at offset: Int, toSpool id: SpoolID) -> TopologyOutcome {
-        mayGrow(id) ? spools.append(piece, at: offset, to: id) : .stale
+    mutating func append(_ chunk: Bytes, at offset: Int, toSpool id: SpoolID) -> TopologyOutcome {
+        mayGrow(id) ? spools.append(chunk, at: offset, to: id) : .stale
     }
 
     mutating func append(toSpools append: SpoolAppend) -> TopologyOutcome {

@@ -55,7 +55,6 @@ package struct TopologyArguments: Hashable, Sendable {
 }
 
 extension TopologyArguments: ExpressibleByDictionaryLiteral {
-    /// For tests and fixed arguments.
     package init(dictionaryLiteral elements: (String, TopologyValue)...) { self.init(elements) }
 }
 

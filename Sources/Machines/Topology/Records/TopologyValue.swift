@@ -1,7 +1,7 @@
 package import Primitives
 
-/// A value in the arguments of a queue, exchange or binding, or in a message header: AMQP's field types, folded to what
-/// routing and equivalence distinguish (integers of all widths are one class, as in RabbitMQ).
+/// A value in the arguments of a queue, exchange or binding, or in a message header: AMQP's field types, reduced to the
+/// classes that routing and equivalence distinguish (integers of all widths are one class, as in RabbitMQ).
 package enum TopologyValue: Sendable {
     /// AMQP's `V`. In a headers binding it asks for the presence of the header only.
     case void
@@ -40,7 +40,7 @@ extension TopologyValue: Hashable {
         }
     }
 
-    /// Combines the value; strings that differ in bytes only by normalisation collide, which is harmless.
+    /// Strings that differ only in Unicode normalization collide, which is harmless.
     package func hash(into hasher: inout Hasher) {
         switch self {
         case .void: hasher.combine(0)

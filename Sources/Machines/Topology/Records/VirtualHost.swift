@@ -1,8 +1,8 @@
 import HashTreeCollections
 import Primitives
 
-/// The exchanges, queues and bindings of one virtual host. Names are kept by their bytes: equality of Swift strings is
-/// wider than AMQP's.
+/// The exchanges, queues and bindings of one virtual host. Names are keyed by their bytes, because Swift treats
+/// canonically equivalent strings as equal and AMQP does not.
 struct VirtualHost: Sendable {
     struct Exchange: Sendable {
         let record: ExchangeRecord
@@ -126,7 +126,7 @@ extension VirtualHost {
     }
 
     /// Removes exchanges with the bindings from and to them, and the auto-delete exchanges that lose their last binding
-    /// by that. A worklist, because a client may chain any number of them.
+    /// as a result. It uses a worklist, not recursion, because a client may chain any number of exchanges.
     mutating func removeExchanges(_ names: [Bytes], _ changes: inout [TopologyChange]) {
         var pending = names
         var cursor = 0

@@ -18,7 +18,7 @@ package struct BytesTable<Value: Sendable>: Sendable {
         return storage.slots[index].value
     }
 
-    /// Gives the value of `key` to `body` in place; false when there is none.
+    /// Calls `body` with the value of `key`, without copying it. Returns false if the key is absent.
     @inline(__always)
     func withValue(_ key: UnsafeRawBufferPointer, _ body: (Value) -> Void) -> Bool {
         guard let storage, let index = storage.find(key, hash: TableHash.hash(key)) else { return false }
@@ -26,7 +26,7 @@ package struct BytesTable<Value: Sendable>: Sendable {
         return true
     }
 
-    /// Gives the value of `key`, made by `initial` if absent, to `body`; removes it when `body` returns false.
+    /// Lets `body` change the value of `key`, created by `initial` if absent. Removes it if `body` returns false.
     package mutating func update(_ key: Bytes, initial: () -> Value, _ body: (inout Value) -> Bool) {
         let storage = reserveSlot()
         let hash = key.withUnsafeBytes { TableHash.hash($0) }
@@ -85,7 +85,7 @@ extension BytesTable {
     fileprivate final class Storage: @unchecked Sendable {
         /// A power of two.
         let capacity: Int
-        /// 0 where the slot is free, and only there.
+        /// A slot is free if and only if its hash is 0.
         let hashes: UnsafeMutablePointer<UInt64>
         let slots: UnsafeMutablePointer<Slot>
 

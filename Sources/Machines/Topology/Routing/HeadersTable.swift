@@ -68,8 +68,8 @@ struct HeadersTable: Sendable {
     /// The bindings with the same arguments.
     private struct Row: Sendable {
         let rule: HeadersRule
-        /// The fields under which the index lists the row.
-        let anchors: [TopologyArguments.Field]
+        /// The fields under which the row is indexed.
+        let indexedFields: [TopologyArguments.Field]
         var destinations = DestinationSet()
     }
 
@@ -97,15 +97,15 @@ struct HeadersTable: Sendable {
         guard let rule = HeadersRule(arguments) else { return nil }
         let slot = freeSlots.popLast() ?? rows.count
         if slot == rows.count { rows.append(nil) }
-        // The rarest field so far keeps the lists short when many bindings have a field in common.
+        // Indexing by the rarest field keeps the lists short when many bindings have a field in common.
         let rarest = rule.fields.min { rowCount(under: $0) < rowCount(under: $1) }
-        let anchors = rule.needsAll ? rarest.map { [$0] } ?? [] : rule.fields
-        for field in anchors {
+        let indexedFields = rule.needsAll ? rarest.map { [$0] } ?? [] : rule.fields
+        for field in indexedFields {
             columns[Bytes(field.name), default: Column(name: field.name)].slots[field.value.indexed, default: []]
                 .insert(slot)
         }
-        if rule.needsAll && anchors.isEmpty { unconditional.insert(slot) }
-        rows[slot] = Row(rule: rule, anchors: anchors)
+        if rule.needsAll && indexedFields.isEmpty { unconditional.insert(slot) }
+        rows[slot] = Row(rule: rule, indexedFields: indexedFields)
         slots[arguments] = slot
         return slot
     }
@@ -114,12 +114,12 @@ struct HeadersTable: Sendable {
         columns[Bytes(field.name)]?.slots[field.value.indexed]?.count ?? 0
     }
 
-    /// Removes one such binding: others may differ from it in key only.
+    /// Removes one binding. The destination stays if other bindings differ from it only in their routing key.
     mutating func remove(_ arguments: TopologyArguments, _ destination: RouterDestination) {
         guard let slot = slots[arguments] else { return }
         rows[slot]?.destinations.remove(destination)
         guard let row = rows[slot], row.destinations.isEmpty else { return }
-        for field in row.anchors {
+        for field in row.indexedFields {
             let name = Bytes(field.name)
             let value = field.value.indexed
             columns[name]?.slots[value]?.remove(slot)
@@ -132,7 +132,7 @@ struct HeadersTable: Sendable {
         freeSlots.append(slot)
     }
 
-    /// Appends what matches to the buffer: queues may be repeated.
+    /// Appends the matching destinations to the buffer. Queues may be repeated.
     func match(_ headers: (String) -> TopologyValue?, into buffer: inout RouteBuffer) {
         let firstPending = buffer.pending.count
         append(unconditional, headers, &buffer)
@@ -142,7 +142,7 @@ struct HeadersTable: Sendable {
             if let found = column.slots[value] { append(found, headers, &buffer) }
             if value != .void, let found = column.slots[.void] { append(found, headers, &buffer) }
         }
-        // The order of a set differs between runs, and the order in which exchanges are visited must not.
+        // Set order differs between runs, but exchanges must be visited in a deterministic order.
         buffer.pending[firstPending...].sort()
     }
 

@@ -14,7 +14,7 @@ package struct ExchangeRef: Hashable, Sendable {
     let serial: UInt32
 }
 
-/// An exchange has preferred one destination to others: by a hash, at random, or instead of its alternate.
+/// An exchange's choice of a destination: by a hash, at random, or instead of its alternate exchange.
 package struct RouteDecision: Sendable {
     package enum Destination: Sendable {
         case queue(GroupID)
@@ -34,15 +34,14 @@ package struct RouteDecision: Sendable {
 package struct RouteBuffer: Sendable {
     /// The queues reached: each once, oldest first.
     package internal(set) var targets: [GroupID] = []
-    /// The history queues of the recent-history exchanges visited. A message that reaches only these still counts as
-    /// unroutable.
+    /// The queues of the recent-history exchanges visited. A message that reaches only these is still unroutable.
     package internal(set) var histories: [GroupID] = []
     /// The delayed-message exchanges visited, nearest first.
     package internal(set) var delayedExchanges: [String] = []
-    /// From the first of those on: what the exchanges have decided, and whether one has used its alternate.
+    /// The choices of the exchanges visited since the first delayed-message exchange.
     package internal(set) var decisions: [RouteDecision] = []
     package internal(set) var hasUsedAlternate = false
-    /// The decisions that an earlier routing of the message has made, and that are not made again.
+    /// The choices from an earlier routing of the same message, which are reused.
     package var earlierDecisions: [RouteDecision] = []
     /// Whether a visited exchange routes by headers, by properties or at random. If so, another message with the same
     /// exchange and key may be routed differently.
@@ -54,9 +53,9 @@ package struct RouteBuffer: Sendable {
     /// Additional routing keys of the message. Each default, direct or topic exchange visited matches all of them.
     package var otherKeys: [Bytes] = []
 
-    /// An exchange that also has subscribers which the topology does not know.
+    /// The exchange that also has subscribers outside the topology, such as MQTT clients.
     package var bridgedExchange: ExchangeRef?
-    /// Whether those subscribers want the message, so that the exchange's alternate does not get it.
+    /// Whether any of those subscribers matches the message, which then does not go to the alternate exchange.
     package var isBridged = false
     package internal(set) var reachedBridgedExchange = false
     /// The result depends on `isBridged`.
@@ -69,7 +68,7 @@ package struct RouteBuffer: Sendable {
     /// Topic matching: the active nodes, and those after the next word.
     var active: [Int32] = []
     var next: [Int32] = []
-    /// Per node, the step in which it became active.
+    /// For each trie node, the step in which it became active.
     var marks: [UInt64] = []
     var step: UInt64 = 0
     var random: SeededRandom
@@ -82,7 +81,6 @@ package struct RouteBuffer: Sendable {
         self.node = node
     }
 
-    /// Restarts the random choices, as in a new buffer.
     package mutating func reseed(_ seed: UInt64) { random = SeededRandom(seed: seed) }
 
     mutating func removeAll() {

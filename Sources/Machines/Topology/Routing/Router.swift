@@ -83,7 +83,6 @@ extension Router {
         refs.set(Bytes(record.name), ExchangeRef(slot: slot, serial: nextSerial))
     }
 
-    /// Does nothing for an exchange that is gone.
     func setAlternate(of name: Bytes, _ alternate: String?) {
         guard let ref = name.withUnsafeBytes({ refs[$0] }) else { return }
         exchanges[Int(ref.slot)].alternate = alternate.map { Bytes($0) }

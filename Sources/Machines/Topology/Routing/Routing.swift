@@ -28,17 +28,14 @@ struct Routing: Sendable {
         return VirtualHostRef(slot: UInt32(slot), serial: router.serial)
     }
 
-    /// See `Topology.exchangeRef`.
     func exchange(_ name: UnsafeRawBufferPointer, in vhost: VirtualHostRef) -> ExchangeRef? {
         router(vhost)?.exchange(named: name)
     }
 
-    /// See `Topology.queueTarget`.
     func queue(_ name: UnsafeRawBufferPointer, in vhost: VirtualHostRef) -> GroupID? {
         router(vhost)?.queue(named: name)
     }
 
-    /// See `Topology.route`.
     func route(
         _ exchange: ExchangeRef, in vhost: VirtualHostRef, key: UnsafeRawBufferPointer,
         into buffer: inout RouteBuffer, headers: (String) -> TopologyValue?,
@@ -124,10 +121,10 @@ struct Routing: Sendable {
     }
 
     private mutating func update(_ name: String, _ body: (Router) -> Void) {
-        guard let slot = slots[Bytes(name)], var mine = routers[slot] else { return }
+        guard let slot = slots[Bytes(name)], var router = routers[slot] else { return }
         routers[slot] = nil
-        if !isKnownUniquelyReferenced(&mine) { mine = Router(copying: mine) }
-        body(mine)
-        routers[slot] = mine
+        if !isKnownUniquelyReferenced(&router) { router = Router(copying: router) }
+        body(router)
+        routers[slot] = router
     }
 }

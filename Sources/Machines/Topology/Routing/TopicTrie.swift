@@ -46,7 +46,7 @@ package struct TopicTrie: Sendable {
         }
     }
 
-    /// Appends what matches `key` to the buffer: queues may be repeated.
+    /// Appends the destinations that match `key` to the buffer. Queues may be repeated.
     package func match(_ key: UnsafeRawBufferPointer, into buffer: inout RouteBuffer) {
         if buffer.marks.count < nodes.count {
             buffer.marks.append(contentsOf: repeatElement(0, count: nodes.count - buffer.marks.count))
@@ -74,7 +74,7 @@ package struct TopicTrie: Sendable {
         buffer.work &+= buffer.active.count
         buffer.next.removeAll(keepingCapacity: true)
         for position in buffer.active.indices {
-            // Field by field: a copy of the node would retain all it refers to.
+            // Access the node field by field, because copying it would retain all its references.
             let index = buffer.active[position]
             if nodes[Int(index)].isHash { activate(index, &buffer) }
             if nodes[Int(index)].star >= 0 { activate(nodes[Int(index)].star, &buffer) }

@@ -91,7 +91,7 @@ extension TopologyState {
         case .storeLeft(let store, let queues): storeLeft(store, queues, &changes)
         case .storesReached(let marks): recordHighWaterMarks(marks)
         case .setZone(let node, let zone): setZone(of: node, zone, &changes)
-        case .appendToSpool(let id, let offset, let piece): append(piece, at: Int(offset), toSpool: id)
+        case .appendToSpool(let id, let offset, let chunk): append(chunk, at: Int(offset), toSpool: id)
         case .appendToSpools(let parts): append(toSpools: parts)
         case .endSpool(let id, let isDelivered): spools.end(id, isDelivered: isDelivered, &changes)
         case .ifUnchanged(let basis, let command): holds(basis) ? perform(command, at: time, &changes) : .stale
@@ -100,7 +100,7 @@ extension TopologyState {
 }
 
 extension TopologyChange {
-    /// Whether a cached permission check may be wrong after it.
+    /// Whether the change may invalidate a cached permission check.
     fileprivate var affectsAccess: Bool {
         switch self {
         case .virtualHostCreated, .virtualHostDeleted, .userCreated, .userChanged, .userDeleted, .permissionsSet,

@@ -12,7 +12,7 @@ extension QueuePlacement {
 }
 
 extension TopologyState {
-    /// Whether a node is in the cluster as far as the metadata knows: one that was never registered may be a founder.
+    /// Whether a node is in the cluster. A node that never registered counts, because it may be an initial member.
     func isMember(_ node: NodeID) -> Bool { stores[node].map { $0.last?.isGone == false } ?? true }
 
     mutating func admitNode(_ record: NodeRecord, _ changes: inout [TopologyChange]) -> TopologyOutcome {
@@ -98,7 +98,7 @@ extension TopologyState {
         return .queue(record, created: false)
     }
 
-    /// Drops the leaving replicas of `revision`, and counts the new ones if they have the data.
+    /// Drops the leaving replicas of `revision`. With `isCopied`, the joining replicas become full members.
     mutating func endChange(
         of id: UInt64, revision: UInt64, isCopied: Bool, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {

@@ -27,7 +27,7 @@ extension TopologyState {
                 "cannot declare queue '\(declaration.name)': queue limit in vhost '\(declaration.vhost)' "
                     + "(\(most)) is reached")
         }
-        guard let placement = declaration.placement.filter({ isMember($0) }), hasStore(for: placement) else {
+        guard let placement = declaration.placement.filter({ isMember($0) }), hasDataDirectory(for: placement) else {
             return .stale
         }
         var declaration = declaration
@@ -50,7 +50,7 @@ extension TopologyState {
     }
 
     /// A new queue needs at least one member whose data directory is not a placeholder.
-    private func hasStore(for placement: QueuePlacement) -> Bool {
+    private func hasDataDirectory(for placement: QueuePlacement) -> Bool {
         guard case .quorum(let members, _) = placement, featureLevel >= ClusterFeature.returningStores.level else {
             return true
         }
@@ -172,7 +172,7 @@ extension TopologyState {
         forget(record)
     }
 
-    /// Ends what cannot outlast a node's process: its queues, and its spools for the queues of other nodes.
+    /// Deletes a node's transient queues, and orphans the spools (hinted handoff) that it wrote for other nodes.
     mutating func removeTransients(of node: NodeID, _ changes: inout [TopologyChange]) {
         for id in spools.pending(of: node) { _ = spools.end(id, isDelivered: false, &changes) }
         removeQueues(transients[node, default: []], &changes)

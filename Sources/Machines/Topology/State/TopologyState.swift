@@ -31,7 +31,6 @@ struct TopologyState: Sendable {
 
     var hosts: TreeDictionary<Bytes, VirtualHost> = [:]
     var users: TreeDictionary<Bytes, User> = [:]
-    /// RabbitMQ's global parameters.
     var parameters: [Bytes: GlobalParameter] = [:]
     var nodes: [NodeID: NodeRecord] = [:]
     /// The zones of the members that have one. No name is empty.
