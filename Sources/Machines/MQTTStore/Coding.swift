@@ -1,7 +1,7 @@
 package import MQTT
 package import Primitives
 
-// The field types of the store's commands, snapshots and messages. Numbers are varints.
+// The field types of the MQTT store's commands, snapshots and frames. Numbers are varints.
 extension ByteWriter {
     package mutating func put(_ number: some BinaryInteger) { writeVarint(UInt64(number)) }
     package mutating func put(_ flag: Bool) { write(UInt8(flag ? 1 : 0)) }
@@ -32,7 +32,7 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    /// A number that fits its type and leaves room for counting on.
+    /// Reads a number that fits its type and is below 2^62, so that incrementing it cannot overflow.
     package mutating func number<Number: FixedWidthInteger>() throws(DecodingFailure) -> Number {
         let value = try readVarint()
         guard value < 1 << 62, let number = Number(exactly: value) else { throw .invalid("number") }
@@ -79,7 +79,7 @@ extension ByteReader {
         return qos
     }
 
-    /// A message that shares its memory with `source`, which this reader reads from its start.
+    /// Reads a message without copying it. `source` must be the bytes that this reader reads.
     package mutating func message(in source: Bytes) throws(DecodingFailure) -> MQTTMessage {
         let message = try MQTTMessage(decoding: try readSlice(of: source))
         guard message.withTopic({ Topic.problem(inName: $0) == nil }) else { throw .invalid("topic name") }
@@ -117,7 +117,6 @@ extension ByteReader {
 }
 
 extension Bytes {
-    /// Runs a decoder over these bytes.
     package func decode<Value>(
         _ decoder: (inout ByteReader) throws(DecodingFailure) -> Value
     ) throws(DecodingFailure) -> Value {

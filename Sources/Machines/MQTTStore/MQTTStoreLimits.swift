@@ -27,7 +27,7 @@ package struct MQTTStoreLimits: Hashable, Sendable {
     }
 }
 
-/// The kinds of message that a topic filter has subscribers for in one place.
+/// The kinds of message for which a topic filter has subscribers, on one node or in the MQTT store.
 package struct Interest: OptionSet, Hashable, Sendable {
     package let rawValue: UInt8
 
@@ -42,7 +42,7 @@ package struct Interest: OptionSet, Hashable, Sendable {
     package init(isKept: Bool) { self = isKept ? .kept : .transient }
 }
 
-/// A rule of MQTT that the simulator breaks on purpose.
+/// A bug that the simulator plants to test its checks.
 package enum MQTTBug: Sendable {
     /// PUBACK is sent before the store has the message.
     case acknowledgesEarly

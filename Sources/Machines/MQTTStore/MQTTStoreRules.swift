@@ -1,7 +1,7 @@
 import Primitives
 
 /// Selects the behaviour of a store's state machine. It is part of the state, and changes only by a log entry, so that
-/// a replay treats every entry as it was treated at first.
+/// a replay applies every entry by the rules that first applied it.
 package struct MQTTStoreRules: Hashable, Sendable {
     /// The highest capacity. With the reserves, it stays below the 256 MiB that a snapshot may have.
     package static let maxCapacity = 192 << 20
@@ -10,9 +10,9 @@ package struct MQTTStoreRules: Hashable, Sendable {
     static let first = MQTTStoreRules(version: 1, workPerStep: .max, capacity: maxCapacity)
 
     package let version: UInt8
-    /// The work that one entry spends on jobs that take several entries. Version 1 finishes every job at once.
+    /// The work budget of one entry for jobs that span several entries. Version 1 finishes every job at once.
     let workPerStep: Int
-    /// The estimated size from which the store takes no new messages.
+    /// The estimated size in bytes at which the store stops accepting messages.
     let capacity: Int
 
     /// The newest rules, which need the feature `mqttStore2`.
@@ -20,21 +20,32 @@ package struct MQTTStoreRules: Hashable, Sendable {
         MQTTStoreRules(version: 2, workPerStep: workPerStep, capacity: capacity)
     }
 
-    /// Whether version 2 applies, which also means that all nodes understand its frames.
     package var isSecond: Bool { version >= 2 }
+    /// All nodes understand cached messages, blocked sessions and sizes in summaries.
+    package var hasExtendedFrames: Bool { isSecond }
+    /// All work is counted, and long jobs continue in later entries.
+    var splitsLongJobs: Bool { isSecond }
+    var reservesRoomForConnections: Bool { isSecond }
+    var tracksWillOwners: Bool { isSecond }
+    /// A retained message that does not fit still removes the topic's previous one.
+    var dropsOutdatedRetained: Bool { isSecond }
+    var marksRetainedReplays: Bool { isSecond }
+    var ordersRetainedByID: Bool { isSecond }
+    /// A snapshot also has the limits of these rules, the unfinished jobs and the owners of wills.
+    var hasExtendedSnapshot: Bool { isSecond }
 
     /// How far beyond its capacity the store lets existing sessions grow.
     var reserve: Int { capacity / 12 }
     /// How far beyond its capacity the store takes new sessions and subscriptions.
-    var sessionReserve: Int { isSecond ? reserve / 2 : 0 }
-    /// The space that published wills may take in a full store before it accepts no further ones.
+    var sessionReserve: Int { reservesRoomForConnections ? reserve / 2 : 0 }
+    /// The bytes that published wills may occupy in a full store before it refuses new wills.
     var willReserve: Int { reserve }
-    /// The space for wills and clean sessions that nothing else can use.
-    var connectionShare: Int { isSecond ? capacity / 8 : 0 }
+    /// The bytes reserved for wills and clean sessions.
+    var connectionShare: Int { reservesRoomForConnections ? capacity / 8 : 0 }
 
     func encode(into writer: inout ByteWriter) {
         writer.write(version)
-        guard isSecond else { return }
+        guard hasExtendedSnapshot else { return }
         writer.put(workPerStep)
         writer.put(capacity)
     }

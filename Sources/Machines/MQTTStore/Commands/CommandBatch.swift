@@ -2,7 +2,7 @@ package import Primitives
 
 /// Consecutive commands of one sender. An entry's headers describe its batches, and its bodies hold their commands.
 package struct MQTTStoreBatch: Hashable, Sendable {
-    /// One process of a gateway. It numbers its commands from 1.
+    /// One incarnation of a gateway. It numbers its commands from 1.
     package struct Sender: Hashable, Sendable {
         package let gateway: GatewayID
         package let incarnation: Incarnation
@@ -27,7 +27,7 @@ package struct MQTTStoreBatch: Hashable, Sendable {
         self.commands = commands
     }
 
-    /// A batch of the leader.
+    /// A batch of the leader's own commands.
     package init(_ commands: [MQTTStoreCommand]) {
         var writer = ByteWriter()
         for command in commands { command.encode(into: &writer) }

@@ -5,7 +5,7 @@ package import Primitives
 package struct SessionRequest: Hashable, Sendable {
     package var clientID: Bytes
     package var user: Bytes
-    /// Orders the connections of one client identifier across the cluster. The highest one wins.
+    /// A timestamp that orders the connections of one client identifier across the cluster. The highest wins.
     package var stamp: UInt64
     package var cleanStart: Bool
     /// The session expiry interval, in seconds.
@@ -61,9 +61,9 @@ package enum MQTTStoreCommand: Hashable, Sendable {
     case subscribe(connection: UInt64, [MQTTSubscription])
     case unsubscribe(connection: UInt64, [Bytes])
     /// - Parameters:
-    ///   - packetID: not 0 if the session must remember the packet identifier of a QoS 2 message. The message is nil
-    ///     if that is all that the store has to do.
-    ///   - checksum: tells a repetition of such a message from another one with the same identifier.
+    ///   - packetID: not 0 if the session must remember the packet identifier of a QoS 2 message. The message is nil if
+    ///     only the identifier has to be stored.
+    ///   - checksum: distinguishes a retransmission from a new message with the same identifier.
     case publish(connection: UInt64, packetID: UInt16, checksum: UInt32 = 0, MQTTMessage?)
     /// The client has sent PUBREL.
     case release(connection: UInt64, packetID: UInt16)
@@ -71,10 +71,10 @@ package enum MQTTStoreCommand: Hashable, Sendable {
     case received(connection: UInt64, number: UInt64)
     /// A delivery is complete.
     case acknowledge(connection: UInt64, number: UInt64)
-    /// Ends a session, unless it has a connection with a higher stamp. An operator has no stamp.
+    /// Ends a session, unless it has a connection with a higher stamp. The stamp is nil for an operator's request.
     case discard(clientID: Bytes, stamp: UInt64?)
     case clearRetained(filter: Bytes)
-    /// The same in steps, with the feature `mqttStore2`. It is repeated while its outcome is `removedPart`.
+    /// One step of `clearRetained`; needs the feature `mqttStore2`. It is repeated while its outcome is `removedPart`.
     ///
     /// - Parameter below: nil at first, and then the `rest` of the previous outcome.
     case clearRetainedPart(filter: Bytes, below: UInt64?)
@@ -83,7 +83,7 @@ package enum MQTTStoreCommand: Hashable, Sendable {
     case nodeLost(NodeID)
     /// From the leader: the earlier processes of a node have ended.
     case nodeRestarted(NodeID, Incarnation)
-    /// From the leader: a new copy of a message, which frees the entry that held it.
+    /// From the leader: a new copy of a message, so that the log entry with the old copy can be freed.
     case relocate(id: UInt64, MQTTMessage)
     /// From the leader, with the feature `mqttStore2`: later commands follow these rules.
     case upgrade(MQTTStoreRules)

@@ -3,7 +3,7 @@ package import Primitives
 /// The result of a gateway's command. The store keeps every result other than `done` until the gateway has seen it.
 package enum MQTTStoreOutcome: Hashable, Sendable {
     case done
-    /// No session or shared subscription wanted the message, or there was no such session to discard.
+    /// No session or shared subscription matched the message, or the session to discard does not exist.
     case notFound
     /// A limit is reached. Other sessions may have received a message that is refused in this way.
     case quotaExceeded
@@ -14,7 +14,7 @@ package enum MQTTStoreOutcome: Hashable, Sendable {
     case superseded(stamp: UInt64)
     /// - Parameter retainedThrough: the delivery number of the last retained message for the subscriptions, or 0.
     case subscribed(filterVersion: UInt64, retainedThrough: UInt64)
-    /// The session remembers a QoS 2 message. A repetition of the message has the same session and serial number.
+    /// The session has recorded a QoS 2 message. A retransmission gets the same session and serial number.
     case recorded(session: UInt64, serial: UInt64)
     case removed(count: Int)
     /// The retained messages below the ID `rest` have not been examined yet.
@@ -56,7 +56,7 @@ package enum MQTTStoreOutcome: Hashable, Sendable {
     }
 }
 
-/// A client's connection, as the store names it.
+/// Identifies a client's connection in the MQTT store.
 package struct ConnectionID: Hashable, Sendable {
     package let gateway: GatewayID
     package let incarnation: Incarnation
@@ -69,7 +69,7 @@ package enum CloseReason: UInt8, Sendable {
     case deleted
     /// The cluster could not reach the connection's node for too long.
     case nodeLost
-    /// An unacknowledged delivery has held up all later ones for too long. The store itself has changed nothing.
+    /// An unacknowledged delivery has blocked all later ones for too long. The store's state is unchanged.
     case blocked
 }
 

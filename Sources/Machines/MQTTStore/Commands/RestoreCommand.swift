@@ -5,16 +5,16 @@ package import Primitives
 ///
 /// Nothing that the store already has is replaced, so an interrupted restore can be repeated from its beginning.
 package enum RestoreCommand: Hashable, Sendable {
-    /// A message that waits for sessions. Later records refer to it by its key.
+    /// A queued message. Later records refer to it by its key.
     case message(key: UInt64, storedAt: WallTime, MQTTMessage)
     case retained(storedAt: WallTime, MQTTMessage)
     case session(clientID: Bytes, user: Bytes, expiry: UInt32, [MQTTSubscription])
-    /// Messages for a restored session or shared subscription, of which `position` came in earlier records.
+    /// Messages for a restored session or shared subscription. `position` counts those in earlier records.
     case deliveries(QueueOwner, position: Int, [QueuedMessage])
-    /// Forgets the keys of the messages.
+    /// Ends the restore, and drops the keys of the messages.
     case finish
 
-    /// Whom a queue of messages belongs to.
+    /// The owner of a message queue.
     package enum QueueOwner: Hashable, Sendable {
         case session(clientID: Bytes)
         case sharedSubscription(filter: Bytes)

@@ -1,13 +1,12 @@
 package import MQTT
 import Primitives
 
-/// One message in the queue of a session.
 package struct QueuedMessage: Hashable, Sendable {
     package enum State: UInt8, Sendable {
         case waiting
         /// The client has sent PUBREC. The message is no longer needed, but its number is until PUBCOMP.
         case released
-        /// The delivery is complete, and only keeps the numbers of the later ones in place.
+        /// The delivery is complete. Its row remains so that later deliveries keep their numbers.
         case done
     }
 
@@ -50,8 +49,8 @@ extension QueuedMessage {
     }
 }
 
-/// The messages of one session, numbered consecutively from 1. A packet identifier follows from the number, so every
-/// node sends a message with the same identifier although none has stored it.
+/// The messages of one session, numbered consecutively from 1. The packet identifier is derived from the number, so
+/// every node uses the same identifier without storing it.
 package struct DeliveryQueue: Sendable {
     /// Only this many numbers from `first` on are sent to a client, so that their packet identifiers differ.
     package static let window: UInt64 = 1_024
@@ -88,7 +87,7 @@ package struct DeliveryQueue: Sendable {
         if item.isReplay { replayed += 1 }
     }
 
-    /// Changes the state of an unfinished delivery, and returns it as it was.
+    /// Changes the state of an unfinished delivery, and returns the previous value.
     mutating func advance(_ number: UInt64, to state: QueuedMessage.State) -> QueuedMessage? {
         guard let item = self[number] else { return nil }
         items[Int(number - first)].state = state

@@ -47,7 +47,7 @@ struct ExpirySweep: Sendable {
     private mutating func sweepSessions(from first: UInt64, _ queues: inout SessionQueues, until limit: Int) -> Position
     {
         defer { queues.charge(MQTTStoreWork.scan(queues.sessions.count)) }
-        // Each session but the last one costs a lookup, so the work ends before this list does.
+        // Every session but the last costs a lookup, so the budget runs out before this many are visited.
         let most = (limit - queues.work) / MQTTStoreWork.lookup + 2
         for number in queues.sessions.clients.values.lazy.filter({ $0 >= first }).least(most, by: <) {
             guard queues.work < limit, mayStay(queues.expire(inSession: number, until: limit), queues.time) else {
@@ -80,7 +80,7 @@ struct ExpirySweep: Sendable {
         return part.rest.map { .retained(below: $0) }
     }
 
-    /// Returns whether a message can stay, and schedules the sweep that will remove it.
+    /// Returns whether a message is still unexpired, and if so schedules a sweep for its expiry.
     private mutating func mayStay(_ expiry: WallTime?, _ time: WallTime) -> Bool {
         guard let expiry else { return true }
         if expiry >= time { schedule(for: expiry) }

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// What the store knows about one process of a gateway.
+/// The store's state for one incarnation of a gateway.
 package struct GatewayRecord: Sendable {
     /// The number of its last applied command.
     package internal(set) var applied: UInt64 = 0
@@ -10,7 +10,7 @@ package struct GatewayRecord: Sendable {
     package internal(set) var sessions: [UInt64: UInt64] = [:]
 }
 
-/// The gateways that have sent commands. It makes each command take effect once, and in order.
+/// Tracks the gateways that have sent commands, so that each command takes effect once and in order.
 package struct GatewayTable: Sendable {
     package internal(set) var records: [GatewayID: GatewayRecord] = [:]
     /// The newest process of each node. `records` holds only gateways of these processes.
@@ -30,7 +30,7 @@ package struct GatewayTable: Sendable {
         records.filter { $0.key.node == node }.values.flatMap(\.sessions.values).sorted()
     }
 
-    /// Returns whether a batch leaves no gap in its sender's commands, and forgets the outcomes that it has seen.
+    /// Returns false for a batch from a stale incarnation, or after a gap. Otherwise drops the acknowledged outcomes.
     mutating func admit(_ batch: MQTTStoreBatch, from sender: MQTTStoreBatch.Sender) -> Bool {
         guard incarnations[sender.gateway.node] == sender.incarnation,
             batch.firstSequence <= (records[sender.gateway]?.applied ?? 0) + 1

@@ -2,7 +2,7 @@ import MQTT
 package import Primitives
 
 /// The replicated state of one virtual host's MQTT clients: sessions, shared subscriptions, wills and retained
-/// messages. The bytes of messages stay in the entries that brought them.
+/// messages. Message bodies stay in their log entries.
 package struct MQTTStoreMachine: Sendable {
     /// The most wills and session expiries that one entry handles, so that a lost node does not stall the others.
     private static let deadlinesPerEntry = 1_000
@@ -14,7 +14,7 @@ package struct MQTTStoreMachine: Sendable {
     package internal(set) var retained = RetainedMessages()
     /// The highest stamp of any connection.
     package internal(set) var lastStamp: UInt64 = 0
-    /// The batches that could not be decoded to their end.
+    /// The number of malformed batches and misdirected commands.
     package internal(set) var faults: UInt64 = 0
     var restoration = Restoration()
     var sweep = ExpirySweep()
@@ -25,7 +25,7 @@ package struct MQTTStoreMachine: Sendable {
 
     package var time: WallTime { queues.time }
     package var rules: MQTTStoreRules { queues.rules }
-    /// The work that the last entry has caused, in the units of ``MQTTStoreWork``, except what its size bounds.
+    /// The work of the last entry in ``MQTTStoreWork`` units, without work that is bounded by the entry's size.
     package var work: Int { queues.work }
 
     package var nextTimeout: WallTime? {
@@ -40,8 +40,8 @@ package struct MQTTStoreMachine: Sendable {
             + PendingWills.snapshotSize * pendingWills.count
     }
 
-    /// The bytes that may still be added before messages are refused; negative while the reserves are in use. A level
-    /// of a topic takes far more memory than space in a snapshot.
+    /// The bytes that may still be added before messages are refused; negative while the reserves are in use. Topic
+    /// tree nodes are counted separately, because they take far more space in memory than in a snapshot.
     package var freeBytes: Int {
         rules.capacity - approximateSnapshotSize - 128 * (queues.index.nodeCount + retained.nodeCount)
             + min(queues.sessions.connectionSize, rules.connectionShare)
@@ -49,7 +49,7 @@ package struct MQTTStoreMachine: Sendable {
 
     // MARK: Entries
 
-    /// Applies a committed entry. What follows a malformed part of it is ignored, identically on every replica.
+    /// Applies a committed entry. After a malformed part, every replica ignores the rest of the entry.
     package mutating func apply(_ entry: Entry, into effects: inout [MQTTStoreEffect]) {
         swap(&effects, &queues.effects)
         defer { swap(&effects, &queues.effects) }
@@ -64,8 +64,8 @@ package struct MQTTStoreMachine: Sendable {
             guard work < start + MQTTStoreWork.limit, let session = queues.sessions.takeDue(at: time) else { break }
             handleDeadline(of: session)
         }
-        // The sweep comes last, because it must not expire a message that is still to be returned.
-        let limit = rules.isSecond ? start + rules.workPerStep : .max
+        // Sweep last, so that no message expires before `cleanUp` has returned it to its shared subscription.
+        let limit = rules.splitsLongJobs ? start + rules.workPerStep : .max
         queues.cleanUp(until: limit)
         sweep.run(&queues, &retained, until: limit)
     }
@@ -89,7 +89,7 @@ package struct MQTTStoreMachine: Sendable {
     }
 
     private mutating func apply(_ batch: MQTTStoreBatch, from start: MessagePosition) throws(DecodingFailure) {
-        // A leader may cut a batch, so the beginning of a repeated one may have been applied.
+        // A leader may split a batch, so the first commands of a retransmitted batch may already be applied.
         var repeated = batch.sender.map { gateways[$0].applied + 1 - batch.firstSequence } ?? 0
         try batch.commands.decode { reader throws(DecodingFailure) in
             while !reader.isAtEnd {
@@ -214,10 +214,10 @@ package struct MQTTStoreMachine: Sendable {
     }
 
     private func hasCapacity(for request: SessionRequest, isReturning: Bool) -> Bool {
-        // A returning client is what empties a full store.
+        // Always admit a returning client, because only consumers can drain a full store.
         if isReturning && request.will == nil { return true }
         if (isReturning || request.expiry == 0) && queues.sessions.connectionSize < rules.connectionShare {
-            // A published will leaves that share, but stays in the store for as long as its queue is unavailable.
+            // A published will leaves `connectionQuota`, but stays in the store while its queue is unavailable.
             let published = pendingWills.count * (8 + StoredMessage.snapshotSize + PendingWills.snapshotSize)
             if published < rules.willReserve { return true }
         }
@@ -227,7 +227,7 @@ package struct MQTTStoreMachine: Sendable {
     /// Takes a session offline, if it has a connection.
     ///
     /// - Parameters:
-    ///   - sentThrough: nil if the gateway has not said what it has sent.
+    ///   - sentThrough: nil if the gateway has not reported which deliveries it sent.
     ///   - suspendsShared: false if the caller suspends its shared subscriptions.
     private mutating func disconnect(
         _ number: UInt64, publishesWill: Bool, sentThrough: UInt64?, reason: CloseReason?, suspendsShared: Bool = true
@@ -263,12 +263,12 @@ package struct MQTTStoreMachine: Sendable {
         for number in numbers {
             disconnect(
                 number, publishesWill: !planted(.losesWills), sentThrough: nil, reason: .nodeLost,
-                suspendsShared: !rules.isSecond)
+                suspendsShared: !rules.splitsLongJobs)
         }
-        if rules.isSecond { queues.suspendShared(ofLost: numbers) }
+        if rules.splitsLongJobs { queues.suspendShared(ofLost: numbers) }
     }
 
-    /// Ends the earlier processes of a node when a newer one appears.
+    /// Disconnects the clients of a node's earlier incarnations when a newer incarnation appears.
     private mutating func recordIncarnation(_ incarnation: Incarnation, of node: NodeID) {
         if let known = gateways.incarnations[node], known >= incarnation { return }
         disconnectClients(of: node)
@@ -276,7 +276,7 @@ package struct MQTTStoreMachine: Sendable {
         gateways.incarnations[node] = incarnation
     }
 
-    /// Publishes the will of an offline session and ends the session, as far as their times have come.
+    /// Publishes the will of an offline session if it is due, and ends the session if it has expired.
     private mutating func handleDeadline(of number: UInt64) {
         guard let deadline = queues.sessions.read(number, { $0.deadline }) ?? nil, deadline <= time else { return }
         publishWill(of: number)
@@ -301,7 +301,7 @@ package struct MQTTStoreMachine: Sendable {
             let message = queues.messages.restart(will.message, at: time)
         else { return }
         _ = distribute(message, topic: will.topic, isEmpty: will.isEmpty, from: number, isAtomic: false, isWill: true)
-        if rules.isSecond, let delivery = queues.sessions.read(StoredSession.wills, { $0.queue.next }),
+        if rules.tracksWillOwners, let delivery = queues.sessions.read(StoredSession.wills, { $0.queue.next }),
             let clientID = queues.sessions.read(number, { $0.clientID })
         {
             pendingWills.add(delivery, of: clientID)
@@ -355,12 +355,12 @@ package struct MQTTStoreMachine: Sendable {
     private mutating func publishOnce(
         _ message: MQTTMessage?, _ packetID: UInt16, _ checksum: UInt32, _ number: UInt64, _ position: MessagePosition
     ) -> MQTTStoreOutcome {
-        // A device that restarts may forget its half of the session, and reuse the identifier for another message.
+        // A restarted device may have lost its session state, and reuse the identifier for another message.
         if let known = queues.sessions.read(number, { $0.incoming[packetID] }) ?? nil, known.checksum == checksum {
             return .recorded(session: number, serial: known.serial)
         }
         guard freeBytes > -rules.reserve else { return .quotaExceeded }
-        // The client may repeat a refused message, so no session must have it.
+        // Publish atomically: the client may resend a refused message, which would otherwise be duplicated.
         if let message, publish(message, from: number, at: position, isAtomic: true) == .quotaExceeded {
             return .quotaExceeded
         }
@@ -381,7 +381,7 @@ package struct MQTTStoreMachine: Sendable {
             message, topic: content.topic, isEmpty: content.payload.isEmpty, from: session, isAtomic: isAtomic)
     }
 
-    /// Gives a message to its subscribers, and retains it if it asks for that.
+    /// Queues a message for its subscribers, and retains it if it has the retain flag.
     private mutating func distribute(
         _ message: StoredMessage, topic: Bytes, isEmpty: Bool, from session: UInt64?, isAtomic: Bool,
         isWill: Bool = false
@@ -390,8 +390,8 @@ package struct MQTTStoreMachine: Sendable {
         if message.retain { queues.charge(MQTTStoreWork.topic) }
         if !fits { queues.losses.overflowed += 1 }
         if !fits && (isWill || message.qos == .atMostOnce) {
-            // Nobody will send it again, so the earlier message is outdated (MQTT 5.0, section 3.3.1.3).
-            if rules.isSecond { retained.set(nil, on: topic, &queues.messages) }
+            // The message will not be resent, so drop the outdated retained message (MQTT 5.0, section 3.3.1.3).
+            if rules.dropsOutdatedRetained { retained.set(nil, on: topic, &queues.messages) }
             queues.effects.append(.notRetained(topic: topic))
         }
         guard fits || !isAtomic else { return .quotaExceeded }

@@ -26,7 +26,7 @@ extension MQTTStoreMachine {
         }
         encodeRetained(into: &writer)
         restoration.encode(into: &writer)
-        guard rules.isSecond else { return }
+        guard rules.hasExtendedSnapshot else { return }
         writer.put(queues.abandoned) { $0.put($1) }
         writer.put(Array(queues.returning)) { $0.put($1) }
         sweep.encodePosition(into: &writer)
@@ -34,7 +34,7 @@ extension MQTTStoreMachine {
         if !queues.retired.isEmpty { queues.retired.encode(into: &writer) }
     }
 
-    /// Version 1 orders them by topic. Version 2 orders them by ID, for which the topics need not be in memory at once.
+    /// Version 1 orders the messages by topic. Version 2 orders them by ID, to avoid holding all topics in memory.
     private func encodeRetained(into writer: inout ByteWriter) {
         let entries = queues.messages.messages(after: 0).lazy.filter { $0.retainedSlot != 0 }
             .map { (topic: retained.topic(of: $0), id: $0.id) }
@@ -45,7 +45,7 @@ extension MQTTStoreMachine {
                 writer.put(id)
             }
         }
-        if rules.isSecond { write(entries) } else { write(entries.sorted { $0.topic.precedes($1.topic) }) }
+        if rules.ordersRetainedByID { write(entries) } else { write(entries.sorted { $0.topic.precedes($1.topic) }) }
     }
 
     /// Treats its input as untrusted: every reference must be to something that the snapshot holds.
@@ -82,7 +82,7 @@ extension MQTTStoreMachine {
         }
         restoration = try Restoration(decoding: &reader)
         for id in restoration.messages.values { try queues.messages.restoreReference(to: id) }
-        if rules.isSecond {
+        if rules.hasExtendedSnapshot {
             queues.abandoned = try reader.numbers()
             for id in queues.abandoned { try queues.messages.restoreReference(to: id) }
             for number in try reader.numbers() { queues.returning.append(number) }

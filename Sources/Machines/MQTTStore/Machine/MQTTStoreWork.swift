@@ -49,7 +49,7 @@ extension MQTTStoreMachine {
         }
     }
 
-    /// Assumes that the session ends, and that those who close before it double its shared messages.
+    /// A pessimistic estimate: the session ends, and earlier disconnects have doubled its shared messages.
     private func work(ofClosing number: UInt64?) -> Int {
         guard let number else { return MQTTStoreWork.connection }
         let own = queues.sessions.read(number) {

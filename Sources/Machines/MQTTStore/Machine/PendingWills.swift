@@ -2,10 +2,10 @@ import Primitives
 
 /// The clients whose wills have been published and not yet forwarded.
 ///
-/// A client is known by the checksum of its identifier, which may be long. A collision only makes another client wait.
-/// Version 1 of a store does not record the clients, so its wills may belong to any.
+/// A client is identified by the checksum of its identifier, which may be long. A collision only makes another client
+/// wait. Version 1 of a store does not record the clients, so its wills may belong to any client.
 struct PendingWills: Sendable {
-    /// The most bytes that one of them takes in a snapshot.
+    /// The maximum size of one pending will in a snapshot.
     static let snapshotSize = 16
 
     /// By delivery number in the session `StoredSession.wills`.
@@ -42,7 +42,7 @@ struct PendingWills: Sendable {
 }
 
 extension PendingWills {
-    /// - Parameter queue: that of the session `StoredSession.wills`.
+    /// - Parameter queue: the queue of the session `StoredSession.wills`.
     init(decoding reader: inout ByteReader, in queue: DeliveryQueue?) throws(DecodingFailure) {
         for _ in 0..<(try reader.count()) {
             let delivery: UInt64 = try reader.number()

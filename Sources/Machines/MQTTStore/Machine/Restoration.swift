@@ -5,7 +5,7 @@ import Primitives
 struct Restoration: Sendable {
     /// The IDs of the restored messages, by their keys in the backup. Each holds a reference.
     var messages: [UInt64: UInt64] = [:]
-    /// How many deliveries each session and shared subscription has got that the restore created.
+    /// The number of deliveries restored so far, for each session and shared subscription that the restore created.
     var positions: [RestoreCommand.QueueOwner: Int] = [:]
 
     func encode(into writer: inout ByteWriter) {
@@ -37,7 +37,7 @@ extension Restoration {
 }
 
 extension MQTTStoreMachine {
-    /// - Returns: `notFound` if the store keeps what it has instead.
+    /// - Returns: `notFound` if the record is skipped because the store already has its contents.
     mutating func restore(_ command: RestoreCommand, at position: MessagePosition) -> MQTTStoreOutcome {
         guard freeBytes > 0 || command == .finish else { return .quotaExceeded }
         switch command {

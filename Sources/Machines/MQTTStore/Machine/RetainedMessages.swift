@@ -1,9 +1,8 @@
 import MQTT
 package import Primitives
 
-/// The retained message of each topic.
 package struct RetainedMessages: Sendable {
-    /// The work after which a search takes no further filter. It allows several scans of the default 100,000 topics.
+    /// The work after which a search refuses further filters. It allows several scans of the default 100,000 topics.
     static let searchLimit = 1 << 20
 
     private var topics = TopicMap<UInt64>()
@@ -19,7 +18,7 @@ package struct RetainedMessages: Sendable {
         return messages(matching: filter, work: &work)
     }
 
-    /// The same, but it also adds the cost of the search to `work`.
+    /// Like `messages(matching:)`, and adds the cost of the search to `work`.
     func messages(matching filter: Bytes, work: inout Int) -> [UInt64] {
         var search = TopicTree.Search()
         return messages(matching: filter, &search, limit: .max, work: &work).sorted()
@@ -52,7 +51,6 @@ package struct RetainedMessages: Sendable {
         return length <= replaced.length || bytes - replaced.length + length <= limits.retainedBytes
     }
 
-    /// Replaces or removes the message of a topic.
     mutating func set(_ message: StoredMessage?, on topic: Bytes, _ messages: inout StoredMessages) {
         guard let message else {
             if let id = topics[topic] { remove(id, &messages) }
@@ -104,8 +102,8 @@ package struct RetainedMessages: Sendable {
 
     /// Examines the messages below an ID until the work reaches `limit`, and removes those that are selected.
     ///
-    /// It goes by ID, because the order of the topics differs between replicas, and downwards, so that new messages do
-    /// not prolong it.
+    /// The scan is by ID, because the order of the topics differs between replicas. It runs downwards, so that new
+    /// messages do not prolong it.
     ///
     /// - Parameter filter: nil for all topics.
     mutating func remove(

@@ -11,14 +11,16 @@ struct RetainedReplay {
             items.append(
                 QueuedMessage(
                     message: id, subscriptionID: subscription.identifier,
-                    qos: min(message.qos, subscription.options.qos), retain: true, isReplay: queues.rules.isSecond))
+                    qos: min(message.qos, subscription.options.qos), retain: true,
+                    isReplay: queues.rules.marksRetainedReplays))
         }
     }
 
-    /// Leaves out what an earlier subscription has queued and no connection can have sent, so that a client which
-    /// subscribes at each connection does not collect copies. What may have been sent is sent again (MQTT-3.8.4-4).
+    /// Drops the messages that an earlier subscription has queued and that cannot have been sent yet, so that a client
+    /// that subscribes on every connection does not collect copies. Messages that may have been sent are sent again
+    /// (MQTT-3.8.4-4).
     ///
-    /// - Returns: the work.
+    /// - Returns: the work done.
     mutating func removeUnsent(in queue: DeliveryQueue) -> Int {
         let firstUnsent = queue.first + DeliveryQueue.window
         guard queue.replayed > 0, !items.isEmpty, firstUnsent < queue.next else { return 0 }

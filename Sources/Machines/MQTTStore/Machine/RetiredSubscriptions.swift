@@ -4,7 +4,7 @@ import Primitives
 /// The subscriptions of ended sessions that had too many for one entry to remove. They are still in the store's index,
 /// but get no messages. None of them is shared.
 struct RetiredSubscriptions: Sendable {
-    /// The most subscriptions that a session takes with it when it ends.
+    /// The most subscriptions that are removed at once when a session ends.
     static let threshold = MQTTStoreWork.limit / MQTTStoreWork.topic
 
     /// By session number. No value is empty.
@@ -18,9 +18,9 @@ struct RetiredSubscriptions: Sendable {
         if !subscriptions.isEmpty { sessions[number] = subscriptions }
     }
 
-    /// Takes the first filters of the oldest session, because the order of a dictionary differs between replicas.
+    /// Removes filters of the oldest session in sorted order, because dictionary order differs between replicas.
     ///
-    /// - Returns: also the number of filters that were compared.
+    /// - Returns: the session, the removed filters, and the number of filters that were compared.
     mutating func take(atMost limit: Int) -> (session: UInt64, filters: [Bytes], compared: Int)? {
         guard let number = sessions.keys.min(), var rest = sessions.removeValue(forKey: number) else { return nil }
         let compared = rest.count

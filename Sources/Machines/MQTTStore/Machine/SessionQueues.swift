@@ -32,7 +32,7 @@ package struct SessionQueues: Sendable {
     /// See `MQTTStoreMachine.work`.
     var work = 0
     var rules = MQTTStoreRules.first
-    /// The references of ended sessions and shared subscriptions that have not been released yet.
+    /// The message IDs that ended sessions and shared subscriptions still reference, until `cleanUp` releases them.
     var abandoned: [UInt64] = []
     /// The sessions of lost nodes that may still hold messages of shared subscriptions.
     var returning = Ring<UInt64>()
@@ -41,12 +41,12 @@ package struct SessionQueues: Sendable {
     var rows: Int { sessions.rows + sharedBacklog }
     var needsCleanUp: Bool { !abandoned.isEmpty || !returning.isEmpty || !retired.isEmpty }
 
-    /// Adds work that version 1 does not count. Its count decides how many sessions an entry ends, and must not change.
+    /// Counts work only from version 2 on. Version 1's count decides how many sessions an entry ends, so it is frozen.
     mutating func charge(_ added: Int) {
-        if rules.isSecond { work += added }
+        if rules.splitsLongJobs { work += added }
     }
 
-    /// Continues what ended connections and sessions have left, until the work of the entry reaches `limit`.
+    /// Continues the deferred cleanup of ended connections and sessions, until the entry's work reaches `limit`.
     mutating func cleanUp(until limit: Int) {
         while work < limit, let number = returning.popFirst() {
             work += MQTTStoreWork.lookup
@@ -69,7 +69,7 @@ package struct SessionQueues: Sendable {
 
     private mutating func abandon(_ message: UInt64) {
         losses.abandoned += 1
-        if rules.isSecond { abandoned.append(message) } else { messages.release(message) }
+        if rules.splitsLongJobs { abandoned.append(message) } else { messages.release(message) }
     }
 
     // MARK: Queues
@@ -134,7 +134,7 @@ package struct SessionQueues: Sendable {
         let count = recipients.count + filters.count
         work += count
         charge((MQTTStoreWork.delivery - 1) * count)
-        // When the whole store is full, clients that keep up must not suffer from those that do not.
+        // In a full store, refuse only for offline or lagging sessions, so that fast clients are not affected.
         let limit = count <= freeRows ? limits.queuedMessages : min(limits.queuedMessages, Int(DeliveryQueue.window))
         recipients.removeAll { recipient in
             sessions.read(recipient.session) {
@@ -159,9 +159,10 @@ package struct SessionQueues: Sendable {
 
     // MARK: Expiry
 
-    /// Removes the expired messages at the front of an offline session's unsent ones, until the work reaches `limit`.
+    /// Removes the expired messages at the head of an offline session's unsent messages, until the work reaches
+    /// `limit`.
     ///
-    /// - Returns: when the first remaining one expires.
+    /// - Returns: when the first remaining message expires.
     mutating func expire(inSession number: UInt64, until limit: Int) -> WallTime? {
         var removed = 0
         var allowed = (limit - work) / MQTTStoreWork.lookup + 1
@@ -183,7 +184,7 @@ package struct SessionQueues: Sendable {
         return expiry ?? nil
     }
 
-    /// The same for a shared subscription.
+    /// Like `expire(inSession:until:)`, for a shared subscription.
     mutating func expire(inShared filter: Bytes, until limit: Int) -> WallTime? {
         defer { charge(MQTTStoreWork.lookup) }
         while let first = shared[filter]?.queue.first, let expiry = messages[first]?.expiresAt {
@@ -197,7 +198,6 @@ package struct SessionQueues: Sendable {
 
     // MARK: Subscriptions
 
-    /// Adds or replaces a subscription.
     mutating func subscribe(_ subscription: MQTTSubscription, for number: UInt64) {
         let filter = subscription.filter
         charge(MQTTStoreWork.topic)
@@ -209,7 +209,7 @@ package struct SessionQueues: Sendable {
         markReady(of: number, to: filter)
     }
 
-    /// Enters the subscriptions of a session that a snapshot holds.
+    /// Indexes the subscriptions of a session that was decoded from a snapshot.
     mutating func restoreSubscriptions(of session: StoredSession, _ number: UInt64) {
         for subscription in session.sortedSubscriptions {
             count(subscription.filter, by: 1)
@@ -221,7 +221,7 @@ package struct SessionQueues: Sendable {
         }
     }
 
-    /// Enters what `RetiredSubscriptions.encode` has written. The sessions must have been restored.
+    /// Decodes the output of `RetiredSubscriptions.encode`. The sessions must have been restored.
     mutating func restoreRetired(_ reader: inout ByteReader) throws(DecodingFailure) {
         for _ in 0..<(try reader.count()) {
             let number: UInt64 = try reader.number()
@@ -260,7 +260,7 @@ package struct SessionQueues: Sendable {
     mutating func remove(_ number: UInt64) {
         returnBorrowed(of: number)
         let total: Int = sessions.read(number) { $0.subscriptions.count } ?? 0
-        if rules.isSecond && total > RetiredSubscriptions.threshold {
+        if rules.splitsLongJobs && total > RetiredSubscriptions.threshold {
             charge(MQTTStoreWork.scan(total))
             for filter in sharedFilters(of: number) { unsubscribe(filter, for: number) }
         } else {
@@ -332,13 +332,13 @@ package struct SessionQueues: Sendable {
         dispatch(filter)
     }
 
-    /// Takes a session that has just disconnected out of the turns of its shared subscriptions.
+    /// Removes a disconnected session from the round-robin of its shared subscriptions.
     mutating func suspendShared(of number: UInt64) {
         for filter in sharedFilters(of: number) { unlist(number, from: filter) }
         returnBorrowed(of: number)
     }
 
-    /// The same for the sessions of a lost node. `cleanUp` returns their messages, and none goes to another of them.
+    /// Suspends all sessions of a lost node at once, so that none gets the messages that `cleanUp` returns.
     mutating func suspendShared(ofLost numbers: [UInt64]) {
         let lost = Set(numbers)
         for filter in Set(numbers.flatMap(sharedFilters)) {
@@ -390,7 +390,7 @@ package struct SessionQueues: Sendable {
         return message
     }
 
-    /// Hands the waiting messages to the members that have room, one each in turn.
+    /// Distributes the waiting messages round-robin to the members that have room.
     private mutating func dispatch(_ filter: Bytes) {
         while let member = shared[filter]?.ready.first, let message = takeFirst(of: filter) {
             guard !message.isExpired(at: time),

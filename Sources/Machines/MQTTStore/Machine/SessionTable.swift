@@ -12,7 +12,7 @@ package struct SessionTable: Sendable {
 
     private var sessions = [StoredSession.wills: StoredSession(clientID: Bytes())]
     private var numbers: [Bytes: UInt64] = [:]
-    /// It also holds deadlines that no longer apply. They are skipped when they are due.
+    /// May contain obsolete deadlines, which are skipped when they are due.
     private var deadlines = Heap<Deadline>()
     /// Session numbers are never reused.
     var lastNumber: UInt64 = 0
@@ -20,7 +20,7 @@ package struct SessionTable: Sendable {
     private(set) var size = StoredSession(clientID: Bytes()).baseSize
     /// The sum of `StoredSession.connectionSize`.
     private(set) var connectionSize = StoredSession(clientID: Bytes()).connectionSize
-    /// The rows of all queues, and those of them that are marked as `isReplay`.
+    /// The number of rows in all queues.
     private(set) var rows = 0
     private(set) var replayed = 0
     package private(set) var unfinished = 0

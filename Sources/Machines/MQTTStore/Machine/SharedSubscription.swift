@@ -7,13 +7,12 @@ package struct SharedSubscription: Sendable {
 
     /// The number of messages that each member holds, by session.
     package internal(set) var members: [UInt64: Int] = [:]
-    /// The connected members that have room, in the order of their turns.
+    /// The connected members that have room, in round-robin order.
     var ready = Ring<UInt64>()
     /// The IDs of the waiting messages.
     package internal(set) var queue = Ring<UInt64>()
     var bytes = 0
 
-    /// Takes members out of `ready`.
     mutating func unlist(where isLeaving: (UInt64) -> Bool) {
         for _ in 0..<ready.count {
             if let member = ready.popFirst(), !isLeaving(member) { ready.append(member) }
@@ -22,7 +21,7 @@ package struct SharedSubscription: Sendable {
 }
 
 extension StoredSession {
-    /// The most messages that it takes from one shared subscription.
+    /// The most unacknowledged messages that the session holds from one shared subscription.
     var sharedPrefetch: Int { Int(max(1, min(receiveMaximum, SharedSubscription.prefetch))) }
 
     func borrowedCount(from filter: Bytes) -> Int { borrowed.values.count { $0 == filter } }

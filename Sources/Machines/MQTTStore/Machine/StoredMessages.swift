@@ -3,7 +3,7 @@ package import Primitives
 
 /// A message whose bytes are in an entry of the log.
 package struct StoredMessage: Hashable, Sendable {
-    /// The estimated size of one in a snapshot.
+    /// The estimated size of one message in a snapshot.
     static var snapshotSize: Int { 32 }
 
     package let id: UInt64
@@ -12,9 +12,9 @@ package struct StoredMessage: Hashable, Sendable {
     /// The position in the entry's bodies.
     fileprivate var offset: UInt32
     fileprivate let size: UInt32
-    /// The sessions, wills and topics that refer to it. A message without references no longer exists.
+    /// The number of sessions, wills and topics that refer to the message. At 0 the message is deleted.
     fileprivate(set) var references: UInt32 = 0
-    /// The slot of the topic on which it is retained, or 0. It differs between replicas, and is not in snapshots.
+    /// The slot of the topic that retains the message, or 0. It differs between replicas, and is not in snapshots.
     fileprivate(set) var retainedSlot: Int32 = 0
     /// The expiry interval, in seconds.
     let expiry: UInt32?
@@ -86,7 +86,7 @@ package struct StoredMessages: Sendable {
     private struct EntryUse {
         let index: LogIndex
         let size: UInt32
-        /// The bytes of its messages that still exist.
+        /// The bytes of the entry's messages that are still referenced.
         var liveBytes: UInt32 = 0
     }
 
@@ -97,7 +97,7 @@ package struct StoredMessages: Sendable {
     package private(set) var count = 0
     private(set) var expiringCount = 0
     package private(set) var bytes = 0
-    /// The size of the entries that hold them.
+    /// The total size of the log entries that hold the messages.
     package private(set) var pinnedBytes = 0
 
     package subscript(id: UInt64) -> StoredMessage? { position(of: id).map { rows[$0] } }
@@ -126,7 +126,7 @@ package struct StoredMessages: Sendable {
         return ranges
     }
 
-    /// The size of an entry that holds messages, and the part of it that they take.
+    /// The size of a log entry, and the bytes of its messages that are still referenced.
     package func use(of index: LogIndex) -> (size: Int, liveBytes: Int)? {
         position(ofEntry: index).map { (Int(entries[$0].size), Int(entries[$0].liveBytes)) }
     }
@@ -232,7 +232,7 @@ extension StoredMessages {
         for row in messages(after: 0) { row.encode(into: &writer) }
     }
 
-    /// Every message starts with one reference, which `finishDecoding` takes back.
+    /// Every message starts with one reference, which `finishDecoding` releases.
     init(decoding reader: inout ByteReader, appliedIndex: LogIndex) throws(DecodingFailure) {
         lastID = try reader.number()
         for _ in 0..<(try reader.count()) {

@@ -13,7 +13,7 @@ package struct StoredWill: Hashable, Sendable {
 
 /// The state of one client identifier.
 package struct StoredSession: Sendable {
-    /// The session whose queue holds the wills that still have to reach other subscribers than the store's own.
+    /// The pseudo-session whose queue holds the wills that must still be forwarded to subscribers outside the store.
     package static let wills: UInt64 = 0
 
     package let clientID: Bytes
@@ -54,7 +54,7 @@ package struct StoredSession: Sendable {
     /// The estimated size in a snapshot, without the subscriptions and the queue.
     var baseSize: Int { 64 + clientID.count + user.count + (will?.topic.count ?? 0) + 16 * incoming.count }
 
-    /// The part of the store's estimated size that belongs to `MQTTStoreRules.connectionShare`.
+    /// The part of the store's estimated size that belongs to `MQTTStoreRules.connectionQuota`.
     var connectionSize: Int {
         (expiry == 0 ? baseSize : will?.topic.count ?? 0) + (will == nil ? 0 : StoredMessage.snapshotSize)
     }

@@ -14,7 +14,7 @@ package struct SubscriptionIndex: Sendable {
     private struct Subscribers {
         /// Ascending by session.
         var sessions: [Recipient] = []
-        /// How many of them have a QoS above 0. The others get their messages from gateways.
+        /// The number of sessions with a QoS above 0. QoS 0 subscribers get their messages directly from gateways.
         var keeping = 0
         /// The whole filters of shared subscriptions.
         var shared: [Bytes] = []
@@ -80,7 +80,7 @@ package struct SubscriptionIndex: Sendable {
         return slots.reduce(0) { $0 + (filters[slot: $1].map { $0.sessions.count + $0.shared.count } ?? 0) }
     }
 
-    /// Returns the sessions that keep a message, each once and in ascending order, and the shared subscriptions.
+    /// Returns the sessions that must queue a message, sorted and without duplicates, and the shared subscriptions.
     func recipients(
         of topic: Bytes, isKept: Bool, from publisher: UInt64?
     ) -> (sessions: [Recipient], shared: [Bytes]) {

@@ -1,7 +1,8 @@
 import MQTT
 import Primitives
 
-/// Where the next page of a store's backup begins. The store keeps no state for a backup, so it survives a failover.
+/// Where the next page of a store's backup begins. The store keeps no state for a backup, so the backup survives a
+/// failover.
 ///
 /// A backup has the messages that were waiting when it began, unless they were delivered before their page was read.
 package struct ExportCursor: Hashable, Sendable {
@@ -77,7 +78,7 @@ extension MQTTStoreReader {
         missing = []
         for message in machine.queues.messages.messages(after: cursor.key) {
             guard size < MQTTStoreReader.pageSize else { return }
-            // A newer retained message may have replaced one that the backup has not reached.
+            // Include newer retained messages, which may have replaced ones that the backup has not reached yet.
             guard message.id <= cursor.lastMessage || message.retain else { continue }
             size += 16 + message.length
             guard missing.isEmpty, let content = content(message) else {

@@ -72,9 +72,9 @@ package enum MQTTStoreRequest: Hashable, Sendable {
 package struct MQTTStoreDelivery: Hashable, Sendable {
     package var connection: UInt64
     package var number: UInt64
-    /// Its `message` is the position of the message among the `MQTTStoreEvent.message` events of the same frame.
+    /// `item.message` is the position of the message among the `MQTTStoreEvent.message` events of the same frame.
     package private(set) var item: QueuedMessage
-    /// Whether an earlier connection may have sent it.
+    /// Whether an earlier connection may have sent the message.
     package var isDuplicate: Bool
     /// How long the message has been stored, in milliseconds.
     package var age: UInt64
@@ -116,7 +116,7 @@ package enum MQTTStoreEvent: Hashable, Sendable {
     /// A large message that the gateway keeps until `forget` or the end of the epoch, so that all of its sessions share
     /// one copy. This and the next two are sent only by stores of version 2.
     case keep(id: UInt64, MQTTMessage)
-    /// Stands for a `message` event with a message that the gateway keeps.
+    /// Like `message`, but refers to a message that the gateway has cached because of `keep`.
     case kept(id: UInt64)
     case forget(id: UInt64)
 

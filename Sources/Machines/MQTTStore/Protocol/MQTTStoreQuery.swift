@@ -16,7 +16,7 @@ package enum MQTTStoreQuery: Hashable, Sendable {
     /// The next page of a backup.
     case export(ExportCursor)
 
-    /// The bytes that it holds besides a fixed part.
+    /// The size of the query's variable part, in bytes.
     package var size: Int {
         switch self {
         case .hasSession(let clientID), .hasPendingWill(let clientID): clientID.count
@@ -131,7 +131,6 @@ extension MessagePage {
     }
 }
 
-/// The answer to a ``MQTTStoreQuery``.
 package enum MQTTStoreAnswer: Hashable, Sendable {
     /// The virtual host has no store, or it has been deleted.
     case noStore

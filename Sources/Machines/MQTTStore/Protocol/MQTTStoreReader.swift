@@ -3,7 +3,7 @@ package import Primitives
 
 /// Answers queries from a store's state, and from the entries that are in memory.
 package struct MQTTStoreReader {
-    /// The bytes of messages from which an answer takes no further one.
+    /// An answer takes no further messages once it has this many bytes.
     static let pageSize = 256 << 10
 
     let machine: MQTTStoreMachine
@@ -12,7 +12,7 @@ package struct MQTTStoreReader {
     private let share: (StoredMessage) -> Bool
     /// The entries that have to be read, after `answer` has returned nil.
     package internal(set) var missing: [LogIndex] = []
-    /// The cost of its answers, in the units of ``MQTTStoreWork``.
+    /// The cost of the answers so far, in the units of ``MQTTStoreWork``.
     package private(set) var work = 0
 
     /// - Parameters:
@@ -51,7 +51,7 @@ package struct MQTTStoreReader {
 
     private mutating func retained(_ filters: [Bytes]) -> MQTTStoreAnswer {
         guard !filters.isEmpty else {
-            // No filter matches all topics, because of those that begin with `$`.
+            // Even `#` does not match topics that begin with `$`, so list all messages without a filter.
             let all = machine.queues.messages.messages(after: 0).lazy.filter { $0.retainedSlot != 0 }
             return answer(all.map { RetainedMatch(message: $0.id, filter: 0) })
         }
@@ -65,8 +65,7 @@ package struct MQTTStoreReader {
         return .retained(matches, page(of: matches.lazy.map(\.message)))
     }
 
-    /// Returns the first messages, up to one that is not in memory, and notes the entries that the rest of the page
-    /// needs.
+    /// Returns the messages up to the first that is not in memory. Adds the entries still needed to `missing`.
     private mutating func page(of ids: some Sequence<UInt64>) -> MessagePage {
         var page = MessagePage()
         var size = 0
@@ -93,7 +92,7 @@ package struct MQTTStoreReader {
 
     private mutating func sessions(_ selection: SessionSelection) -> MQTTStoreAnswer {
         let table = machine.queues.sessions
-        let hasSize = machine.rules.isSecond
+        let hasSize = machine.rules.hasExtendedFrames
         guard !selection.isExact else {
             let found = table.clients[selection.prefix].flatMap { table[$0] }
             let page = found.map { [SessionSummary($0, isDetailed: true, hasSize: hasSize)] } ?? []
@@ -125,6 +124,5 @@ package struct MQTTStoreReader {
 }
 
 extension StoredMessage {
-    /// How long the message has been stored, in milliseconds.
     package func age(at time: WallTime) -> UInt64 { time.milliseconds - min(time, storedAt).milliseconds }
 }

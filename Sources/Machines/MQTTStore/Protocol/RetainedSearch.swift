@@ -1,8 +1,7 @@
 import MQTT
 package import Primitives
 
-/// Finds the retained messages for the filters of a query, in as many steps as its caller likes. It searches the topics
-/// as they were when it began.
+/// Incrementally finds the retained messages for a query's filters, in the topics as they were at the start.
 package struct RetainedSearch {
     private let retained: RetainedMessages
     private let filters: [Bytes]
@@ -11,7 +10,7 @@ package struct RetainedSearch {
     private var position = 0
     private var search = TopicTree.Search()
     private var visited = 0
-    /// Nil if there are too many, or if the search takes too long. In the end, they are ordered by message.
+    /// Nil if there are too many matches or the search takes too long. Sorted by message once finished.
     private(set) var matches: [RetainedMatch]? = []
     package private(set) var isFinished = false
 

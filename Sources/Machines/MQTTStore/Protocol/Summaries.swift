@@ -8,7 +8,7 @@ package struct MQTTStoreSummary: Hashable, Sendable {
         package let members: Int
         /// The messages that no member holds.
         package let waiting: Int
-        /// Their size; nil for a store of version 1.
+        /// The size of the waiting messages; nil for a store of version 1.
         package let waitingBytes: Int?
     }
 
@@ -26,7 +26,7 @@ package struct MQTTStoreSummary: Hashable, Sendable {
     /// The size of all stored messages, and of the log entries that hold them.
     package var messageBytes = 0
     package var logBytes = 0
-    /// See `MQTTStoreMachine.freeBytes`. It is not negative. It is nil for a store of version 1, whose answers lack it.
+    /// `MQTTStoreMachine.freeBytes`, clamped to 0; nil for a store of version 1.
     package var freeBytes: Int?
     package var losses = MQTTStoreLosses()
     /// The shared subscriptions with the longest backlogs.
@@ -34,7 +34,6 @@ package struct MQTTStoreSummary: Hashable, Sendable {
 
     package init() {}
 
-    /// - Parameter listsShared: whether to fill `shared`.
     package init(_ machine: MQTTStoreMachine, listsShared: Bool) {
         let queues = machine.queues
         sessions = queues.sessions.count
@@ -47,7 +46,7 @@ package struct MQTTStoreSummary: Hashable, Sendable {
         messageBytes = queues.messages.bytes
         logBytes = queues.messages.pinnedBytes
         losses = queues.losses
-        let hasSizes = machine.rules.isSecond
+        let hasSizes = machine.rules.hasExtendedFrames
         freeBytes = hasSizes ? max(0, machine.freeBytes) : nil
         guard listsShared else { return }
         let all = queues.shared.lazy.map {
@@ -96,14 +95,14 @@ package struct MQTTStoreSummary: Hashable, Sendable {
 package struct SessionSelection: Hashable, Sendable {
     package enum Order: UInt8, Sendable {
         case clientID, mostMessages
-        /// It needs the feature `mqttStore2`.
+        /// Needs the feature `mqttStore2`.
         case mostBytes
     }
 
     /// The most sessions in one answer.
     package static let maxLimit = 10_000
 
-    /// What the client identifiers begin with.
+    /// The prefix of the selected client identifiers.
     package var prefix = Bytes()
     /// Select only the session whose identifier is `prefix`, and list its subscriptions.
     package var isExact = false
@@ -144,7 +143,7 @@ package struct SessionSummary: Hashable, Sendable {
     package let expiry: UInt32
     /// Its unfinished deliveries.
     package let queued: Int
-    /// The size of their messages; nil for a store of version 1.
+    /// The size of the queued messages; nil for a store of version 1.
     package let queuedBytes: Int?
     /// Empty if it has no will.
     package let willTopic: Bytes
