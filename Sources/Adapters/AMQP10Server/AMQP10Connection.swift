@@ -3,15 +3,15 @@ package import Gateway
 import Logging
 package import Primitives
 
-/// The AMQP 1.0 adapter of one client connection. It cuts the input into frames, passes them to the `Handshake` or to a
-/// `Session`, and ends the connection.
+/// The AMQP 1.0 adapter of one client connection. It splits the input into frames, passes them to the `Handshake` or to
+/// a `Session`, and ends the connection.
 package final class AMQP10Connection: ProtocolAdapter {
     private enum State {
         case handshake
         case open
-        /// The client has closed the connection or its socket, and sessions are finishing what it sent before.
+        /// The client has closed the connection or its socket, and the sessions are still executing its earlier frames.
         case leaving(since: Instant)
-        /// The sessions have ended, and the answer to the client's `close` waits until that has taken effect.
+        /// The sessions have ended. The reply to the client's `close` waits until the queues have processed that.
         case closing(since: Instant)
         case closed
     }
@@ -33,7 +33,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     private var recent: Session?
     /// The channels on which the server has sent `end`, and discards frames until the client's `end`.
     private var endingChannels: Set<UInt16> = []
-    /// The sessions that the client has ended, and whose answer waits for their queues.
+    /// The sessions that the client has ended, and whose `end` reply waits for their queues.
     private var unansweredEnds: [UInt16: Session] = [:]
     /// The sessions that have confirms to write.
     var confirming: [Session] = []
@@ -194,7 +194,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     func endSession(on channel: UInt16, _ error: AMQP10Error?) {
         let session = sessions.removeValue(forKey: channel)
         recent = nil
-        // The client may have sent its `end` already, and will then send no other.
+        // Do not wait for the client's `end` if it is among the deferred frames, because no second one will come.
         if error != nil && session?.hasDeferredEnd != true { endingChannels.insert(channel) }
         session?.end(isOrderly: error == nil, keepsConnection: true)
         if let error { gatewayConnection.log("session \(channel) ended: \(error.text)", level: .warning) }
@@ -251,7 +251,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         case .handshake, .closed: return false
         case .open: break
         case .leaving(let since):
-            // Publishes that are held back get more time: while the client is there, or while they make progress.
+            // Blocked publishes get more time while the client is connected, or while they make progress.
             let publishers = sessions.values.map(\.channel.publisher).filter(\.isWaiting)
             let mayWait = !publishers.isEmpty && !gatewayConnection.output.hasLostSocket
             if !mayWait && now - publishers.reduce(since, { max($0, $1.lastProgress) }) > timeout { confirmClose() }
@@ -293,7 +293,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         leave()
     }
 
-    /// Goes on with the end of the connection, unless a session is still executing what the client has sent.
+    /// Continues closing the connection, unless a session is still executing the client's frames.
     private func leave() {
         if case .open = state {
             gatewayConnection.log("client unexpectedly closed its socket", level: .warning)
@@ -306,7 +306,7 @@ package final class AMQP10Connection: ProtocolAdapter {
         if isBusy { gatewayConnection.markDirty() } else { confirmClose() }
     }
 
-    /// Once the client has the answer, its deliveries are requeued and it may declare its exclusive queues again.
+    /// Replies to `close` only after the deliveries are requeued and the exclusive queues can be declared again.
     private func confirmClose() {
         state = .closing(since: gatewayConnection.gateway.now)
         endSessions(isOrderly: hasClosedInOrder)

@@ -5,7 +5,7 @@ import Primitives
 /// The local transactions of a connection (part 4 of the specification).
 ///
 /// Every session that names a transaction is one of its participants. A discharge waits until they have executed the
-/// frames that came before it, and a commit then pauses all of them. Other sessions go on.
+/// frames that came before it, and a commit then pauses all of them. Other sessions continue.
 final class ConnectionTransactions {
     typealias Answer = (AMQP10Error?) -> Void
 
@@ -16,7 +16,7 @@ final class ConnectionTransactions {
         var participants: [Session] = []
         /// Why the transaction can only be rolled back.
         var failure: String?
-        /// Set once the transaction is to end.
+        /// Set when the transaction is discharged.
         var discharge: (commits: Bool, answer: Answer)?
         var isCommitting = false
 
@@ -70,7 +70,7 @@ final class ConnectionTransactions {
         return true
     }
 
-    /// Makes an open transaction roll back when the client tries to commit it.
+    /// Marks an open transaction as failed, so that a commit rolls it back.
     func fail(_ id: Bytes, because reason: String) {
         if let transaction = open[id], transaction.failure == nil { transaction.failure = reason }
     }
@@ -187,7 +187,7 @@ final class ConnectionTransactions {
         if let interrupted { interrupt(interrupted) }
     }
 
-    /// A commit cannot be taken back halfway, so its other sessions end too, which requeues their deliveries.
+    /// Ends the other sessions too, which requeues their deliveries, because a partial commit cannot be undone.
     private func interrupt(_ transaction: Open) {
         let reason = "a session of the transaction ended during the commit, which may have taken effect in part"
         open[transaction.id] = nil

@@ -2,7 +2,6 @@ import AMQP10
 import Gateway
 import Primitives
 
-/// Writes the frames of one connection to its output.
 final class FrameWriter {
     /// The largest scratch buffer that is kept from one message to the next.
     private static let keptSize = 256 << 10
@@ -48,7 +47,6 @@ final class FrameWriter {
         return frame.count <= frameLimit
     }
 
-    /// Empties `scratch` for the next message.
     @inline(__always)
     func resetScratch() {
         if scratch.count > FrameWriter.keptSize { scratch = ByteWriter() } else { scratch.removeAll() }

@@ -15,7 +15,7 @@ struct Handshake {
         /// Let the gateway prepare to open this virtual host, and then call `open`.
         case prepare(vhost: String, Performative.Open)
         case opened
-        /// The client has been told what it can be told.
+        /// Close the socket. Any possible reply has been written.
         case close
     }
 
@@ -168,8 +168,8 @@ struct Handshake {
         gatewayConnection.clientProperties = FieldTable(amqp10: request.extensions.properties)
         gatewayConnection.clientProperties["container_id"] = .string(request.containerID)
         do { try gatewayConnection.open(vhost) } catch {
-            // RabbitMQ's Python client, which sends no properties, takes a `close` here for a lost connection and
-            // reconnects without end. It reports an error only if the socket is closed, as RabbitMQ does it.
+            // RabbitMQ's Python client, which sends no properties, mistakes a `close` here for a lost connection and
+            // reconnects forever. It reports an error only if the socket is closed, which is what RabbitMQ does.
             guard request.extensions.properties.isEmpty else { throw AMQP10Error(error) }
             gatewayConnection.log("connection refused: \(error.text)", level: .warning)
             return .close
@@ -187,7 +187,7 @@ struct Handshake {
         answer.maximumFrameSize = ownLimit
         answer.channelMaximum = channelLimit
         if configuration.heartbeatSeconds > 0 {
-            // The specification has a peer announce half of its real limit.
+            // The specification recommends announcing half of the real limit.
             answer.idleTimeout = UInt32(configuration.heartbeatSeconds) * 500
             gatewayConnection.deadlines.silenceLimit = .seconds(UInt64(configuration.heartbeatSeconds))
         }

@@ -1,7 +1,6 @@
-/// Where a message is published.
 struct PublishAddress {
     var exchange: String
     var key: String
-    /// The client publishes to a JMS topic, where it is no error that nobody subscribes.
+    /// Whether the address is a JMS topic, where an unroutable message is not an error.
     var isTopic = false
 }

@@ -3,7 +3,7 @@ import Gateway
 import Primitives
 import QuorumQueue
 
-/// What a receiver's outcome asks of the queue.
+/// The queue settlement and annotations that correspond to a receiver's outcome.
 struct ReceiverOutcome {
     let settlement: Settlement
     private(set) var annotations: [Annotation] = []
@@ -40,10 +40,9 @@ struct ReceiverOutcome {
     }
 }
 
-// The dispositions of a client that receives.
 extension Session {
     func settle(_ disposition: Performative.Disposition) throws(AMQP10Error) {
-        // The server keeps nothing of a delivery that it has received and answered.
+        // Ignore a sender's dispositions, because the server keeps no state for incoming deliveries that it answered.
         guard disposition.role == .receiver, let tags = tags(disposition.first, disposition.last) else { return }
         var (state, transaction) = (disposition.state, Bytes?.none)
         if case .transactional(let id, let outcome)? = state { (state, transaction) = (outcome, id) }
@@ -68,12 +67,12 @@ extension Session {
         if needsAnswer { channel.whenCommitted { [self] in confirm(disposition) } }
     }
 
-    /// Settles deliveries whose receiver waits for that.
+    /// Settles deliveries whose receiver waits for the sender to settle first.
     func confirm(_ disposition: Performative.Disposition) {
         var answer = disposition
         answer.role = .sender
         answer.isSettled = true
-        // The receiver knows its own annotations and errors, which might not fit into its frames.
+        // Do not echo annotations and errors, which might exceed the receiver's frame size.
         switch disposition.state {
         case .modified(let hasFailed, let isUndeliverableHere, _)?:
             answer.state = .modified(hasFailed: hasFailed, isUndeliverableHere: isUndeliverableHere, annotations: [])

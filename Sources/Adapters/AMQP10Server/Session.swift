@@ -6,7 +6,7 @@ import Primitives
 
 /// One session, on one gateway channel. It passes the client's frames to its links, in order.
 ///
-/// While a publish or a commit has to wait, the session keeps its further frames back. Other sessions go on.
+/// While a publish or a commit has to wait, the session defers its further frames. Other sessions continue.
 final class Session: AdapterChannel {
     /// Links and the gateway bound the memory of transfers, so the session's own windows never close.
     private static let window = UInt32(Int32.max)
@@ -22,7 +22,7 @@ final class Session: AdapterChannel {
     private(set) lazy var transactions = SessionTransactions(self)
     private(set) var links: [UInt32: AMQP10Link] = [:]
     private(set) var hasEnded = false
-    /// When the frame that is being executed arrived; nil for now.
+    /// The metadata age at which the replayed frame arrived; nil for a frame that has just arrived.
     private(set) var frameAge: MetadataAge?
     /// The operations that are still pending for links which have been detached.
     var abandonedOperations = 0
@@ -68,10 +68,9 @@ final class Session: AdapterChannel {
 
     var isPaused: Bool { pausedSince != nil }
     var isBusy: Bool { pausedSince != nil || isReplaying }
-    /// Whether only a commit is pending, which the gateway completes without the client, and perhaps an `end`.
+    /// Whether nothing is pending but a commit, which completes without the client, and possibly an `end`.
     var onlyCommits: Bool { channel.isCommitting && !isReplaying && deferred.count == (hasDeferredEnd ? 1 : 0) }
 
-    /// - Parameter raw: the bytes of `frame`.
     @inline(__always)
     func receive(_ frame: AMQP10Frame, _ raw: UnsafeRawBufferPointer) {
         guard pausedSince != nil else { return execute(frame, size: raw.count) }
@@ -149,13 +148,13 @@ final class Session: AdapterChannel {
 
     // MARK: Waiting
 
-    /// Keeps further frames back until `unpause`.
+    /// Defers further frames until `unpause`.
     func pause() {
         pausedSince = gateway.now
         connection.gatewayConnection.markDirty()
     }
 
-    /// Continues with the frames that were kept back.
+    /// Executes the deferred frames.
     func unpause() {
         pausedSince = nil
         guard !isReplaying, !hasEnded else { return }
@@ -171,7 +170,7 @@ final class Session: AdapterChannel {
         if pausedSince == nil { connection.sessionBecameIdle() }
     }
 
-    /// Runs a step that may pause the session again, and otherwise continues with the frames that were kept back.
+    /// Runs `step`, and then executes the deferred frames unless `step` has paused the session again.
     func unpause(after step: () -> Void) {
         pausedSince = nil
         step()
@@ -232,7 +231,7 @@ final class Session: AdapterChannel {
 
     /// Ends the links and the channel, which requeues the unsettled deliveries.
     ///
-    /// - Parameter keepsConnection: false if the connection ends too, and takes its exclusive queues with it.
+    /// - Parameter keepsConnection: false if the connection ends too, which deletes its exclusive queues anyway.
     func end(isOrderly: Bool, keepsConnection: Bool) {
         guard !hasEnded else { return }
         publishing.end()

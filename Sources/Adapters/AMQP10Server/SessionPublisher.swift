@@ -5,14 +5,13 @@ import Primitives
 
 /// Publishes the messages of a session's links, and turns their confirms into dispositions.
 ///
-/// Every message is published with a confirm, also a settled one, because a link's credit is renewed by confirms.
+/// Every message is published with a confirm, even a settled one, because a link's credit is renewed by confirms.
 final class SessionPublisher {
     /// Messages of one link with consecutive publish numbers and delivery IDs.
     fileprivate struct Run {
         let link: PublishingLink
         let first: IncomingDelivery
         let firstNumber: UInt64
-        /// See `PublishAddress.isTopic`.
         let isForTopic: Bool
         var count: UInt64 = 1
         var confirmedCount: UInt64 = 0
@@ -38,7 +37,7 @@ final class SessionPublisher {
         writer = session.connection.writer
     }
 
-    /// Publishes a message, or adds it to its transaction. The link hears of a refusal.
+    /// Publishes a message, or adds it to its transaction. An asynchronous refusal goes to `link.refuse`.
     func publish(
         _ message: UnsafeRawBufferPointer, _ arrived: ArrivedMessage, to target: PublishAddress,
         _ delivery: IncomingDelivery, transaction: Bytes?, on link: PublishingLink
@@ -96,7 +95,7 @@ final class SessionPublisher {
         if !runs.isEmpty, runs[runs.count - 1].extend(number, delivery, isForTopic: isForTopic, on: link) { return }
         runs.append(Run(link: link, first: delivery, firstNumber: number, isForTopic: isForTopic))
         guard runs.count >= nextCompaction else { return }
-        // One queue without a leader must not keep the runs of all the others.
+        // Drop completed runs, so that one queue without a leader does not keep all later runs in memory.
         var open = Ring<Run>()
         while let run = runs.popFirst() { if run.confirmedCount < run.count { open.append(run) } }
         runs = open
@@ -113,7 +112,7 @@ final class SessionPublisher {
     // MARK: Confirms
 
     func processConfirms() {
-        // A commit takes the confirms of its own messages.
+        // During a commit, the transaction consumes the confirms.
         guard !session.hasEnded, session.channel.transaction == nil else { return }
         publisher.takeConfirms(answer)
         while let first = runs.first, first.confirmedCount == first.count { runs.popFirst() }
@@ -145,7 +144,7 @@ final class SessionPublisher {
         processConfirms()
     }
 
-    /// Answers what has been confirmed, and forgets the rest.
+    /// Sends the dispositions of confirmed messages, and drops the other runs.
     func end() {
         afterConfirms = nil
         processConfirms()

@@ -7,11 +7,11 @@ import QuorumQueue
 /// which deliveries they hold, and whether all of their messages were recorded.
 final class SessionTransactions {
     private final class Part {
-        /// The messages that have named the transaction. One that is not recorded too was refused or is incomplete.
+        /// The messages that have named the transaction. If fewer were recorded, one was refused or is incomplete.
         var messageCount = 0
         /// The deliveries that have an outcome in the transaction.
         var deliveries = TagSet()
-        /// Those of them that the client has settled.
+        /// The subset of `deliveries` that the client has settled.
         var settled = TagSet()
     }
 
@@ -118,7 +118,7 @@ final class SessionTransactions {
         releaseDetached()
     }
 
-    /// Unsettled deliveries stay the client's. It cannot settle the others again, so they are requeued.
+    /// The client keeps its unsettled deliveries. Settled ones are requeued, because it cannot settle them again.
     func rollBack(_ id: Bytes) {
         guard let part = parts.removeValue(forKey: id) else { return }
         channel.namedTransactions.rollBack(id)

@@ -9,7 +9,7 @@ import Primitives
 final class TransferOutbox {
     private static let interruptedLimit = 32 << 20
 
-    private struct Rest {
+    private struct PartialMessage {
         let link: OutgoingLink
         let message: SharedBody
         var offset: Int
@@ -20,10 +20,10 @@ final class TransferOutbox {
     private let writer: FrameWriter
     private let channel: UInt16
     private(set) var window = SendAllowance()
-    /// Open while a message may begin. Consuming links wait for it, and the others in `waiting`.
+    /// Open while a message may begin. Consuming links wait on this gate, and other links in `waiting`.
     let gate = DeliveryGate()
     /// The part of a message that the window had no room for.
-    private var rest: Rest? {
+    private var rest: PartialMessage? {
         didSet { noteInterrupted((rest?.message.bytes.count ?? 0) - (oldValue?.message.bytes.count ?? 0)) }
     }
     /// The links that have stopped because the window was closed, in the order in which they continue.
@@ -36,18 +36,18 @@ final class TransferOutbox {
         grant(window, after: nil)
     }
 
-    private var isCrowded: Bool { writer.output.interruptedBytes >= TransferOutbox.interruptedLimit }
-    private var mayBegin: Bool { window.remaining > 0 && rest == nil && !isCrowded }
+    private var isOverLimit: Bool { writer.output.interruptedBytes >= TransferOutbox.interruptedLimit }
+    private var mayBegin: Bool { window.remaining > 0 && rest == nil && !isOverLimit }
 
     private func noteInterrupted(_ change: Int) {
         guard change != 0 else { return }
         let connection = connection
-        let wasCrowded = isCrowded
+        let wasOverLimit = isOverLimit
         writer.output.interruptedBytes += change
         precondition(writer.output.interruptedBytes >= 0, "an interrupted message was released twice")
-        if isCrowded && !wasCrowded { connection.updateOutboxes() }
-        // Other sessions must not begin to send in the middle of this one's work.
-        if wasCrowded && !isCrowded {
+        if isOverLimit && !wasOverLimit { connection.updateOutboxes() }
+        // Resume the other sessions later, so that they do not start sending in the middle of this call.
+        if wasOverLimit && !isOverLimit {
             connection.gatewayConnection.gateway.node.schedule(after: .zero, connection.updateOutboxes)
         }
     }
@@ -85,7 +85,7 @@ final class TransferOutbox {
         if offset < message.count {
             offset = sendFurtherFrames(&body, from: offset, on: link)
             if offset < message.count {
-                rest = Rest(
+                rest = PartialMessage(
                     link: link, message: body.share(in: connection.gatewayConnection.gateway.clientBudget),
                     offset: offset)
             }
@@ -109,7 +109,7 @@ final class TransferOutbox {
         return end
     }
 
-    /// - Returns: the offset from which the window has no room.
+    /// - Returns: the offset of the first byte that did not fit into the window.
     private func sendFurtherFrames(_ body: inout OutgoingBody, from start: Int, on link: OutgoingLink) -> Int {
         var offset = start
         while offset < body.bytes.count, window.consume() {
@@ -125,7 +125,8 @@ final class TransferOutbox {
             precondition(old.offset < old.message.bytes.count, "an interrupted message has no bytes left")
             var body = OutgoingBody(old.message)
             let offset = sendFurtherFrames(&body, from: old.offset, on: old.link)
-            rest = offset == body.bytes.count ? nil : Rest(link: old.link, message: old.message, offset: offset)
+            let isComplete = offset == body.bytes.count
+            rest = isComplete ? nil : PartialMessage(link: old.link, message: old.message, offset: offset)
             if rest == nil { old.link.messageWasSent() }
         }
         updateGate()
@@ -139,7 +140,6 @@ final class TransferOutbox {
         if mayBegin { gate.open() } else { gate.close() }
     }
 
-    /// Forgets a link that has been detached, and its incomplete message.
     func remove(_ link: OutgoingLink) {
         if isSending(for: link) { rest = nil }
         guard link.waitsForWindow else { return }

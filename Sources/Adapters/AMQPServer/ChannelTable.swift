@@ -28,7 +28,6 @@ struct ChannelTable {
         for (_, channel) in high.sorted(by: { $0.key < $1.key }) { body(channel) }
     }
 
-    /// In order of their numbers.
     var all: [ClientChannel] { low.compactMap(\.self) + high.sorted { $0.key < $1.key }.map(\.value) }
 
     mutating func removeAll() { self = ChannelTable() }

@@ -30,7 +30,7 @@ extension ClientChannel: Subscriber {
         options.supportsCancellation = connection.capabilities.consumerCancelNotify
         if connection.capabilities.links, let link = consume.arguments[LinkFrame.consumerArgument]?.integer {
             options.link = UInt64(bitPattern: link)
-            // Whoever knows the number can replace the consumer, so it is not listed with the arguments.
+            // Hide the link's token from listings, because anyone who knows it can replace the consumer.
             options.arguments[LinkFrame.consumerArgument] = nil
         }
         if connection.capabilities.links, let known = consume.arguments[LinkFrame.streamArgument]?.integer {
@@ -74,7 +74,7 @@ extension ClientChannel: Subscriber {
     /// Completes a delivery that was written with an empty body.
     private func writeLargeBody(of delivery: OutgoingMessage) {
         let size = delivery.body.count
-        // The size precedes the properties and the end octet of the content header.
+        // Patch the body size in the content header, where it precedes the properties and the end octet.
         output.bytes.overwrite(at: output.bytes.count - delivery.properties.count - 9, with: UInt64(size).byteSwapped)
         let frameMax = Int(connection.tuning.frameMax)
         let step = frameMax == 0 ? size : frameMax - FrameFormat.overhead

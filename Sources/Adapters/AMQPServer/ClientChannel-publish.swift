@@ -78,7 +78,7 @@ extension ClientChannel {
         publisher.whenReady { [self] in finish(token) { () throws(AMQPError) in } }
     }
 
-    /// The channel's later frames are deferred meanwhile.
+    /// Finishes a publish once the metadata is current, and defers the channel's later frames until then.
     private func finishAfterMetadataSync(_ body: Bytes) {
         let token = begin(BasicPublish.id)
         publisher.finishAfterMetadataSync(body) { [self] refusal in

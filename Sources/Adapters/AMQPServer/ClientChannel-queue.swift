@@ -4,7 +4,7 @@ import QuorumQueue
 import Topology
 
 extension ClientChannel {
-    /// The name, or that of the queue declared last on this channel when it is empty.
+    /// Resolves an empty queue name to the queue that was declared last on this channel.
     func expand(_ name: String, method: MethodID) throws(AMQPError) -> String {
         guard gatewayChannel.access.plain(queue: name).isEmpty else { return name }
         guard !recentQueue.isEmpty else { throw AMQPError(.notFound, "no previously declared queue", method: method) }

@@ -27,7 +27,6 @@ final class ClientChannel {
     private(set) var isClosing = false
     private(set) var hasEnded = false
 
-    // Publishing
     var content = ContentProgress()
     /// The beginning of a body that comes in several frames.
     var body = ByteWriter()
@@ -37,14 +36,12 @@ final class ClientChannel {
     /// The queue that an empty name stands for.
     var recentQueue = ""
 
-    // Consuming
     /// The tag of the consumer that takes the channel's direct replies.
     var replyTag: Bytes?
-    /// Unacknowledged deliveries per consumer; 0 leaves it to the queue.
+    /// The limit of unacknowledged deliveries per consumer; 0 leaves the limit to the queue.
     var prefetch: UInt32 = 0
 
-    // Waiting
-    /// The operation under way; 0 for none.
+    /// The token of the pending operation; 0 for none.
     private var operation: UInt64 = 0
     private var lastOperation: UInt64 = 0
     private var operationSince = Instant.zero
@@ -193,7 +190,7 @@ final class ClientChannel {
     /// Whether an operation or a deferred frame is pending.
     var isBusy: Bool { (operation != 0 || !deferred.isEmpty) && !isClosing && !hasEnded }
 
-    /// Whether only a commit is pending, which the gateway completes without the client, and perhaps a close.
+    /// Whether nothing is pending but a commit, which completes without the client, and possibly a close.
     var onlyCommits: Bool { gatewayChannel.isCommitting && deferred.count == (isClosedByClient ? 1 : 0) }
 
     func isCurrent(_ token: UInt64) -> Bool { operation == token && !hasEnded }

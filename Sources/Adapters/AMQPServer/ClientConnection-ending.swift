@@ -61,7 +61,7 @@ extension ClientConnection {
 
     package func socketClosed() {
         if stage == .open { gatewayConnection.log("client unexpectedly closed its socket", level: .warning) }
-        // Otherwise commits and messages that were read would be dropped.
+        // Drain the pending work first, or commits and messages that were already read would be dropped.
         let mayCommit = openChannels.contains { $0.isBusy && $0.gatewayChannel.transaction != nil }
         if stage == .open && (hasWaitingPublisher || mayCommit) { leave() } else { release() }
     }

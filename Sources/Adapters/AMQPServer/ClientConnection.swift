@@ -43,7 +43,6 @@ package final class ClientConnection: ProtocolAdapter {
     /// The channels whose `channel.close-ok` waits for their queues, by number.
     private var closingChannels: [UInt16: ClientChannel] = [:]
 
-    /// Channels with confirms to write.
     var confirming: [ClientChannel] = []
 
     package init(_ gatewayConnection: GatewayConnection) {
@@ -190,7 +189,7 @@ package final class ClientConnection: ProtocolAdapter {
         send(.channelOpenOk(ChannelOpenOk()), channel: number)
     }
 
-    /// A channel has ended on both sides: its number may be opened again.
+    /// Frees the number of a channel that both sides have closed.
     func forget(_ channel: ClientChannel) {
         guard channels[channel.number] === channel else { return }
         channels[channel.number] = nil
@@ -209,7 +208,6 @@ package final class ClientConnection: ProtocolAdapter {
         if stage == .open || stage == .leaving { send(.channelCloseOk(ChannelCloseOk()), channel: channel.number) }
     }
 
-    /// The channels in order of their numbers.
     var openChannels: [ClientChannel] { channels.all }
 
     // MARK: Output

@@ -2,7 +2,6 @@ package import AMQP
 package import Gateway
 import Primitives
 
-/// The negotiated limits of a connection.
 package struct ConnectionTuning: Hashable, Sendable {
     /// In bytes, including the framing.
     package var frameMax: UInt32
@@ -93,7 +92,7 @@ package struct Handshake: Sendable {
             "product": .string(BrokerConfiguration.product),
             "version": .string(BrokerConfiguration.version),
         ]
-        // Only a real server has a build. A simulated one sends the same bytes in every release.
+        // Only a real server reports its build, so that simulations send the same bytes in every release.
         if let build = configuration.build {
             properties["build"] = .string(build.rawValue)
             properties["warren_version"] = .string(Release.version)
@@ -138,7 +137,7 @@ package struct Handshake: Sendable {
         if answer.frameMax != 0 && answer.frameMax < FrameFormat.minimumMaximumSize {
             throw refuse("frame_max=\(answer.frameMax) is below the minimum (\(FrameFormat.minimumMaximumSize))")
         }
-        // An answer of 0 asks for no limit, which only a node that offers its largest value can grant.
+        // 0 requests no limit, which is refused unless the node offers the largest value.
         let frameMax = answer.frameMax == 0 ? BrokerConfiguration.unlimitedFrameMax : answer.frameMax
         let channelMax = answer.channelMax == 0 ? BrokerConfiguration.unlimitedChannelMax : answer.channelMax
         if frameMax > offer.frameMax {

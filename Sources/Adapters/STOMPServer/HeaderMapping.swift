@@ -4,7 +4,7 @@ import STOMP
 
 /// Converts between the headers of STOMP frames and the AMQP 0-9-1 properties with which messages are stored.
 enum HeaderMapping {
-    /// The properties that a header stands for, in the order of their encoding.
+    /// The properties that map to headers, in the order of their encoding.
     private static let properties: [(flag: PropertyFlags, header: StaticString)] = [
         (.contentType, "content-type"), (.contentEncoding, "content-encoding"), (.headers, ""),
         (.deliveryMode, "persistent"), (.priority, "priority"), (.correlationID, "correlation-id"),
@@ -49,7 +49,7 @@ enum HeaderMapping {
         writer.overwrite(at: 0, with: flags.rawValue.bigEndian)
     }
 
-    /// Writes the headers that stand for no property as a table of strings, if there are any.
+    /// Writes the headers that map to no property as a table of strings, if there are any.
     private static func encodeTable(_ frame: STOMPFrame, into writer: inout ByteWriter) throws(STOMPFailure) {
         let start = writer.count
         for index in 0..<frame.headerCount {

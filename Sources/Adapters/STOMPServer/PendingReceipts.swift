@@ -8,7 +8,7 @@ struct PendingReceipts: ~Copyable {
     /// The offset in `ids` of the first entry's ID.
     private var start = 0
 
-    /// Receipts are sent in order, so those of any number of later messages can wait for one slow queue.
+    /// Bounds the memory: receipts are sent in order, so one slow queue holds up the receipts of all later messages.
     var isFull: Bool { ids.count - start + entries.count * MemoryLayout<(UInt64, Int)>.stride > 2 << 20 }
 
     mutating func append(_ id: UnsafeRawBufferPointer, tag: UInt64) {

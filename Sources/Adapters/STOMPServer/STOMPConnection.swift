@@ -66,7 +66,7 @@ package final class STOMPConnection: ProtocolAdapter {
         if output.hasLostSocket && (input.isDrained || onlyCommits) { close() }
     }
 
-    /// Whether only a commit is pending, which the gateway completes without the client, and perhaps a DISCONNECT.
+    /// Whether nothing is pending but a commit, which completes without the client, and possibly a DISCONNECT.
     private var onlyCommits: Bool {
         guard case .open(let session) = state, session.channel.isCommitting else { return false }
         return input.withWaitingBytes { bytes in
@@ -128,15 +128,15 @@ package final class STOMPConnection: ProtocolAdapter {
         session.channel.publisher.whenResumed { [self] in finish(sendsReceipt: false) }
     }
 
-    /// Executes plain acknowledgements ahead of the SEND frames that wait, because they may be what ends the wait.
+    /// Executes plain acknowledgements ahead of the waiting SEND frames, because they may be needed to end the wait.
     func letAcknowledgementsPass(of session: STOMPSession) {
-        let scout = STOMPParser()
-        scout.version = parser.version
-        scout.limits = parser.limits
+        let aheadParser = STOMPParser()
+        aheadParser.version = parser.version
+        aheadParser.limits = parser.limits
         input.allowOvertaking { [self] bytes in
             var size = 0
             let next: STOMPFrame?
-            do { next = try scout.next(bytes, at: &size) } catch { return .barrier }
+            do { next = try aheadParser.next(bytes, at: &size) } catch { return .barrier }
             // Heart-beats may precede an incomplete frame.
             guard let next else { return size > 0 ? .executed(size) : .incomplete }
             // A client without receipts relies on the order, so that a job is not acknowledged before its result.

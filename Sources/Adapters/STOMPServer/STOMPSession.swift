@@ -180,8 +180,7 @@ final class STOMPSession: AdapterChannel {
         return name
     }
 
-    /// Adds a frame's effect to a transaction. Its receipt is sent after the commit's, unless the client has asked not
-    /// to wait for that.
+    /// Adds a frame's effect to a transaction. Its receipt follows the commit's, unless `sendsReceiptsBeforeCommit`.
     func record(_ step: NamedTransactions.Step, _ frame: STOMPFrame, _ transaction: Bytes) throws(STOMPFailure) {
         let receipt = sendsReceiptsBeforeCommit ? nil : frame["receipt"].map { Bytes(copying: $0) }
         try asking { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: receipt, to: transaction) }

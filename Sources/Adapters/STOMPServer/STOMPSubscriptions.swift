@@ -14,7 +14,7 @@ final class STOMPSubscriptions {
     private var destinations: [String: Destination] = [:]
     /// The queues behind `/temp-queue/…` addresses.
     private var replyQueues: [String: String] = [:]
-    /// What a message ID has between its consumer tag and its delivery tag.
+    /// The text between the consumer tag and the delivery tag in a message ID.
     private let sessionMark: [UInt8]
 
     init(_ session: STOMPSession) {
@@ -241,7 +241,7 @@ private final class MessageWriter: Subscriber {
         writer.write(UInt8(10))
     }
 
-    /// A client would otherwise wait on a subscription that delivers nothing.
+    /// Fails the connection, because the client would otherwise wait on a subscription that delivers nothing.
     func subscriptionEnded(_ subscription: Subscription, _ reason: SubscriptionEnd) {
         let cause =
             switch reason {

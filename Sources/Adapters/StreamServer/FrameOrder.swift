@@ -1,14 +1,14 @@
 import Gateway
 import Primitives
 
-/// Runs the frames of one connection in order where they concern the same thing, and side by side where they do not.
-/// A stream that does not answer therefore delays only its own frames.
+/// Runs the frames of one connection in order if they share a subject, such as a stream, and concurrently otherwise. A
+/// stream that does not answer therefore delays only its own frames.
 final class FrameOrder {
     enum Subject: Hashable {
         case stream(String)
         case publisher(UInt8)
         case subscription(UInt8)
-        /// Which streams and super streams exist.
+        /// The set of existing streams and super streams.
         case metadata
     }
 
@@ -17,7 +17,7 @@ final class FrameOrder {
         let subjects: [Subject]
         fileprivate(set) var start = Instant.zero
         fileprivate(set) var isOver = false
-        /// Set by a frame that is not finished when its action returns. It answers the frame without its result.
+        /// Set if the frame is still pending when its action returns. Calling it answers the frame with a refusal.
         var giveUp: ((Refusal) -> Void)?
         fileprivate let size: Int
         fileprivate var action: ((Turn) -> Void)?
@@ -38,7 +38,7 @@ final class FrameOrder {
 
     /// The frames that run or wait, in the order of their arrival.
     private var turns: [Turn] = []
-    /// How many of them concern each subject.
+    /// The number of turns for each subject.
     private var uses: [Subject: Int] = [:]
     private var bytes = 0
     private var isAdvancing = false
@@ -83,7 +83,6 @@ final class FrameOrder {
         isAdvancing = false
     }
 
-    /// Drops all frames, because the connection has ended.
     func close() {
         for turn in turns {
             turn.isOver = true

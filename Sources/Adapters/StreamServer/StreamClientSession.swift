@@ -15,7 +15,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         .map { StreamCommandVersions(key: $0.rawValue, min: 1, max: $0.maxVersion) }
 
     let channel: GatewayChannel
-    /// It holds this session until the channel ends.
+    /// Retains this session until the channel ends.
     private(set) var streams: StreamChannel!
     let connection: StreamConnection
     let order: FrameOrder
@@ -35,7 +35,6 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
 
     // MARK: Publishing
 
-    /// - Parameter bytes: the whole frame.
     func publish(_ frame: StreamFrame, bytes: UnsafeRawBufferPointer) throws(DecodingFailure) {
         let entries = try StreamPublishFrame(frame)
         guard !order.isIdle else { return try publish(entries) }
@@ -164,7 +163,7 @@ final class StreamClientSession: AdapterChannel, StreamAdapter {
         case .consumerUpdated(let correlation, _, let start):
             guard let id = updates.first(where: { $0.value == correlation })?.key else { break }
             updates[id] = nil
-            // It follows the offsets that the client has stored before it.
+            // Order the answer after the client's earlier StoreOffset frames for the stream.
             order.add(subjects(ofSubscription: id), size: size) { [subscription = streams.subscriptions[id]] _ in
                 subscription?.activityAcknowledged(from: start.map(StreamPosition.init))
             }

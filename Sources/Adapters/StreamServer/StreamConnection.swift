@@ -59,7 +59,7 @@ package final class StreamConnection: ProtocolAdapter {
     }
 
     package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
-        // The incomplete frame is finished by itself, so that the frames after it are parsed without a copy.
+        // Complete the partial frame separately, so that the frames after it are parsed without a copy.
         let split = missingBytes < buffer.count ? missingBytes : 0
         if split > 0 { input.receive(UnsafeRawBufferPointer(rebasing: buffer[..<split]), parse) }
         input.receive(UnsafeRawBufferPointer(rebasing: buffer[split...]), parse)
@@ -109,7 +109,7 @@ package final class StreamConnection: ProtocolAdapter {
         return frame.content.first.map { session.streams.meetsAlarm(publisher: $0) } ?? false
     }
 
-    /// Holds a frame back during an alarm, in a minority, or for a stalled stream. Subscriptions' credit passes it.
+    /// Defers a frame during an alarm, in a minority, or for a stalled stream. Credit frames may overtake it.
     private func suspend(_ session: StreamClientSession) {
         input.pause()
         input.allowOvertaking { [self] bytes in
@@ -177,7 +177,7 @@ package final class StreamConnection: ProtocolAdapter {
         begin()
     }
 
-    /// Continues with what has waited for the session's frames.
+    /// Resumes a Close or the input that was waiting for the session's frames.
     func turnEnded() {
         guard let order = session?.order else { return }
         if let correlation = pendingClose {

@@ -4,7 +4,6 @@ import Primitives
 import StreamLog
 import StreamProtocol
 
-// Conversions between the protocol's values and the gateway's.
 
 extension StreamCode {
     init(_ refusal: Refusal) {
@@ -57,7 +56,7 @@ extension StreamStatus {
 }
 
 extension ChunkSubscription.Request {
-    /// Takes the filter and the consumer group from the properties of a Subscribe frame.
+    /// Reads the filter and the consumer group from the properties of a Subscribe frame.
     mutating func apply(_ given: [StreamProperty]) {
         properties = given.map { ($0.key, $0.value) }
         let values = given.filter { $0.key.hasPrefix("filter.") }.map { Bytes($0.value) }

@@ -19,7 +19,7 @@ class AMQP10Link {
     private(set) var hasEnded = false
     /// When the pending operation began; nil if there is none.
     private var pendingSince: Instant?
-    /// Tells the pending operation from those that have timed out.
+    /// Distinguishes the pending operation from earlier ones that have timed out.
     private var operationCount = 0
     /// The exclusive queue that is deleted with the link.
     private var ownQueue: String?
@@ -43,14 +43,14 @@ class AMQP10Link {
             case _ where source?.terminus.capabilities.contains(DirectReplyLink.capability) == true:
                 DirectReplyLink.self
             case _ where TopicLink.handles(source?.terminus): TopicLink.self
-            case _ where source?.distributionMode == "copy" && !namesLog(source, in: session): BrowsingLink.self
+            case _ where source?.distributionMode == "copy" && !isLogSource(source, in: session): BrowsingLink.self
             default: ConsumingLink.self
             }
         return kind.init(request, in: session)
     }
 
     /// Whether a source seems to be a stream or a queue's history, whose consumers never remove messages.
-    private static func namesLog(_ source: SourceTerminus?, in session: Session) -> Bool {
+    private static func isLogSource(_ source: SourceTerminus?, in session: Session) -> Bool {
         guard let source, (try? SourceFilters(source.filters))?.hasOffset != true else { return true }
         guard let route = try? AMQP10Address(source.terminus.address ?? "", acceptsV1: true).route,
             route.exchange.isEmpty
@@ -61,7 +61,7 @@ class AMQP10Link {
 
     // MARK: For subclasses to override
 
-    /// Sets the link up, and calls `accept` or `fail`, now or later.
+    /// Sets the link up, and calls `accept` or `fail`, possibly asynchronously.
     func start() throws(AMQP10Error) {}
 
     func receive(_ flow: Performative.Flow.Link, wantsEcho: Bool) {}
@@ -131,7 +131,7 @@ class AMQP10Link {
         require(declare) { next($0.record.name) }
     }
 
-    /// Operations that go on after the link and its session have ended.
+    /// Operations that continue after the link and its session have ended.
     private var connectionOperations: Operations {
         Operations(on: session.channel) { [gatewayConnection = session.connection.gatewayConnection] in
             gatewayConnection.isOpen
@@ -147,7 +147,7 @@ class AMQP10Link {
     func declareIfMissing(_ name: String, then next: @escaping () -> Void) {
         guard !session.channel.access.hasQueue(named: name), ReplyAddress(name: name) == nil else { return next() }
         perform({ $0.declare(QueueRequest(name, durable: true), $1) }) { [self] result in
-            // The queue may have been declared differently through another node. Using it then checks the rest.
+            // The queue may have been declared with other arguments through another node, and is usable anyway.
             guard case .failure(let refusal) = result, !session.channel.access.hasQueue(named: name) else {
                 return next()
             }
@@ -175,7 +175,7 @@ class AMQP10Link {
 
     // MARK: Attaching and detaching
 
-    /// An answer to the client's `attach` that has the client's own terminus, but not the server's.
+    /// An `attach` reply without the server's terminus, which refuses the link unless the caller fills it in.
     var refusal: Performative.Attach {
         var answer = Performative.Attach(
             name: request.name, handle: handle, role: request.role == .sender ? .receiver : .sender)

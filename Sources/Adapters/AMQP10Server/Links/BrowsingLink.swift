@@ -15,7 +15,7 @@ final class BrowsingLink: BufferedLink {
     private var shownCount = 0
     /// The size of the largest message so far. The sizes of the next ones are not known beforehand.
     private var largest: Int?
-    /// Whether the link waits for the client to take what the connection holds for it.
+    /// Whether the link is paused until the client has read the connection's pending output.
     private var isThrottled = false
 
     override func start() throws(AMQP10Error) {
@@ -55,22 +55,22 @@ final class BrowsingLink: BufferedLink {
         let count = min(Int(allowance.remaining), fitting, BrowsingLink.pageMessages)
         require({ $0.browse(queue, skipping: shownCount, count: count, $1) }) { [self] page in
             guard !page.isEmpty else { return drains ? finishDrain(available: 0) : () }
-            for seen in page {
-                largest = max(largest ?? 1, seen.message.count)
-                guard show(seen) else { break }
+            for peeked in page {
+                largest = max(largest ?? 1, peeked.message.count)
+                guard show(peeked) else { break }
                 shownCount += 1
             }
             resume()
         }
     }
 
-    /// - Returns: false if the message has to be asked for again. One that the client cannot read, or that its
-    ///   selector excludes, is skipped.
-    private func show(_ seen: PeekedMessage) -> Bool {
-        var message = ByteWriter(capacity: seen.message.count + 256)
-        seen.message.withUnsafeBytes {
+    /// Queues a browsed message for the client, or skips it if it is unreadable or the selector excludes it. Returns
+    /// false if the message has to be fetched again.
+    private func show(_ peeked: PeekedMessage) -> Bool {
+        var message = ByteWriter(capacity: peeked.message.count + 256)
+        peeked.message.withUnsafeBytes {
             try? MessageView($0).appendAMQP10(
-                isFirstDelivery: !seen.history.redelivered, failures: seen.history.unsuccessfulCount, to: &message)
+                isFirstDelivery: !peeked.history.redelivered, failures: peeked.history.unsuccessfulCount, to: &message)
         }
         if let selector, message.withUnsafeBytes({ selector.matches(SelectorFields(sections: $0)) }) == false {
             return true

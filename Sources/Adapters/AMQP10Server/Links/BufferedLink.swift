@@ -11,7 +11,7 @@ class BufferedLink: OutgoingLink {
     private var messages = Ring<Bytes>()
     private var output: ConnectionOutput { session.connection.gatewayConnection.output }
 
-    /// The client has credit, and no message is waiting.
+    /// Called when the client has credit and no message is waiting.
     func wantsMore() { if drains { finishDrain(available: 0) } }
 
     /// Sends a message as soon as that is possible.
@@ -19,7 +19,7 @@ class BufferedLink: OutgoingLink {
     /// - Returns: false if the message was dropped, because too much is waiting already.
     @discardableResult
     final func enqueue(_ message: Bytes) -> Bool {
-        // One short message is taken whatever other links hold, so that management requests are still answered.
+        // Accept one short message even if the backlog is full, so that management requests are still answered.
         let isFull = output.waitingForCredit + output.waitingBytes >= BufferedLink.backlogLimit
         guard !isFull || (messages.isEmpty && message.count <= BufferedLink.shortSize) else { return false }
         messages.append(message)

@@ -89,7 +89,7 @@ class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
 
     /// Attaches the link, after `subscribe` has succeeded.
     ///
-    /// - Parameter keepsMessages: other subscribers of the address get the link's messages too.
+    /// - Parameter keepsMessages: whether other subscribers of the address get the link's messages too.
     final func accept(_ terminus: Terminus, _ filters: SourceFilters, keepsMessages: Bool) {
         let readsLog = subscription?.readsLog == true
         var inForce = SourceTerminus(terminus)

@@ -1,4 +1,4 @@
-/// How many unconfirmed messages a publishing link may have, judged by its recent ones.
+/// Limits a publishing link's unconfirmed messages, based on the size of its recent messages.
 struct CreditWindow {
     /// Enough to keep a queue busy while earlier messages wait for the disks of its replicas.
     private static let largest = 4_096

@@ -3,7 +3,7 @@ import Gateway
 import Logging
 import Primitives
 
-/// What the first frame of a message says about its settlement.
+/// The delivery ID and settled flag from the first frame of a message.
 struct IncomingDelivery {
     var id: UInt32
     var isSettled: Bool
@@ -11,13 +11,13 @@ struct IncomingDelivery {
 
 /// A link on which the client sends. It grants credit, and joins the frames of each message.
 class IncomingLink: AMQP10Link {
-    /// The messages that count against the link's credit until they have been dealt with.
+    /// The number of messages that count against the link's credit until they are confirmed.
     var unconfirmed = 0
     private var deliveryCount: UInt32 = 0
     /// The credit that the client has once it has seen all `flow`s.
     private var credit = 0
-    /// A withdrawal may cross messages on their way, and go-amqp then computes a huge credit. Once there has been one,
-    /// messages beyond the credit are tolerated; the gateway still bounds them.
+    /// Whether credit was ever withdrawn. A withdrawal can cross messages in flight, and go-amqp then computes a huge
+    /// credit. Messages beyond the credit are therefore tolerated afterwards; the gateway still bounds them.
     private var hasWithdrawn = false
     /// Only a link's first rejection is logged.
     private var hasRejected = false
@@ -27,7 +27,7 @@ class IncomingLink: AMQP10Link {
     /// The most messages that the client may have unconfirmed or credit for.
     var window: Int { 8 }
 
-    /// Takes a whole message.
+    /// Handles a complete message.
     ///
     /// - Parameter transaction: the ID of the transaction that the message belongs to.
     func receive(message: UnsafeRawBufferPointer, _ delivery: IncomingDelivery, transaction: Bytes?) {}
@@ -37,7 +37,7 @@ class IncomingLink: AMQP10Link {
         var attach = refusal
         attach.target = target
         attach.extensions.properties = properties
-        // Microsoft's clients ask for the mode `second`, but take only a settled outcome as the end of a send.
+        // Microsoft's clients request the mode `second`, but complete a send only on a settled outcome.
         attach.receiverSettleMode = .first
         attach.maximumMessageSize = UInt64(session.gateway.configuration.maxMessageSize)
         deliveryCount = request.initialDeliveryCount ?? 0
@@ -112,7 +112,7 @@ class IncomingLink: AMQP10Link {
         return (delivery, transaction)
     }
 
-    /// A message counts when its last frame has arrived, as it does for a sender that streams it.
+    /// Charges a message to the credit at its last frame, as a streaming sender does.
     ///
     /// - Parameter message: nil if the client has aborted it.
     private func finish(_ message: UnsafeRawBufferPointer?, _ delivery: IncomingDelivery, transaction: Bytes?) {

@@ -12,10 +12,10 @@ class OutgoingLink: AMQP10Link {
 
     func creditChanged() {}
 
-    /// The session's window has opened again.
+    /// Called when the session's window has opened again.
     func resume() {}
 
-    /// What the link's `flow`s say about it.
+    /// The properties of the link's `flow` frames.
     var flowProperties: [AMQP10Value.Pair] { [] }
 
     /// Attaches the link with the source that is in force, and acts on the credit that the client has granted so far.
@@ -63,7 +63,7 @@ class OutgoingLink: AMQP10Link {
         session.sendFlow(flow, properties: flowProperties)
     }
 
-    /// Sends the `flow` that had to wait.
+    /// Sends the deferred `flow`, if there is one.
     final func messageWasSent() {
         if let (isDrained, available) = owedFlow.take() { sendFlow(isDrained: isDrained, available: available) }
     }

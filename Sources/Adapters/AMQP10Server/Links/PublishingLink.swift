@@ -4,12 +4,12 @@ import Gateway
 import Messages
 import Primitives
 
-/// A link on which the client publishes: to one address, or as the anonymous relay to each message's own.
+/// A link on which the client publishes: to one address or, as the anonymous relay, to each message's `to` address.
 final class PublishingLink: IncomingLink {
     var creditWindow = CreditWindow()
     /// Nil for the anonymous relay.
     private var route: (exchange: String, key: String?)?
-    /// Whether the link was attached to a replicated queue. A transaction must not move messages to it once it is gone.
+    /// Whether the link's target was a replicated queue. A transaction must not move messages to it after its deletion.
     private(set) var hadReplicatedQueue = false
     /// Whether the link's own address is a JMS topic.
     private var isTopic = false
@@ -71,7 +71,7 @@ final class PublishingLink: IncomingLink {
                 arrived.jmsDestination = nil
             }
             let address = try address(of: arrived)
-            // A reply to a requester that has left is only unroutable, or its transaction could never commit.
+            // A reply to a departed requester must count as unroutable, or its transaction could never commit.
             if route == nil, arrived.jmsDestination != nil, !arrived.isForTemporaryJMSQueue,
                 try relay.lacksQueue(in: session)
             {

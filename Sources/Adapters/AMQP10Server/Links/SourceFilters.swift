@@ -4,8 +4,8 @@ import Messages
 
 /// The filters of a source. Each kind of link refuses those that select messages and that it cannot apply.
 ///
-/// RabbitMQ's stream offset and filter values only say where to read, so a queue leaves them out of its answer. So does
-/// every source with a filter of an unknown type, which is how the specification has a sender decline one.
+/// RabbitMQ's stream offset and filter values only say where to read, so a queue omits them from its `attach` reply.
+/// Filters of an unknown type are omitted too, which is how the specification declines a filter.
 struct SourceFilters {
     /// The numeric descriptors of Apache's filters have this domain in their upper half.
     private static let apacheDomain: UInt64 = 0x468C
@@ -65,7 +65,7 @@ struct SourceFilters {
         return apacheNames.dropFirst(Int(code & 0xFFFF_FFFF)).first
     }
 
-    /// A value that no stream would take is replaced by null, which is refused as well and takes no memory.
+    /// Replaces a value that no stream accepts with null, which is also refused but takes no memory.
     private mutating func set(_ argument: String, to value: AMQP10Value, for filter: AMQP10Value.Pair) {
         let isPlausible =
             switch value {

@@ -53,7 +53,7 @@ final class TopicLink: ConsumingLink {
 
     /// - Parameter isGlobal: the subscription belongs to no client ID.
     private func queueName(isDurable: Bool, isShared: Bool, isGlobal: Bool) throws(AMQP10Error) -> String {
-        // The links of a shared subscription differ in what follows a vertical bar.
+        // The links of one shared subscription differ only in the part of their name after `|`.
         let name = isShared ? String(request.name.unicodeScalars.prefix { $0 != "|" }) : request.name
         let parts = (isGlobal ? [name] : [containerID, name]).map { part in
             part.unicodeScalars.map { "%:\r\n".unicodeScalars.contains($0) ? String($0).percentEncoded : String($0) }
@@ -99,15 +99,15 @@ final class TopicLink: ConsumingLink {
         }
     }
 
-    /// The binding comes last, because a queue that has a consumer is not replaced, and one that was never bound
-    /// collects nothing if the link ends early.
+    /// Consumes first and binds last. A queue with a consumer cannot be replaced, and an unbound queue collects no
+    /// messages if the link ends early.
     private func consume(
         _ queue: String, _ wanted: TopicSubscription, _ source: Terminus, _ filters: SourceFilters,
         _ refused: @escaping (Refusal) -> Void
     ) {
         subscribe(to: queue, filters, isExclusive: !wanted.isShared) { [self] refusal in
             let access = session.channel.access
-            // A queue forbids a user who may read it only because of another consumer.
+            // The user has read permission, so the refusal must be due to another, exclusive consumer.
             if case .forbidden? = refusal, access.allows(.read, queue: queue) {
                 return refused(.locked("the subscription '\(queue)' is not shared, and has a consumer already"))
             }

@@ -15,7 +15,7 @@ final class ManagementResponseLink: BufferedLink {
 
 /// The link on which the client sends management requests. They are executed one after another.
 final class ManagementRequestLink: IncomingLink {
-    /// The first one is being executed.
+    /// The pending requests. The first is being executed.
     private var requests = Ring<ManagementRequest>()
 
     override func start() throws(AMQP10Error) { accept(request.target, properties: paired) }
@@ -52,7 +52,7 @@ final class ManagementRequestLink: IncomingLink {
 
     private func respond(_ response: ManagementResponse) {
         guard let answered = requests.popFirst() else { return }
-        // Some clients show only the status. Looking for a queue that does not exist is no mistake.
+        // Log errors, because some clients show only the status. A 404 for GET is a normal existence check.
         if response.status >= 400 && (response.status, answered.method) != (404, "GET") {
             let asked = "\(answered.method.prefix(20)) \(answered.target.prefix(300))"
             session.connection.gatewayConnection.log("\(asked) refused: \(response.body.text ?? "")", level: .warning)

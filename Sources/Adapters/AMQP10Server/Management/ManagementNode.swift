@@ -82,7 +82,7 @@ struct ManagementNode {
         guard ReplyAddress(name: name) != nil else {
             return operations.findQueue(name, respond { ManagementResponse(200, describe($0)) })
         }
-        // A responder asks whether its requester is still there.
+        // A responder checks whether its direct reply-to requester is still connected.
         gatewayConnection.gateway.findRequester(name) { isThere in
             guard isThere else { return answer(.failure(.missing(.queue(name, vhost: gatewayConnection.vhost)))) }
             let queue = AMQP10Value.object([
@@ -98,7 +98,7 @@ struct ManagementNode {
         let record = queue.record
         let node = gatewayConnection.gateway.node
         func name(_ id: NodeID) -> AMQP10Value? { node.topology.node(id).map { .string($0.name) } }
-        // A new queue has no leader yet, and will have the one that it prefers.
+        // A new queue has no leader yet, so report its preferred leader.
         let expected: NodeID =
             switch record.placement {
             case .quorum(_, let preferred): preferred
@@ -171,7 +171,7 @@ struct ManagementNode {
 }
 
 extension Binding {
-    /// Tells bindings apart that differ only in their arguments; empty without arguments.
+    /// Distinguishes bindings that differ only in their arguments; empty without arguments.
     fileprivate var argumentsDigest: String {
         let table = FieldTable(arguments)
         guard !table.isEmpty else { return "" }

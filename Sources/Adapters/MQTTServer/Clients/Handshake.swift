@@ -174,7 +174,7 @@ final class Handshake {
 
     // MARK: The session
 
-    /// A clean session without a will only has to make sure that the store has no older one, which takes no log entry.
+    /// Finds the stored session. A clean session without a will only checks for an older one, which needs no log entry.
     private func findSession(_ session: MQTTSession) {
         guard !connection.isClosed else { return }
         guard request.sessionExpiry == 0 && request.will == nil else { return openStoredSession(session) }

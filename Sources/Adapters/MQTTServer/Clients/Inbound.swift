@@ -4,18 +4,18 @@ import MQTT
 import MQTTStore
 import Primitives
 
-/// Takes the messages that one client publishes, and acknowledges them in the order of their arrival.
+/// Handles the messages that one client publishes, and acknowledges them in the order of their arrival.
 final class Inbound {
     private struct Answer {
         let type: PacketType
         let packetID: UInt16
         /// Nil until the outcome is known.
         var reason: ReasonCode?
-        /// It answers a repeated PUBLISH packet, and shares the fate of the original.
-        var isRepetition = false
+        /// Whether this answers a retransmitted PUBLISH packet, which gets the outcome of the original.
+        var isRetransmission = false
     }
 
-    /// How long a client before MQTT 5.0 stays connected after a message that could not be acknowledged.
+    /// How long an MQTT 3 client stays connected after a message that could not be acknowledged.
     private static let resendDelay = Interval.seconds(10)
 
     private let session: MQTTSession
@@ -31,12 +31,12 @@ final class Inbound {
     private var answered = 0
     /// The QoS 2 messages of this connection without PUBREL.
     private var unreleased: Set<UInt16> = []
-    /// The result of the metadata check that the present message has waited for.
+    /// The result of the metadata check that the current message has waited for.
     private var isMetadataCurrent: Bool?
     private var hasLoggedRefusal = false
-    /// A message of a client before MQTT 5.0 was not taken. The client will resend it, so no later one may pass.
+    /// Set once a message of an MQTT 3 client is refused. The client will resend it, so later ones must not overtake.
     private var awaitsResend = false
-    private var hasRepetitions = false
+    private var hasRetransmissions = false
     private var isClosingSoon = false
 
     init(_ session: MQTTSession) {
@@ -55,8 +55,8 @@ final class Inbound {
         guard !connection.waitsForAlarm(), !waitsForWill(), hasCapacityOrWaits() else { return false }
         if packet.qos == .exactlyOnce && unreleased.contains(packet.packetID) {
             let serial = expect(.pubrec, packet.packetID)
-            answers[serial - answered].isRepetition = true
-            hasRepetitions = true
+            answers[serial - answered].isRetransmission = true
+            hasRetransmissions = true
             complete(serial, .success)
             return true
         }
@@ -81,7 +81,7 @@ final class Inbound {
         }
         if meetsAlarm(route, targets), connection.waitsForAlarm() { return false }
         let isUnroutable = targets.isEmpty && route.queueCount == 0
-        // A message can go to the store without having a subscriber there, and must then not miss a new queue.
+        // A message may go to the store although no subscriber is known. It must still not miss a newly bound queue.
         let lacksReceiver = !targets.hasSubscribers && route.queueCount == 0
         if packet.qos != .atMostOnce && (lacksReceiver || mayLackRoutes) {
             // A lease can lapse under load, and a refusal would disconnect an MQTT 3 client.
@@ -145,7 +145,7 @@ final class Inbound {
             let confirmation = Confirmation { [self] in complete(serial, $0) }
             return host.publish(message, to: targets, route, from: session, confirmation)
         }
-        // The store says whether the message is a repetition, and gives it the identity by which all others can tell.
+        // The store detects retransmissions, and assigns the identity by which the other targets deduplicate.
         let command = MQTTStoreCommand.publish(
             connection: session.id, packetID: packetID, checksum: message.checksum, targets.needsStore ? message : nil)
         host.store.submit(command, holding: message.bytes.count) { [self] outcome in
@@ -165,7 +165,7 @@ final class Inbound {
         }
     }
 
-    /// Answers a message that is not published. Before MQTT 5.0, a denial looks like any other acknowledgement.
+    /// Answers a message that is not published. In MQTT 3, a denied message gets a normal acknowledgement.
     private func refuse(_ packet: Publish, _ reason: ReasonCode, _ text: String) -> Bool {
         // A metadata check holds only for the packet that waited for it.
         isMetadataCurrent = nil
@@ -192,7 +192,7 @@ final class Inbound {
         return true
     }
 
-    /// Not all clients keep to the Receive Maximum, and repeated packets do not count towards it.
+    /// Slows the client down. Some clients ignore the Receive Maximum, and retransmissions do not count towards it.
     private func hasCapacityOrWaits() -> Bool {
         guard answers.count >= 2 * receiveMaximum else { return true }
         connection.wait(in: host.router.turns) { [self] in answers.count <= receiveMaximum }
@@ -205,7 +205,7 @@ final class Inbound {
         !host.gateway.lease.isHeld || host.store.group == nil && host.router.mayLackStores
     }
 
-    /// This node's metadata may lack a queue's binding or the store, so nobody is told yet that there is no subscriber.
+    /// Confirms the metadata first. Stale metadata may lack a binding or the store, and wrongly show no subscriber.
     private func isMetadataCurrentOrWaits() -> Bool {
         guard !host.gateway.isMetadataCurrent(for: connection.inputAge) else { return true }
         connection.begin(limit: nil)
@@ -241,7 +241,7 @@ final class Inbound {
             complete(serial, .success)
             return true
         }
-        // The client uses the packet identifier for a new message once it has PUBCOMP.
+        // Record the release before PUBCOMP, after which the client may reuse the packet identifier.
         host.store.submit(.release(connection: session.id, packetID: packetID)) { [self] outcome in
             if outcome == .done { complete(serial, .success) } else { session.closedByStore(.takenOver) }
         }
@@ -283,21 +283,21 @@ final class Inbound {
             answers.popFirst()
             answered += 1
             if first.type == .pubrec && reason.isError { forget(first.packetID, reason) }
-            // An earlier version cannot refuse a message. Without an acknowledgement, the client keeps it.
+            // MQTT 3 has no negative acknowledgement. Without an acknowledgement, the client keeps the message.
             guard session.version == .v5 || !reason.isError || reason == .notAuthorized else {
                 closeForResending(MQTTError(reason, "a message could not be stored"))
                 continue
             }
             connection.reply { $0.writeAcknowledgement(first.type, first.packetID, reason, session.version) }
         }
-        if answers.isEmpty { hasRepetitions = false }
+        if answers.isEmpty { hasRetransmissions = false }
     }
 
-    /// Forgets a QoS 2 message that has been refused, and refuses its repetitions too.
+    /// Forgets a QoS 2 message that has been refused, and refuses its retransmissions too.
     private func forget(_ packetID: UInt16, _ reason: ReasonCode) {
         unreleased.remove(packetID)
-        for index in 0..<(hasRepetitions ? answers.count : 0)
-        where answers[index].isRepetition && answers[index].packetID == packetID {
+        for index in 0..<(hasRetransmissions ? answers.count : 0)
+        where answers[index].isRetransmission && answers[index].packetID == packetID {
             answers[index].reason = reason
         }
     }

@@ -15,7 +15,7 @@ package final class MQTTConnection: ProtocolAdapter {
     }
 
     package static let clientProtocol = ClientProtocol.mqtt
-    /// The size from which a packet takes its share of the node's memory for large messages.
+    /// The size from which a packet counts against the node's memory budget for large messages.
     private static let largePacket = 256 << 10
     private static let shortWait = Interval.milliseconds(200)
 
@@ -33,7 +33,7 @@ package final class MQTTConnection: ProtocolAdapter {
     var userProperties: [Connect.UserProperty] = []
     /// When the pending operation fails. An operation that waits for other clients has no deadline.
     private var deadline = Instant.distantFuture
-    /// Since when the connection is not read because its messages are behind.
+    /// When reading was suspended because the connection's messages are backed up.
     private var unreadSince: Instant?
     /// When the latest input arrived.
     private(set) var inputAge: MetadataAge
@@ -74,7 +74,7 @@ package final class MQTTConnection: ProtocolAdapter {
         input.receive(UnsafeRawBufferPointer(start: nil, count: 0), parse)
         guard output.hasLostSocket else { return }
         guard input.isDrained else {
-            // Only a publisher that has left in order is worth waiting for. Others have a will, or get messages.
+            // Keep waiting only for a pure publisher that sent DISCONNECT. Others would delay a will, or lose messages.
             let mayStay = waitingDisconnect != nil && session?.subscriptions.isEmpty == true
             let mayWaitLong = gatewayConnection.heldInput.isWaiting || session?.isBehindWill == true
             return mayWaitLong && !mayStay ? abandon() : ()
@@ -83,7 +83,7 @@ package final class MQTTConnection: ProtocolAdapter {
         close(publishesWill: true)
     }
 
-    /// Ends the connection of a client that is gone, without the packets that still wait.
+    /// Ends the connection of a departed client, and discards its waiting packets except a DISCONNECT.
     private func abandon() {
         if let packet = waitingDisconnect, (try? session?.disconnect(packet)) != nil { return }
         close(publishesWill: true)
@@ -152,7 +152,7 @@ package final class MQTTConnection: ProtocolAdapter {
 
     /// Holds the following packets back until `finish` is called.
     ///
-    /// - Parameter limit: how long the operation may take; nil for any time.
+    /// - Parameter limit: how long the operation may take; nil for no limit.
     func begin(limit: Interval?) {
         deadline = limit.map { gatewayConnection.gateway.now + $0 } ?? .distantFuture
         input.pause()
@@ -166,7 +166,7 @@ package final class MQTTConnection: ProtocolAdapter {
         resume()
     }
 
-    /// Stops executing packets until `isReady` holds. That is usually soon, so the connection is not read at first.
+    /// Stops executing packets until `isReady` holds. The wait is usually short, so reading stops too at first.
     func wait(in turns: TurnScheduler, until isReady: @escaping () -> Bool) {
         begin(limit: nil)
         gatewayConnection.holdReading()
@@ -187,7 +187,7 @@ package final class MQTTConnection: ProtocolAdapter {
         return true
     }
 
-    /// A subscriber that also publishes has to go on acknowledging, which may be what ends the wait.
+    /// Lets acknowledgements overtake waiting packets, because they may be needed to end the wait.
     private func letAcknowledgementsPass() {
         input.allowOvertaking { [self] bytes in
             do throws(MQTTError) {

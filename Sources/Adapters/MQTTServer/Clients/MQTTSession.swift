@@ -4,13 +4,13 @@ import MQTT
 import MQTTStore
 import Primitives
 
-/// The session of a connected client, as its gateway knows it.
+/// The session of a connected client, on its gateway.
 ///
 /// A *clean* session exists only here. It enters the store only for a will or a shared subscription, and even then its
-/// other subscriptions and their messages stay in memory. A *persistent* session is in the store, and gets only its
-/// QoS 0 messages directly from gateways.
+/// other subscriptions and their messages stay in memory. A *persistent* session is in the MQTT store, and gets only
+/// its QoS 0 messages directly from gateways.
 final class MQTTSession {
-    /// What the client can receive.
+    /// The client's limits for incoming messages.
     struct Receiver {
         let receiveMaximum: UInt16
         let topicAliasMaximum: UInt16
@@ -20,7 +20,7 @@ final class MQTTSession {
 
     private static let removalsPerTurn = 2_048
 
-    /// The number of its connection.
+    /// The number of the session's connection.
     let id: UInt64
     let clientID: Bytes
     let stamp: UInt64
@@ -35,7 +35,7 @@ final class MQTTSession {
     /// The estimated memory of the filters, on each gateway of the cluster.
     private(set) var filterMemory = 0
     private(set) var filterLength = 0
-    /// The topic of its will, in a message without a payload.
+    /// The will's topic, in a message without a payload.
     private let will: MQTTMessage?
     /// Whether the CONNECT packet had a session expiry interval.
     private let mayOutliveConnection: Bool
@@ -43,16 +43,16 @@ final class MQTTSession {
     private var finalExpiry: UInt32?
     /// No delivery may be written, because a CONNACK or SUBACK packet has to come first.
     private(set) var isPaused = true
-    // An idle client needs neither of these.
+    // Created on first use, to keep idle clients small.
     private var inbound: Inbound?
     private var deliveries: Outbox?
     /// How often the current SUBSCRIBE packet has waited for the user's login backend.
     private var decisionRounds: UInt8 = 0
     /// Whether the session may hold messages that were queued for another user, and that this user may not read.
     var hasForeignBacklog = false
-    /// Whether messages may wait that the user may not read, under subscriptions that no longer exist.
+    /// Whether the queue may hold messages from removed subscriptions, which the user may not be allowed to read.
     var checksBacklog = false
-    /// Whether its messages have to wait for the will of an earlier connection.
+    /// Whether the client's messages have to wait for the will of an earlier connection.
     var isBehindWill = false
 
     init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
@@ -85,7 +85,7 @@ final class MQTTSession {
     /// Whether the store has been asked for the session.
     var isInStore: Bool { host.storedSessions[id] != nil }
 
-    /// Whether other gateways send it QoS 1 or 2 messages directly.
+    /// Whether other gateways send this session QoS 1 or 2 messages directly.
     var needsReliableMesh: Bool {
         !isPersistent && subscriptions.values.contains { $0.options.qos != .atMostOnce && !$0.isShared }
     }
@@ -179,7 +179,7 @@ final class MQTTSession {
         return position < subscribers.count && subscribers[position].session === self
     }
 
-    /// Each level of a filter is a node of a tree.
+    /// Estimates a filter's memory, with one tree node for each level.
     static func memory(of filter: Bytes) -> Int {
         filter.count + 128 * (1 + filter.withUnsafeBytes { $0.count { $0 == UInt8(ascii: "/") } })
     }
@@ -189,12 +189,11 @@ final class MQTTSession {
         "mqtt-subscription-\(String(decoding: clientID))qos\(min(qos.rawValue, 1))"
     }
 
-    /// Checks that the user may publish its will.
     func checkWill() throws(Refusal) {
         if let will { _ = try host.route(will, MessageTargets(), for: connection.gatewayConnection) }
     }
 
-    /// A closing connection cannot wait for a login backend, whose answer at the CONNECT packet therefore stands.
+    /// A closing connection cannot wait for a login backend, so the backend's answer at CONNECT stands.
     private var mayPublishWill: Bool {
         do { try checkWill() } catch { return error.isUnavailable || connection.gatewayConnection.access.isUndecided }
         return true
@@ -208,7 +207,7 @@ final class MQTTSession {
             to: host.gateway.configuration.mqtt.exchange, key: String(decoding: key, as: UTF8.self), through: queue)
     }
 
-    /// Goes on after a failed check, so that a login backend is asked about all subscriptions together.
+    /// Continues after a failed check, so that the login backend gets the questions for all subscriptions at once.
     func checkPermissions(for subscriptions: some Sequence<MQTTSubscription>) throws(Refusal) {
         var first: Refusal?
         for subscription in subscriptions {
@@ -232,20 +231,20 @@ final class MQTTSession {
         try checkPermissions(for: subscriptions.values.sorted { $0.filter.precedes($1.filter) })
     }
 
-    /// Closes the connection if its user may not have its will or a subscription. MQTT cannot cancel just that.
+    /// Closes the connection if its will or a subscription is no longer allowed. MQTT cannot cancel them singly.
     func checkPermissions() {
         connection.gatewayConnection.access.whenDecided({ [self] in try? checkAllPermissions() }) { [self] in
             guard !connection.isClosed else { return }
             do throws(Refusal) {
                 try checkAllPermissions()
             } catch {
-                // A backend that fails has revoked nothing.
+                // An unavailable login backend does not count as a revocation.
                 if !error.isUnavailable { connection.fail(MQTTError(error)) }
             }
         }
     }
 
-    /// Holds the next packets back while the user's login backend is asked what the checks so far could not decide.
+    /// Defers the next packets until the user's login backend has answered the undecided permission checks.
     ///
     /// - Returns: whether the current packet must be executed again afterwards.
     func awaitsDecisions() -> Bool {
@@ -256,8 +255,8 @@ final class MQTTSession {
         return true
     }
 
-    /// The rounds are limited, because a packet can need more answers than a connection remembers. The filters that
-    /// are still undecided then are refused.
+    /// Waits for a limited number of rounds, because a packet can need more answers than a connection caches. Filters
+    /// that are still undecided after that are refused.
     private func awaitsDecisions(on subscribe: Subscribe) -> Bool {
         guard connection.gatewayConnection.principal.authorization != nil else { return false }
         try? checkPermissions(for: subscribe.subscriptions)
@@ -275,7 +274,7 @@ final class MQTTSession {
         var request = request
         request.receiveMaximum = receiver.receiveMaximum
         host.storedSessions[id] = self
-        // Such a session has no owner, so that the next connection treats its backlog as foreign too.
+        // Record no owner while the backlog is another user's, so that the next connection checks it too.
         let owner = hasForeignBacklog ? "" : connection.gatewayConnection.user
         host.store.submit(.connect(connection: id, SessionRequest(request, user: owner, stamp: stamp))) {
             [self] outcome in
@@ -286,7 +285,7 @@ final class MQTTSession {
         }
     }
 
-    /// Takes the subscriptions of a session that existed before. The handshake then checks their permissions.
+    /// Adopts the subscriptions of a resumed session. The handshake then checks their permissions.
     func resume(_ stored: [MQTTSubscription]) {
         guard !isOpenInStore else { return }
         isPersistent = true
@@ -294,7 +293,7 @@ final class MQTTSession {
     }
 
     func refusedByStore(_ outcome: MQTTStoreOutcome) {
-        // The store does not know the connection, so it need not hear of its end.
+        // The store has not registered the connection, so it needs no `disconnect` command.
         host.storedSessions[id] = nil
         switch outcome {
         case .superseded(let stamp):
@@ -336,7 +335,7 @@ final class MQTTSession {
         inbound = nil
     }
 
-    /// Many subscriptions take several turns. Messages that match the remaining ones find the connection closed.
+    /// Removes the subscriptions in batches, one per turn. Messages for the remaining ones are dropped.
     private func removeSubscriptions() {
         let filters: [Bytes] = subscriptions.keys.prefix(MQTTSession.removalsPerTurn).sorted { $0.precedes($1) }
         for filter in filters { set(nil, for: filter) }

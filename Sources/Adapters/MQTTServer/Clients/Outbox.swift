@@ -5,30 +5,30 @@ import MQTTStore
 import Primitives
 import Topology
 
-/// Sends one client its messages, as far as its socket and its Receive Maximum allow, and follows their
+/// Sends one client its messages, as far as its socket and its Receive Maximum allow, and tracks their
 /// acknowledgements.
 ///
-/// *Live* messages come from gateways, and are lost with the connection. *Stored* messages come from the store, which
-/// sends only a bounded window of them.
+/// *Live* messages come from gateways, and are lost with the connection. *Stored* messages come from the MQTT store,
+/// which sends only a bounded window of them.
 final class Outbox: VolatileBacklog {
     private struct Delivery {
         /// Nil for a stored message that only needs its PUBREL.
         var message: MQTTMessage?
         var header: PublishHeader
-        /// Its number in the store, or 0.
+        /// The delivery number in the store; 0 for a live message.
         var number: UInt64 = 0
-        /// Its age in milliseconds, at the time when it arrived here.
+        /// The message's age on arrival, in milliseconds.
         var age: UInt64 = 0
         var arrival: Instant
         /// Charges a large message once for all clients that wait for it.
         var shared: SharedBody?
 
         var size: Int { 128 + (message?.bytes.count ?? 0) }
-        /// What it takes for this client alone, including the unused part of its queue.
+        /// The memory charged to this client alone, including unused queue capacity.
         var charge: Int { 128 + (shared == nil ? size : 128) }
     }
 
-    private struct Flight {
+    private struct InFlightDelivery {
         enum Stage {
             case awaitingPuback, awaitingPubrec, awaitingStore, awaitingPubcomp
         }
@@ -49,21 +49,21 @@ final class Outbox: VolatileBacklog {
     /// The live messages that must not overtake the retained messages of a new subscription.
     private var held = Ring<Delivery>()
     private var bytes = 0
-    /// The size of the live messages among them.
+    /// The bytes of the waiting live messages.
     private(set) var volatileBytes = 0
-    private var inFlight: [UInt16: Flight] = [:]
+    private var inFlight: [UInt16: InFlightDelivery] = [:]
     private var lastPacketID: UInt16 = 0
     private var aliases: [Bytes: UInt16] = [:]
     /// The last stored message that has arrived, and the last that has been sent.
     private var receivedThrough: UInt64 = 0
     private(set) var sentThrough: UInt64 = 0
-    /// The last stored message that is a retained one for a new subscription.
+    /// The delivery number of the last retained message that the store has queued for a new subscription.
     private var retainedThrough: UInt64 = 0
     private var unfetched = UnfetchedRetained()
     private var isFetching = false
     private var awaitsTurn = false
     private var awaitsBackend = false
-    /// The bytes that the socket had been given when it last had room.
+    /// The value of `output.sentBytes` when the socket last had room.
     private var hadCapacityAt: UInt64?
     private var dropped: UInt64 = 0
 
@@ -91,7 +91,7 @@ final class Outbox: VolatileBacklog {
 
     private var holdsLiveMessages: Bool { session.isPaused || !unfetched.isEmpty || receivedThrough < retainedThrough }
 
-    /// Takes a live message.
+    /// Sends or queues a live message.
     func offer(_ message: MQTTMessage, _ header: PublishHeader) {
         let delivery = Delivery(message: message, header: header, arrival: host.gateway.now)
         if waiting.isEmpty && held.isEmpty && !holdsLiveMessages && canSend(delivery) { return send(delivery) }
@@ -111,7 +111,7 @@ final class Outbox: VolatileBacklog {
         enqueue(delivery, isHeld: holdsLiveMessages || !held.isEmpty)
     }
 
-    /// Takes a stored message. A leader sends the unfinished ones again after each attachment.
+    /// Queues a stored message. The leader resends unfinished deliveries after each attachment, so duplicates occur.
     func handle(_ stored: MQTTStoreDelivery, _ message: MQTTMessage?) {
         guard stored.number > receivedThrough else { return }
         receivedThrough = stored.number
@@ -153,7 +153,7 @@ final class Outbox: VolatileBacklog {
         }
         if bytes == 0 { output.backlog = self }
         count(delivery, 1)
-        // The budget finds a backlog only through its connection's charge.
+        // Report the growth, because the memory budget finds a backlog only through its connection's charge.
         if delivery.shared != nil { output.noteGrowth(delivery.size) }
         if isHeld { held.append(delivery) } else { waiting.append(delivery) }
     }
@@ -168,7 +168,7 @@ final class Outbox: VolatileBacklog {
         delivery.shared?.volatileUses += sign
     }
 
-    /// Gives up the live messages, because the node needs their memory. Stored ones are bounded by the store's window.
+    /// Drops the live messages, because the node needs their memory. Stored ones are bounded by the store's window.
     func shed() {
         let mayDrop = host.gateway.configuration.mqtt.dropsOverflow
         var isLossless = true
@@ -224,7 +224,7 @@ final class Outbox: VolatileBacklog {
         isFetching = true
         host.store.ask(.messages(unfetched.messages(atMost: 2_048))) { [self] answer in
             if case .messages(let page) = answer { handle(page) } else { unfetched = UnfetchedRetained() }
-            // A store on this event loop answers at once, so page would follow page without a poll of the sockets.
+            // A store on this event loop answers at once, so yield between pages or the sockets would not be polled.
             isFetching = !unfetched.isEmpty
             if isFetching {
                 host.router.turns.wait { [self] in
@@ -238,7 +238,6 @@ final class Outbox: VolatileBacklog {
 
     // MARK: Sending
 
-    /// Sends what can be sent now.
     func drain() {
         guard bytes > 0 || !unfetched.isEmpty, !session.isPaused, !session.connection.isClosed else { return }
         if !holdsLiveMessages {
@@ -286,7 +285,7 @@ final class Outbox: VolatileBacklog {
         }
         dropped += 1
         if delivery.header.qos == .exactlyOnce && delivery.header.isDuplicate {
-            // The client may hold the packet identifier, and would take a later message with it for a repetition.
+            // Send PUBREL, or the client would mistake a later message with this packet identifier for a duplicate.
             var release = delivery
             release.message = nil
             return send(release)
@@ -295,7 +294,7 @@ final class Outbox: VolatileBacklog {
         finish(delivery.number)
     }
 
-    /// If it returns false, `drain` is called once the obstacle is gone.
+    /// If this returns false, `drain` is called once sending is possible again.
     private func canSend(_ delivery: Delivery) -> Bool {
         guard delivery.header.qos == .atMostOnce || inFlight.count < session.receiver.receiveMaximum else {
             return false
@@ -322,7 +321,7 @@ final class Outbox: VolatileBacklog {
         sentThrough = max(sentThrough, delivery.number)
         if header.qos != .atMostOnce { header.packetID = packetID(for: delivery.number) }
         guard let message = delivery.message else {
-            inFlight[header.packetID] = Flight(number: delivery.number, stage: .awaitingPubcomp)
+            inFlight[header.packetID] = InFlightDelivery(number: delivery.number, stage: .awaitingPubcomp)
             return release(header.packetID)
         }
         host.router.turns.charge(bytes: message.bytes.count)
@@ -341,7 +340,7 @@ final class Outbox: VolatileBacklog {
         output.didWrite()
         host.count { $0.countDelivery(header, isStored: delivery.number != 0) }
         guard header.qos != .atMostOnce else { return finish(delivery.number) }
-        inFlight[header.packetID] = Flight(
+        inFlight[header.packetID] = InFlightDelivery(
             number: delivery.number, stage: header.qos == .atLeastOnce ? .awaitingPuback : .awaitingPubrec)
     }
 
@@ -349,7 +348,7 @@ final class Outbox: VolatileBacklog {
         header.packetSize(for: message, session.version).map { $0 <= session.receiver.maximumPacketSize } ?? false
     }
 
-    /// The first topics of a connection get its aliases.
+    /// Assigns the connection's topic aliases to the first topics that it receives.
     private func useAlias(_ header: inout PublishHeader, for message: MQTTMessage) {
         let topic = message.topic
         let known = aliases[message.topic]
@@ -380,11 +379,11 @@ final class Outbox: VolatileBacklog {
 
     // MARK: Acknowledgements
 
-    /// Takes a PUBACK, PUBREC or PUBCOMP packet.
+    /// Handles a PUBACK, PUBREC or PUBCOMP packet.
     func handle(_ packet: Acknowledgement) throws(MQTTError) {
         let id = packet.packetID
         guard let flight = inFlight[id] else {
-            // A persistent session may still send this message again, and the client must then recognize it.
+            // No PUBREL for a persistent session: it may resend the message, which the client must see as a duplicate.
             if packet.type == .pubrec && !packet.reason.isError && !session.isPersistent { release(id) }
             return
         }
@@ -402,7 +401,7 @@ final class Outbox: VolatileBacklog {
         }
     }
 
-    /// After PUBREL the client would take the message for a new one, so the store must first know never to repeat it.
+    /// Records PUBREC in the store before sending PUBREL, after which the client would treat a resend as a new message.
     private func received(_ id: UInt16, _ number: UInt64) {
         let isStored = session.isPersistent && !host.router.planted(.releasesEarly)
         inFlight[id]?.stage = isStored ? .awaitingStore : .awaitingPubcomp

@@ -19,9 +19,9 @@ struct RevokedSubscriptions {
 
     /// - Parameter next: called once all remaining subscriptions are allowed, unless the connection closes instead.
     func remove(then next: @escaping () -> Void) {
-        find { suspects in
-            guard !suspects.isEmpty else { return next() }
-            // A removal is final, so it must not rest on permissions that this node has only in an old version.
+        find { candidates in
+            guard !candidates.isEmpty else { return next() }
+            // A removal is permanent, so confirm that this node's permissions are not stale.
             session.host.gateway.confirmMetadata { isCurrent in
                 guard isCurrent else { return connection.fail(MQTTError(.serverUnavailable, Refusal.noMetadata.text)) }
                 find { filters in
@@ -31,7 +31,7 @@ struct RevokedSubscriptions {
         }
     }
 
-    /// Finds the forbidden filters. A login backend that fails, or has not been asked, has revoked nothing.
+    /// Finds the forbidden filters. A failed or undecided login backend does not count as a revocation.
     private func find(_ done: @escaping ([Bytes]) -> Void) {
         guard !connection.isClosed else { return }
         let access = connection.gatewayConnection.access
@@ -65,8 +65,7 @@ struct RevokedSubscriptions {
             guard !connection.isClosed else { return }
             guard outcome == .done else { return session.closedByStore(.takenOver) }
             guard filters.contains(where: Topic.isShared) else { return next() }
-            // The store has already assigned messages of the group to this connection. They return to the other
-            // members only when it ends.
+            // Disconnect, because this connection's shared messages return to the group only when it ends.
             connection.fail(MQTTError(.serverUnavailable, "a shared subscription was removed; the client can retry"))
         }
     }

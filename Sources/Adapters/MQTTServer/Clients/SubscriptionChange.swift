@@ -16,8 +16,8 @@ final class SubscriptionChange {
         let replaced: MQTTSubscription?
     }
 
-    /// The memory that a session's filters may take while the node is short of it.
-    private static let frugalMemory = 16 << 10
+    /// The memory that a session's filters may take while the node is short of memory.
+    private static let filterMemoryUnderPressure = 16 << 10
 
     private let packet: Subscribe
     private let session: MQTTSession
@@ -89,7 +89,7 @@ final class SubscriptionChange {
         guard memory <= options.maxFilterMemory, session.filterLength + filter.count <= options.maxFilterLength else {
             return "the client's filters are too long or have too many levels"
         }
-        return memory > SubscriptionChange.frugalMemory && host.gateway.isShortOfMemory
+        return memory > SubscriptionChange.filterMemoryUnderPressure && host.gateway.isShortOfMemory
             ? "the node is short of memory" : nil
     }
 

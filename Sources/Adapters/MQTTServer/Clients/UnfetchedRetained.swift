@@ -12,7 +12,6 @@ struct UnfetchedRetained {
     }
 
     private var entries: [Entry] = []
-    /// How many of the entries have been taken.
     private var position = 0
 
     var count: Int { entries.count - position }
@@ -27,7 +26,6 @@ struct UnfetchedRetained {
         }
     }
 
-    /// The IDs of the next messages.
     func messages(atMost limit: Int) -> [UInt64] { entries[position...].prefix(limit).map(\.message) }
 
     mutating func popFirst() -> Entry? {

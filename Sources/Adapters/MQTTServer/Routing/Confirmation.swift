@@ -3,7 +3,7 @@ import MQTTStore
 
 /// Collects the answers of a message's targets, and reports the worst when all have answered.
 final class Confirmation {
-    /// One more than the targets that have not answered, until `seal` is called.
+    /// The number of targets that have not answered, plus one until `seal` is called.
     private var open = 1
     private var outcome = PublishOutcome.unroutable
     private let done: (PublishOutcome) -> Void
@@ -19,7 +19,7 @@ final class Confirmation {
         if open == 0 { done(outcome) }
     }
 
-    /// All targets have been added.
+    /// Call this once all targets have been added.
     func seal(hasClients: Bool = false) { answer(hasClients ? .stored : .unroutable) }
 }
 

@@ -1,10 +1,10 @@
 import Primitives
 
-/// Decides whether a gateway's copy of a store's filters is certain to have every subscription that a client has been
-/// told of. While it is not, the gateway sends every message to the store.
+/// Decides whether a gateway's copy of an MQTT store's filters is certain to include every subscription that got a
+/// SUBACK. While it is not, the gateway sends every message to the store.
 ///
 /// A subscriber's gateway announces the version of the filters to all reachable gateways before it sends SUBACK. It
-/// gives an unreachable gateway time to notice that it is cut off, or that it has not been running.
+/// also waits long enough for an unreachable gateway to notice that it was cut off or paused.
 struct FilterFreshness {
     struct Version: Comparable {
         let store: GroupID
@@ -13,18 +13,18 @@ struct FilterFreshness {
         static func < (a: Version, b: Version) -> Bool { (a.store, a.number) < (b.store, b.number) }
     }
 
-    /// A gateway that has had no tick for this long may have been taken for unreachable.
+    /// A gateway that has had no tick for this many milliseconds may have been considered unreachable.
     static let pauseLimit: UInt64 = 500
-    /// How long after losing a gateway another may assume that it has noticed.
+    /// The time after which a lost gateway is assumed to have noticed the loss.
     static let noticeTime = Interval.seconds(1)
 
     /// The version that this gateway has; 0 while its filters are being replaced.
     var known: UInt64 = 0
-    /// The newest version that some client has been told of.
+    /// The newest version for which any client has received a SUBACK.
     private(set) var required: Version?
     private var announced: Version?
     private var deleted: GroupID?
-    /// Counts the invalidations of the filters, and those after which the leader has answered a read.
+    /// How often the filters were invalidated. `revalidated` is the count at the last read that the leader answered.
     private(set) var invalidations: UInt64 = 0
     var revalidated: UInt64 = 0
 
@@ -39,7 +39,7 @@ struct FilterFreshness {
         required = max(required ?? version, version)
     }
 
-    /// Returns whether the other gateways have yet to be told by this one.
+    /// Returns whether this gateway still has to announce the version to the other gateways.
     mutating func announce(_ version: Version) -> Bool {
         require(version)
         defer { announced = max(announced ?? version, version) }

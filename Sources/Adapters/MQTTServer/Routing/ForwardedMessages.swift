@@ -1,5 +1,5 @@
-/// Remembers how far the messages of recent publishers have been delivered to this gateway's clients. A QoS 2 message
-/// or a will is forwarded again if the node that forwarded it first is lost before that is recorded.
+/// Deduplicates forwarded messages by the last number of each recent publisher. A QoS 2 message or a will is forwarded
+/// again if the forwarding node fails before the store has recorded the first attempt.
 struct ForwardedMessages {
     /// At least this many publishers are remembered.
     private static let limit = 65_536

@@ -8,7 +8,7 @@ struct LocalSubscription {
     let options: SubscriptionOptions
     let identifier: UInt32
 
-    /// A persistent session gets the messages that it keeps from the store.
+    /// A persistent session gets its QoS 1 and 2 messages from the store, so it needs only transient ones here.
     fileprivate var interest: Interest { session.isPersistent && options.qos != .atMostOnce ? .transient : .all }
 }
 
@@ -26,8 +26,7 @@ struct MessageTargets {
     var isEmpty: Bool { !hasClients && !needsStore && peers.isEmpty }
 }
 
-/// The topic filters of one virtual host, and who is interested in each: clients of this gateway, other gateways, and
-/// the store.
+/// The topic filters of one virtual host and their subscribers: local clients, other gateways, and the MQTT store.
 struct InterestTable {
     private struct Remote {
         let peer: MeshPeer
@@ -36,10 +35,10 @@ struct InterestTable {
         var isStale = false
     }
 
-    private struct Parties {
+    private struct Subscribers {
         /// Ascending by connection.
         var local: [LocalSubscription] = []
-        /// How many of them want all messages.
+        /// The number of local subscriptions that want all messages.
         var wantingAll = 0
         var remote: [Remote] = []
         var store: Interest = []
@@ -48,7 +47,7 @@ struct InterestTable {
         var isEmpty: Bool { local.isEmpty && remote.isEmpty && store.isEmpty }
     }
 
-    private var filters = TopicMap<Parties>()
+    private var filters = TopicMap<Subscribers>()
     private var slots: [Int] = []
     /// The subscriptions of this gateway's clients that want all messages.
     private(set) var wantingAll = 0
@@ -69,11 +68,11 @@ struct InterestTable {
         slots.removeAll(keepingCapacity: true)
         filters.filters(matching: topic, into: &slots)
         for slot in slots {
-            guard let parties = filters[slot: slot] else { continue }
-            if !parties.local.isEmpty { targets.local.append(parties.local) }
-            if parties.localInterest.contains(kind) { targets.hasClients = true }
-            if parties.store.contains(kind) { targets.needsStore = true }
-            for remote in parties.remote where remote.interest.contains(kind) {
+            guard let subscribers = filters[slot: slot] else { continue }
+            if !subscribers.local.isEmpty { targets.local.append(subscribers.local) }
+            if subscribers.localInterest.contains(kind) { targets.hasClients = true }
+            if subscribers.store.contains(kind) { targets.needsStore = true }
+            for remote in subscribers.remote where remote.interest.contains(kind) {
                 if remote.peer.isReachable { targets.hasClients = true }
                 if !targets.peers.contains(where: { $0 === remote.peer }) { targets.peers.append(remote.peer) }
             }
@@ -89,30 +88,30 @@ struct InterestTable {
         var total = wantingAll
         defer { wantingAll = total }
         return filters.update(filter) { value in
-            InterestTable.change(&value) { parties in
-                total -= parties.wantingAll
-                defer { total += parties.wantingAll }
-                let before = parties.localInterest
-                let position = parties.local.partitioningIndex { $0.session.id >= session.id }
-                if position < parties.local.count && parties.local[position].session === session {
-                    if parties.local.remove(at: position).interest == .all { parties.wantingAll -= 1 }
+            InterestTable.change(&value) { subscribers in
+                total -= subscribers.wantingAll
+                defer { total += subscribers.wantingAll }
+                let before = subscribers.localInterest
+                let position = subscribers.local.partitioningIndex { $0.session.id >= session.id }
+                if position < subscribers.local.count && subscribers.local[position].session === session {
+                    if subscribers.local.remove(at: position).interest == .all { subscribers.wantingAll -= 1 }
                 }
                 if let subscription {
                     let added = LocalSubscription(
                         session: session, options: subscription.options, identifier: subscription.identifier)
-                    parties.local.insert(added, at: position)
-                    if added.interest == .all { parties.wantingAll += 1 }
+                    subscribers.local.insert(added, at: position)
+                    if added.interest == .all { subscribers.wantingAll += 1 }
                 }
-                return parties.localInterest == before ? nil : parties.localInterest
+                return subscribers.localInterest == before ? nil : subscribers.localInterest
             }
         }
     }
 
     mutating func set(_ interest: Interest, in filter: Bytes, of peer: MeshPeer) {
         filters.update(filter) { value in
-            InterestTable.change(&value) { parties in
-                parties.remote.removeAll { $0.peer === peer }
-                if !interest.isEmpty { parties.remote.append(Remote(peer: peer, interest: interest)) }
+            InterestTable.change(&value) { subscribers in
+                subscribers.remote.removeAll { $0.peer === peer }
+                if !interest.isEmpty { subscribers.remote.append(Remote(peer: peer, interest: interest)) }
             }
         }
     }
@@ -124,9 +123,9 @@ struct InterestTable {
     mutating func removeStoreInterests() { changeAll { $0.store = [] } }
 
     mutating func markStale(_ peer: MeshPeer) {
-        changeAll { parties in
-            for index in parties.remote.indices where parties.remote[index].peer === peer {
-                parties.remote[index].isStale = true
+        changeAll { subscribers in
+            for index in subscribers.remote.indices where subscribers.remote[index].peer === peer {
+                subscribers.remote[index].isStale = true
             }
         }
     }
@@ -135,14 +134,14 @@ struct InterestTable {
         changeAll { $0.remote.removeAll { $0.peer === peer && ($0.isStale || !onlyStale) } }
     }
 
-    private mutating func changeAll(_ change: (inout Parties) -> Void) {
+    private mutating func changeAll(_ change: (inout Subscribers) -> Void) {
         for slot in filters.slots { filters.update(slot: slot) { InterestTable.change(&$0, change) } }
     }
 
-    private static func change<Result>(_ value: inout Parties?, _ change: (inout Parties) -> Result) -> Result {
-        var parties = value.take() ?? Parties()
-        let result = change(&parties)
-        if !parties.isEmpty { value = parties }
+    private static func change<Result>(_ value: inout Subscribers?, _ change: (inout Subscribers) -> Result) -> Result {
+        var subscribers = value.take() ?? Subscribers()
+        let result = change(&subscribers)
+        if !subscribers.isEmpty { value = subscribers }
         return result
     }
 }

@@ -3,15 +3,16 @@ import Primitives
 
 /// Holds back the confirms of other protocols while this node may be cut off from the majority.
 ///
-/// A client that subscribes on the majority's side does not wait for a silent node, and is disconnected for missed
-/// messages only when that node is heard again. If the node never returned, a message that it had confirmed would be
-/// lost unnoticed. The majority may also have created a store, so the gate opens only with current metadata.
+/// A client that subscribes on the majority's side does not wait for an unreachable node, and is disconnected for
+/// missed messages only when that node is reachable again. If the node never returned, a message that it had confirmed
+/// would be lost unnoticed. The majority may also have created an MQTT store, so the gate opens only with current
+/// metadata.
 final class IsolationGate {
-    /// The bytes of waiting messages at which their publishers are slowed down. A mandatory one stays in memory.
+    /// The bytes of waiting messages at which their publishers are slowed down. Mandatory messages stay in memory.
     private static let limit = 8 << 20
-    /// What a waiting confirm takes besides its message.
+    /// The memory of a waiting confirm, without its message.
     private static let overhead = 512
-    /// How long the other gateways need to hear a node that is back, if necessary through a relay.
+    /// How long the other gateways need to reconnect to a returning node, if necessary through a relay.
     private static let returnDelay = Interval.seconds(1)
 
     private unowned let gateway: GatewayLoop
@@ -33,7 +34,7 @@ final class IsolationGate {
         bytes += size + IsolationGate.overhead
     }
 
-    /// - Parameter hasClients: whether MQTT has been used. Otherwise no gateway needs to hear this one after a pause.
+    /// - Parameter hasClients: whether MQTT has been used. If not, a pause needs no `returnDelay`.
     func tick(hasPaused: Bool, hasClients: Bool) {
         if hasPaused && !gateway.lease.admitsCommands() { heardAfterPause = gateway.now + IsolationGate.returnDelay }
         if gateway.lease.isInMinority { opensAt = gateway.now + IsolationGate.returnDelay }

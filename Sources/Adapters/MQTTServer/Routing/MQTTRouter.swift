@@ -8,10 +8,10 @@ import NodeTypes
 package import Primitives
 package import Topology
 
-/// Everything that the MQTT clients of one event loop share: their virtual hosts' routers, and the mesh of gateways.
-/// It is also the bridge through which messages of other protocols reach MQTT subscribers.
+/// The state that the MQTT clients of one event loop share: their virtual hosts' routers, and the mesh of gateways. It
+/// is also the bridge through which messages of other protocols reach MQTT subscribers.
 package final class MQTTRouter: TopicBridge {
-    /// How long a node keeps its clients without a majority. The stores publish their wills after the same time.
+    /// How long a node keeps its clients without a majority. The MQTT stores publish their wills after the same time.
     private static let minorityLimit = Interval.seconds(3)
     private static let tickInterval = Interval.milliseconds(50)
     /// How long the gateways of other nodes may take to find a process that has just started.
@@ -31,11 +31,10 @@ package final class MQTTRouter: TopicBridge {
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<MQTTBug>()
     private var hosts: [Bytes: VirtualHostRouter] = [:]
-    /// The host that was looked up last.
     private var lastHost: VirtualHostRouter?
     private var hostsByStore: [GroupID: VirtualHostRouter] = [:]
     private var dirtyHosts: [VirtualHostRouter] = []
-    /// The connections of other protocols that are not read until their messages have been taken.
+    /// The connections of other protocols whose reading is suspended until the MQTT backlog has drained.
     private var heldConnections: Set<UInt64> = []
     private var lastStamp: UInt64 = 0
     private var lastEpoch: UInt64 = 0
@@ -47,7 +46,7 @@ package final class MQTTRouter: TopicBridge {
     private var lastAwake: WallTime
     /// When this gateway was last paused or in a minority.
     private var lastIsolation: MetadataAge?
-    /// Until then, other gateways may not have been heard again after a pause or a short time in a minority.
+    /// Until this time, other gateways may still be reconnecting after a pause or a short time in a minority.
     private var reconnectingUntil = Instant.zero
     /// Nil once the gateways of other nodes have had time to announce their subscriptions.
     private var discoveryEnd: Instant?
@@ -61,13 +60,13 @@ package final class MQTTRouter: TopicBridge {
         discoveryEnd = gateway.node.instant + MQTTRouter.discoveryTime
     }
 
-    /// A number for an epoch or a query, which is higher than all earlier ones.
+    /// Returns a new, increasing number for an epoch or a query.
     func nextEpoch() -> UInt64 {
         lastEpoch += 1
         return lastEpoch
     }
 
-    /// A stamp for a new connection. It is higher than all that this gateway has heard of, whatever the clocks say.
+    /// A stamp for a new connection. It is higher than every stamp that this gateway has seen, despite clock skew.
     func nextStamp() -> UInt64 {
         lastStamp = max(lastStamp + 1, min(gateway.node.wallTime.milliseconds, 1 << 48) << 10)
         return lastStamp
@@ -81,7 +80,7 @@ package final class MQTTRouter: TopicBridge {
     /// The nodes that may have clients. Those that `warren recover` has removed from the quorum have none.
     var voters: [NodeID] { gateway.node.topology.voters(among: gateway.node.members) }
 
-    /// Whether the last tick is so long ago that other gateways may have gone on without this one.
+    /// Whether the last tick is so long ago that other gateways may have skipped this one.
     var hasPaused: Bool {
         let now = gateway.node.wallTime.milliseconds
         let before = lastAwake.milliseconds
@@ -93,14 +92,13 @@ package final class MQTTRouter: TopicBridge {
 
     private var isCutOff: Bool { minoritySince.map { gateway.now >= $0 + MQTTRouter.minorityLimit } ?? false }
 
-    /// Whether a store may have been created that this node has not heard of.
+    /// Whether this node's metadata may lack a newly created MQTT store.
     var mayLackStores: Bool { hasPaused || lastIsolation.map { !gateway.isMetadataCurrent(for: $0) } ?? false }
 
     // MARK: Virtual hosts
 
     var hostsInOrder: [VirtualHostRouter] { hosts.sorted { $0.key.precedes($1.key) }.map(\.value) }
 
-    /// Returns the router of a virtual host, and creates it if there is none.
     func host(_ name: Bytes) -> VirtualHostRouter {
         if let known = hosts[name] { return known }
         let host = VirtualHostRouter(name.compacted(), self)
@@ -166,7 +164,7 @@ package final class MQTTRouter: TopicBridge {
     /// Whether any node may have MQTT clients, even if this one has not heard of them.
     private var expectsClients: Bool { mesh.isActive || gateway.configuration.mqtt.hasListener }
 
-    /// A new process also asks for its first message, because subscribers that it does not know yet may miss it.
+    /// Also true for a new process until its first message, which subscribers that it does not know yet may miss.
     package func isActive(in vhost: String) -> Bool {
         existingHost(vhost) != nil || expectsClients || discoveryEnd != nil && !hasRouted
     }
@@ -189,7 +187,7 @@ package final class MQTTRouter: TopicBridge {
         guard let host = existingHost(vhost), let message = MQTTConversion.message(from: view) else {
             return done?(.unroutable) ?? ()
         }
-        // The broker's own messages cannot be slowed down.
+        // Refuse the broker's own messages during congestion, because they have no connection to slow down.
         guard connection != nil || !host.isCongested || view.deaths > 0 else {
             return done?(.refused(.queueFull)) ?? ()
         }
@@ -253,7 +251,7 @@ package final class MQTTRouter: TopicBridge {
         return true
     }
 
-    /// The bytes that wait here for persistent sessions. The stores' windows bound them, and not the `ClientBudget`.
+    /// The bytes queued here for persistent sessions. They are bounded by the stores' windows, not by `ClientBudget`.
     package var storedBytes: Int {
         hosts.values.lazy.flatMap(\.storedSessions.values).filter(\.isPersistent)
             .reduce(0) { $0 + $1.connection.output.waitingForCredit }
@@ -302,7 +300,7 @@ package final class MQTTRouter: TopicBridge {
     }
 
     private func tick(now: Instant) {
-        // A process that was paused has not heard its peers, and must first get the chance to.
+        // After a pause, give the peers time to respond before this node concludes that it is in a minority.
         if now - lastTick > .seconds(1) { minoritySince = nil }
         let isIsolated = hasPaused || (!hosts.isEmpty && !hasMajority)
         if hasPaused || (isIsolated && !isCutOff) { reconnectingUntil = now + MeshLease.duration }

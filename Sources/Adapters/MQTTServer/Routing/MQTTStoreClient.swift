@@ -24,7 +24,7 @@ final class MQTTStoreClient {
 
     private struct Query {
         let query: MQTTStoreQuery
-        /// It is sent once the commands up to this one have been applied.
+        /// The query is sent once the commands up to this number have been applied.
         let after: UInt64
         let done: (MQTTStoreAnswer) -> Void
     }
@@ -49,7 +49,7 @@ final class MQTTStoreClient {
         var queries = 0
     }
 
-    /// The unanswered bytes at which publishers wait.
+    /// The number of unanswered bytes at which publishers have to wait.
     private static let window = 8 << 20
     private static let batchSize = 256 << 10
     /// The memory that an unanswered command or query takes besides its bytes.
@@ -75,7 +75,7 @@ final class MQTTStoreClient {
     private var completions = Ring<(sequence: UInt64, done: (MQTTStoreOutcome) -> Void)>()
     private var queries: [UInt64: Query] = [:]
     private var unsentQueries = Ring<UInt64>()
-    /// The large messages that the leader refers to in this epoch. All sessions that get one share its bytes.
+    /// The large messages that the leader refers to by ID in this epoch. All receiving sessions share one copy.
     private var kept: [UInt64: MQTTMessage] = [:]
     /// The last command that retains a message, and the last that ends a connection.
     private(set) var lastRetained: UInt64 = 0
@@ -100,7 +100,7 @@ final class MQTTStoreClient {
             || (group != nil && (!isAttached || host.router.missesNode || host.router.hasPaused))
     }
 
-    /// Distrusts the filters until the leader has answered a read, which follows all earlier changes of them.
+    /// Marks the filters as stale until the leader has answered a read, which arrives after all earlier filter changes.
     func invalidateFilters() {
         guard group != nil else { return }
         freshness.invalidate()
@@ -121,7 +121,7 @@ final class MQTTStoreClient {
 
     /// - Parameters:
     ///   - holding: the bytes that `done` keeps in memory.
-    ///   - done: never called at once.
+    ///   - done: never called synchronously.
     func submit(_ command: MQTTStoreCommand, holding: Int = 0, _ done: ((MQTTStoreOutcome) -> Void)? = nil) {
         if sequence.last == 0 { append(.configure(MQTTStoreLimits(gateway.configuration.mqtt)), weight: 0) }
         append(command, weight: done == nil ? 0 : MQTTStoreClient.overhead + holding)
@@ -236,7 +236,7 @@ final class MQTTStoreClient {
             freshness.known = 0
             host.interests.removeStoreInterests()
         case .filter(let filter, let interest):
-            // Until the version follows, a new leader has to send all filters again.
+            // Reset the version, so that a leader that takes over before `filtersAreCurrent` sends all filters again.
             freshness.known = 0
             host.interests.setStoreInterest(interest, in: filter)
         case .filtersAreCurrent(let version): freshness.known = version
@@ -318,7 +318,6 @@ final class MQTTStoreClient {
         attach(to: node)
     }
 
-    /// A node has come up or gone down, or its peer link has been reset.
     func peerLinkChanged(_ node: NodeID) {
         if attachState.node == node || attachState.node == nil { findLeader() }
     }
@@ -373,7 +372,7 @@ final class MQTTStoreClient {
         if current != nil { findLeader() }
     }
 
-    /// Answers everything that waits for a store that does not exist, and numbers the next commands from 1 again.
+    /// Fails all pending commands and queries because the store does not exist, and restarts the numbering at 1.
     private func fail(_ outcome: MQTTStoreOutcome) {
         let commands = completions
         let reads = queries.sorted { $0.key < $1.key }

@@ -5,8 +5,11 @@ import NodeTypes
 import Primitives
 import Topology
 
-/// Connects this gateway to all others of the cluster, for everything about MQTT clients that needs no disk: their
-/// filters, their client identifiers, and the messages for them.
+/// Connects this gateway to all others of the cluster, for the in-memory state of MQTT clients: their filters, their
+/// client identifiers, and the messages for them.
+///
+/// A *barrier* is a point in the outgoing streams that all reachable gateways must acknowledge. An unreachable gateway
+/// is *skipped*: barriers and publishers do not wait for it.
 ///
 /// It sends nothing until this gateway has a client or hears from another gateway.
 final class Mesh {
@@ -17,9 +20,9 @@ final class Mesh {
     /// A gateway that acknowledges nothing for this long counts as unreachable, although its node is up.
     private static let stallLimit = Interval.seconds(3)
     private static let probeInterval = Interval.milliseconds(100)
-    /// The same for a gateway that has been unreachable for `stallLimit`, and whose node is down.
+    /// The probe interval for a gateway that has been unreachable for `stallLimit`, and whose node is down.
     private static let searchInterval = Interval.milliseconds(500)
-    /// How long a frame shows that its sender is running, if its node counts as down.
+    /// How long a gateway counts as running after its last frame, although its node counts as down.
     private static let silenceLimit = Interval.seconds(1)
     /// The longest delay of an acknowledgement; see `MeshPeer.Hold`.
     static let holdLimit = Interval.seconds(1)
@@ -31,7 +34,7 @@ final class Mesh {
     private(set) var peers: [MeshPeer] = []
     let processes: MeshProcesses
     private let relay: MeshRelay
-    /// The subscriptions of this gateway's clients that get all of their messages through the mesh.
+    /// The number of local subscriptions that get all of their messages through the mesh.
     private var subscriptions = 0
     private var nextRenewal = Instant.zero
     private var lastBarrier: UInt64 = 0
@@ -52,7 +55,7 @@ final class Mesh {
 
     // MARK: Sending
 
-    /// Starts the streams to all gateways, if that has not happened.
+    /// Starts the streams to all gateways. Idempotent.
     func activate() {
         guard !isActive else { return }
         isActive = true
@@ -73,8 +76,8 @@ final class Mesh {
         markDirty()
     }
 
-    /// Calls `done` once every reachable gateway has processed all that it has been sent so far, and this gateway
-    /// knows their state. The call is never made at once.
+    /// Calls `done` once every reachable gateway has processed all records sent so far, and this gateway has their
+    /// state. `done` is never called synchronously.
     func whenKnown(_ done: @escaping () -> Void) {
         activate()
         if !isBarrierOpen {
@@ -100,7 +103,7 @@ final class Mesh {
         }
     }
 
-    /// A store has applied commands, which acknowledgements may have waited for.
+    /// Called when an MQTT store has applied commands, which may release held acknowledgements.
     func reviewHolds() {
         if peers.contains(where: { !$0.holds.isEmpty }) { markDirty() }
     }
@@ -119,7 +122,7 @@ final class Mesh {
         var confirmed = lastBarrier
         for peer in peers {
             peer.seal(barrier: lastBarrier, now: gateway.now)
-            // A message whose publisher no longer waits could be overtaken by later ones, through other gateways.
+            // Drop the backlog: its publishers no longer wait, so later messages could overtake it via other gateways.
             if !peer.isReachable && (peer.hasReliableMessages || peer.unacknowledgedBytes > Mesh.retention) {
                 peer.suspend()
             }
@@ -177,7 +180,7 @@ final class Mesh {
             if relay.isEnabled {
                 transmit(.leaseRequest, to: peer, number: now.nanoseconds)
             } else {
-                // Older releases promise nothing, but rarely skip a gateway that hears them.
+                // Older releases grant no leases, but rarely skip a gateway that is connected to them.
                 peer.lease.receiveGrant(requestedAt: now)
             }
         }
@@ -215,7 +218,7 @@ final class Mesh {
         }
         if peer.isSuspended { beginStream(to: peer) }
         defer { review(peer) }
-        // The frame is for an earlier process of this node. The sender learns of this one from any answer.
+        // The frame is for an earlier incarnation of this node. Any reply tells the sender the current one.
         guard header.receiverLoop == gateway.id.loop,
             header.receiverProcess == Incarnation(0) || header.receiverProcess == gateway.node.incarnation
         else {
@@ -234,7 +237,7 @@ final class Mesh {
         case .batch:
             if header.position.epoch > peer.received.epoch && header.position.number == 1 {
                 peer.received = MeshHeader.Position(epoch: header.position.epoch)
-                // What the previous stream has delivered here is still processed, but no longer acknowledged.
+                // Batches of the previous stream are still processed, but no longer acknowledged.
                 for index in 0..<peer.inbox.count { peer.inbox[index].number = 1 }
                 peer.holds.removeAll()
             }
@@ -284,7 +287,7 @@ final class Mesh {
             }
         case .stateEnds:
             for host in router.hostsInOrder { host.interests.remove(peer, onlyStale: true) }
-            // Its subscribers are older than this process, which has routed messages without knowing them.
+            // The peer's subscribers may have missed messages that this process routed before it knew them.
             if !peer.isSynchronized && peer.hasSubscribed && router.hasRouted {
                 sendState(to: peer, reportingGap: true)
             }
@@ -294,12 +297,12 @@ final class Mesh {
             host.interests.set(interest, in: filter, of: peer)
             router.turns.charge(TurnScheduler.filterChange)
             peer.hasSubscribed = true
-            // The subscriber reads the retained messages next, and has not been forwarded those that are on their way.
+            // Delay the acknowledgement, or the subscriber's read could miss retained messages that are not stored yet.
             if !interest.isEmpty { hold(for: host.store, host.store.lastRetained) }
         case .claim(let vhost, let clientID, let stamp):
             let host = router.host(vhost)
             host.claimed(clientID, stamp: stamp, by: peer.gatewayID)
-            // The new connection must find what the old one has acknowledged, and whether it has cancelled its will.
+            // Delay the acknowledgement until the store has the old connection's acknowledgements and its disconnect.
             hold(for: host.store, host.store.lastDisconnect)
         case .storeFilters(let vhost, let store, let version):
             router.host(vhost).store.freshness.require(.init(store: store, number: version))
@@ -351,13 +354,13 @@ final class Mesh {
         markDirty()
     }
 
-    /// Adds the nodes that have joined the cluster, and removes those that have left it. A node's main event loop says
-    /// how many others it has.
+    /// Adds the nodes that have joined the cluster, and removes those that have left it. Only a node's main event loop
+    /// is added here; its frames report the number of loops.
     private func followMembers() {
         let members = gateway.node.members
         for node in members where node != gateway.id.node { addPeers(of: node, loops: 1) }
-        // `members` is incomplete while a restarted node replays its metadata. A stream that only one end has dropped
-        // would never begin again.
+        // Do not use `members`, which is incomplete while a restarted node replays its metadata. A stream that only one
+        // end has dropped would never restart.
         for node in Set(peers.map(\.gatewayID.node)).sorted()
         where node != gateway.id.node && gateway.node.topology.isForgotten(node) && !gateway.node.isUp(node) {
             processes.remove(node)
@@ -394,7 +397,6 @@ final class Mesh {
         peer.givenUpAt = peer.isReachable ? nil : gateway.now + MeshProcesses.giveUpTimeout
     }
 
-    /// A node has come up or gone down, or its peer link has been reset.
     func peerLinkChanged(_ node: NodeID) {
         guard isActive else { return }
         followMembers()

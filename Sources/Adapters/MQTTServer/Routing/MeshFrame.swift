@@ -2,7 +2,7 @@ package import MQTT
 package import MQTTStore
 package import Primitives
 
-/// Identifies a message that may be forwarded more than once, so that its receivers take it only once. The numbers of
+/// Identifies a message that may be forwarded more than once, so that its receivers can deduplicate it. The numbers of
 /// one publisher are forwarded in ascending order.
 package struct MessageOrigin: Hashable, Sendable {
     let publisher: UInt64
@@ -33,7 +33,7 @@ package struct MessageOrigin: Hashable, Sendable {
     }
 }
 
-/// What one gateway tells another about its MQTT clients.
+/// A record that one gateway sends to another about its MQTT clients.
 package enum MeshRecord: Hashable, Sendable {
     /// Begins the sender's whole state, with which every stream starts.
     ///
@@ -45,10 +45,10 @@ package enum MeshRecord: Hashable, Sendable {
     case interest(vhost: Bytes, filter: Bytes, Interest)
     /// A client has connected to the sender. Connections of that identifier with a lower stamp must close.
     case claim(vhost: Bytes, clientID: Bytes, stamp: UInt64)
-    /// A client has been told of a subscription that is in this version of the store's filters.
+    /// A client has received a SUBACK for a subscription in this version of the store's filters.
     case storeFilters(vhost: Bytes, store: GroupID, version: UInt64)
     case message(vhost: Bytes, MessageOrigin?, MQTTMessage)
-    /// A will has been sent to all gateways that wanted it, so any later copy is a repetition.
+    /// A will has been sent to all interested gateways, so any later copy is a duplicate.
     case forwarded(MessageOrigin)
 
     package func encode(into writer: inout ByteWriter) {
@@ -105,7 +105,7 @@ package struct MeshHeader: Hashable, Sendable {
         case acknowledgement, batch
         /// Asks whether the receiver has all batches up to `position`.
         case probe
-        /// The answer to a probe if it has not.
+        /// The answer to a probe if batches are missing.
         case resend
         /// Asks for a `MeshLease`. The number of `position` is the sender's clock, which the grant returns.
         case leaseRequest, leaseGrant
@@ -125,7 +125,7 @@ package struct MeshHeader: Hashable, Sendable {
     /// The number of event loops of the sender's node.
     var loops: UInt16
     var receiverLoop: UInt16
-    /// The process that the sender believes it is talking to; 0 if it has heard from none.
+    /// The receiver's incarnation as the sender knows it; 0 if it is unknown.
     var receiverProcess: Incarnation
     /// How far the sender has processed the receiver's stream.
     var acknowledged: Position

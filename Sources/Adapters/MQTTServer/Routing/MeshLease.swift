@@ -1,9 +1,9 @@
 import Primitives
 
-/// The promises of two gateways not to skip each other.
+/// The leases between two gateways: promises to wait for each other instead of skipping an unresponsive peer.
 ///
 /// A gateway with subscribers asks the others for a lease. While the lease lasts, its grantor acknowledges no message
-/// that the holder has not processed. A process that ends during its lease has therefore lost nothing.
+/// that the holder has not processed. A grantor that crashes during the lease has therefore lost no message.
 struct MeshLease {
     static let duration = Interval.seconds(1)
     static let renewalInterval = Interval.milliseconds(200)
@@ -26,6 +26,6 @@ struct MeshLease {
     /// Like `!isHeld`, but the first request gets time for its answer.
     func hasLapsed(at now: Instant) -> Bool { now >= max(heldUntil, neededSince + MeshLease.duration) }
 
-    /// Whether the other gateway must still be waited for, although it is silent.
+    /// Whether either lease is still valid, so that the other gateway must not be skipped.
     func binds(at now: Instant) -> Bool { now < max(grantedUntil, heldUntil) }
 }

@@ -2,14 +2,14 @@ import Primitives
 
 /// The two streams of records between this gateway and another.
 ///
-/// A stream is a sequence of numbered batches, which the sender keeps until they are acknowledged. A lost peer link is
-/// therefore a pause. The stream to an unreachable gateway is *suspended* if it holds a QoS 1 or 2 message or too many
-/// bytes, and a new epoch later starts with the sender's whole state.
+/// A stream is a sequence of numbered batches, which the sender keeps until they are acknowledged. A lost peer link
+/// therefore only pauses the stream. The stream to an unreachable gateway is *suspended* if it holds a QoS 1 or 2
+/// message or too many bytes, and a new epoch later starts with the sender's whole state.
 final class MeshPeer {
     struct Batch {
         let number: UInt64
         let records: Bytes
-        /// Its acknowledgement confirms the barriers up to this one.
+        /// The batch's acknowledgement confirms the barriers up to this number.
         var barrier: UInt64
         /// Whether it holds messages that must not be lost silently.
         let hasReliableMessages: Bool
@@ -23,13 +23,12 @@ final class MeshPeer {
         let deadline: Instant
     }
 
-    /// The size at which a batch is closed.
     private static let batchSize = 128 << 10
 
     let gatewayID: GatewayID
-    /// Whether publishers and barriers wait for it.
+    /// Whether publishers and barriers wait for the peer.
     var isReachable = true
-    /// When it last acknowledged something, or was last given something after it had acknowledged everything.
+    /// When the peer last acknowledged a batch, or was sent one while none was unacknowledged.
     var lastProgress: Instant
     var lastProbe = Instant.zero
     /// When a frame last arrived although its node counted as down, usually through a relay.
@@ -44,7 +43,7 @@ final class MeshPeer {
     private var open = ByteWriter()
     private var openHasReliableMessages = false
     private(set) var unacknowledged = Ring<Batch>()
-    /// How many of them have been transmitted.
+    /// The number of `unacknowledged` batches that have been transmitted.
     var transmitted = 0
     private var closedBytes = 0
     private(set) var confirmedBarrier: UInt64 = 0
@@ -52,22 +51,22 @@ final class MeshPeer {
     /// Whether the suspended stream has dropped a message that must not be lost silently.
     private var hasMissed = false
     /// The last batch of this stream that reports missed messages, or 0.
-    private var lastReport: UInt64 = 0
+    private var lastGapReport: UInt64 = 0
 
     // MARK: The incoming stream
 
     /// The last batch that has arrived in order.
     var received = MeshHeader.Position()
-    /// The batches that have not been processed to their end.
+    /// The batches that have not been processed completely.
     var inbox = Ring<(number: UInt64, records: Bytes)>()
     var holds = Ring<Hold>()
-    /// Whether its whole state has been processed.
+    /// Whether the peer's initial state has been processed.
     var isSynchronized = false
-    /// Whether it has ever announced a filter.
+    /// Whether the peer has ever announced a filter.
     var hasSubscribed = false
-    /// What has been acknowledged to it.
+    /// The last position that was acknowledged to the peer.
     var acknowledged = MeshHeader.Position()
-    /// A frame without a batch that has to be sent.
+    /// The control frame to send at the next flush.
     var dueFrame: MeshHeader.Kind?
 
     init(_ gatewayID: GatewayID, now: Instant) {
@@ -79,8 +78,8 @@ final class MeshPeer {
     var unacknowledgedBytes: Int { closedBytes + open.count }
     var isAwaited: Bool { !unacknowledged.isEmpty || !isSynchronized || isSuspended }
     var hasReliableMessages: Bool { openHasReliableMessages || unacknowledged.contains { $0.hasReliableMessages } }
-    /// Whether it has missed messages, and may not know that yet.
-    var isOwedReport: Bool { hasMissed || lastReport >= unacknowledged.first?.number ?? sent.number + 1 }
+    /// Whether the peer has missed messages, and has not yet acknowledged the report of that gap.
+    var isOwedReport: Bool { hasMissed || lastGapReport >= unacknowledged.first?.number ?? sent.number + 1 }
 
     /// How far the incoming stream may be acknowledged.
     var processed: MeshHeader.Position {
@@ -93,14 +92,14 @@ final class MeshPeer {
         sent = MeshHeader.Position(epoch: epoch)
         isSuspended = false
         lastProgress = now
-        lastReport = 0
+        lastGapReport = 0
     }
 
     /// Appends `MeshRecord.stateBegins`. The caller adds its state, and `MeshRecord.stateEnds`.
     func beginState(reportingGap: Bool, now: Instant) {
         let reports = hasMissed || reportingGap
         hasMissed = false
-        if reports { lastReport = sent.number + 1 }
+        if reports { lastGapReport = sent.number + 1 }
         append(.stateBegins(hasMissed: reports), isReliable: reports, now: now)
     }
 
@@ -114,7 +113,7 @@ final class MeshPeer {
         if open.count >= MeshPeer.batchSize { closeBatch(now: now) }
     }
 
-    /// Closes the open batch, and makes everything so far part of a barrier.
+    /// Closes the open batch, and attaches the barrier to the last unacknowledged batch.
     func seal(barrier: UInt64, now: Instant) {
         // A suspended stream is empty because it drops its records. Only the next stream's state confirms a barrier.
         guard !isSuspended else { return }
@@ -151,7 +150,7 @@ final class MeshPeer {
         }
     }
 
-    /// Drops all that has not been acknowledged.
+    /// Drops all unacknowledged records.
     func suspend() {
         hasMissed = hasMissed || hasReliableMessages
         open = ByteWriter()

@@ -2,11 +2,11 @@ import Gateway
 import Primitives
 import Topology
 
-/// Follows the processes of the other nodes, and disconnects the clean subscribers that may have missed a message
-/// which one of them has acknowledged.
+/// Tracks the processes (incarnations) of the other nodes, and disconnects the clean subscribers that may have missed a
+/// message that one of them has acknowledged.
 ///
-/// A running process reports what it has dropped. This type covers what it cannot report: messages that ended with it,
-/// and messages for subscriptions that it was not told of in time.
+/// A running process reports the messages that it has dropped. This type covers the losses that cannot be reported:
+/// messages lost in a crash, and messages for subscriptions that the process learned of too late.
 final class MeshProcesses {
     enum Sender {
         case current
@@ -17,25 +17,25 @@ final class MeshProcesses {
     }
 
     private struct Process {
-        /// Nil if the node has never been heard.
+        /// Nil if no frame has arrived from the node.
         var incarnation: Incarnation?
-        /// False while the node's verdict that a process has ended may be about an earlier one.
+        /// False while the node's `hasEnded` status may still refer to an earlier process.
         var canEnd = true
         var hasEnded = false
-        /// The first later process that the metadata has shown.
+        /// The first later incarnation that has appeared in the metadata.
         var registered: Incarnation?
-        /// The last such process, and the time until which it may stay unheard. The time is nil once it has passed.
+        /// The latest incarnation in the metadata, and the deadline for its first frame (nil once it has passed).
         var newest: Incarnation?
         var newestIsDueAt: Instant?
-        /// Whether this node has been paused or in a minority since the end, and may have overlooked a later process.
+        /// Whether this node was paused or in a minority after the process ended, and may have missed a later process.
         var mayHaveOverlooked = false
-        /// Until then, frames with a lower incarnation come from its predecessor.
+        /// Until this time, frames with a lower incarnation are delayed frames of the previous process.
         var overlapsUntil = Instant.zero
         /// The connections that got a SUBACK packet while the node was skipped.
         var unannounced: Set<UInt64> = []
     }
 
-    /// How long a process may stay unheard before its report of a gap is no longer waited for.
+    /// How long to wait for an unreachable process to report a gap.
     static let giveUpTimeout = Interval.seconds(10)
     /// How long after a restart a relay may still deliver frames of the previous process.
     private static let relayDelay = Interval.seconds(5)
@@ -56,13 +56,13 @@ final class MeshProcesses {
     /// False if the node's process has ended, and the metadata shows no later one.
     func mayBeRunning(_ node: NodeID) -> Bool { !hasEnded(node) || processes[node]?.registered != nil }
 
-    /// A gateway of this node has been unreachable for `giveUpTimeout`, and may never report what it has skipped.
+    /// A gateway of `node` has been unreachable for `giveUpTimeout`, and may never report the messages it dropped.
     func giveUp(on node: NodeID) {
         guard !hasEnded(node), incarnation(of: node) != nil || router.voters.contains(node) else { return }
         disconnect(nil)
     }
 
-    /// A subscription has been confirmed although this node may not know it.
+    /// Records that a subscription was confirmed although `node` may not know it.
     func skipped(_ node: NodeID, for session: MQTTSession) {
         processes[node, default: Process()].unannounced.insert(session.id)
     }
@@ -73,7 +73,7 @@ final class MeshProcesses {
         for node in nodes { processes[node]?.unannounced.remove(session.id) }
     }
 
-    /// A frame has arrived.
+    /// Records the incarnation of a frame's sender, and classifies it.
     func heard(_ incarnation: Incarnation, of node: NodeID) -> Sender {
         let process = processes[node] ?? Process()
         guard let known = process.incarnation, known != incarnation else {
@@ -85,7 +85,7 @@ final class MeshProcesses {
         }
         guard known < incarnation || gateway.now >= process.overlapsUntil else { return .outdated }
         if !process.hasEnded { end(node) }
-        // A process in between may have acknowledged messages without ever hearing of these subscribers.
+        // An intermediate process may have acknowledged messages without knowing these subscribers.
         if process.mayHaveOverlooked || process.registered ?? incarnation != incarnation { disconnect(nil) }
         follow(incarnation, of: node)
         processes[node]?.overlapsUntil = gateway.now + MeshProcesses.relayDelay
@@ -126,7 +126,7 @@ final class MeshProcesses {
         let process = processes[node] ?? Process()
         if !process.hasEnded { end(node) }
         processes[node] = nil
-        // A later process that was never heard may have acknowledged messages.
+        // A later process that never sent a frame may have acknowledged messages.
         if process.registered != nil || process.mayHaveOverlooked { disconnect(nil) }
     }
 

@@ -13,7 +13,7 @@ final class MeshRelay {
         let sender: NodeID
     }
 
-    /// The first byte of an envelope. A `MeshHeader` begins with a lower one.
+    /// The first byte of an envelope. A `MeshHeader` begins with a lower value.
     private enum Tag: UInt8 {
         /// To the relay. The envelope names the receiver.
         case request = 64
@@ -24,7 +24,7 @@ final class MeshRelay {
     private struct Route {
         var relay: NodeID
         var heardAt: Instant
-        /// When the other node last said that it does not hear this one directly.
+        /// When the other node last reported that it has no direct link to this one.
         var askedAt: Instant?
     }
 
@@ -74,7 +74,7 @@ final class MeshRelay {
         return writer.take()
     }
 
-    /// Takes a payload without its first byte. Returns nil if it was for another node.
+    /// Unwraps or relays a payload, given without its first byte. Returns nil if it was for another node.
     func receive(_ payload: Bytes, from node: NodeID) throws(DecodingFailure) -> Arrival? {
         guard let tag = payload.withUnsafeBytes({ $0.first }).flatMap(Tag.init) else {
             return Arrival(frame: payload, sender: node)
@@ -92,7 +92,7 @@ final class MeshRelay {
             gateway.node.sendToGateway(other, wrap(frame, .forwarded, naming: sender, asksForRelay: asksForRelay))
             return nil
         }
-        // Keeping to one relay keeps the batches in order.
+        // Stay with one relay, so that the batches arrive in order.
         var route = routes[other.node] ?? Route(relay: node, heardAt: gateway.now)
         if relay(to: other.node) ?? node == node {
             route.relay = node

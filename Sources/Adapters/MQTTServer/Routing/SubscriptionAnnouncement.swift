@@ -4,11 +4,11 @@ import Primitives
 
 /// Waits until the other gateways know a client's new subscriptions.
 ///
-/// A retained message that another gateway forwarded before then has passed the client by, so the store must have it
-/// when the client reads. A gateway that gets an `interest` record therefore holds its acknowledgement until its
+/// The client misses a retained message that another gateway forwarded before then, so the store must have that message
+/// when the client reads it. A gateway that gets an `interest` record therefore holds its acknowledgement until its
 /// retained messages are committed.
 final class SubscriptionAnnouncement {
-    /// A peer link can be so slow that every round takes longer than a hold.
+    /// Bounds the retries, because on a slow peer link every round can take longer than `Mesh.holdLimit`.
     private static let maxRounds = 8
 
     private let session: MQTTSession
@@ -19,7 +19,7 @@ final class SubscriptionAnnouncement {
 
     /// - Parameters:
     ///   - retainedFilter: any of the filters whose retained messages are read next; nil if there is none.
-    ///   - done: never called at once, and not after the connection has closed.
+    ///   - done: never called synchronously, and not after the connection has closed.
     init(for session: MQTTSession, retainedFilter: Bytes?, done: @escaping () -> Void) {
         self.session = session
         host = session.host
@@ -40,12 +40,12 @@ final class SubscriptionAnnouncement {
             guard host.gateway.node.instant >= mayExpireAt, rounds < SubscriptionAnnouncement.maxRounds else {
                 return finish()
             }
-            // A hold may have run out while the store had no leader. The read waits until it has one.
+            // A hold may have expired while the store had no leader. Retry after a read, which waits for a leader.
             host.store.ask(.hasSession(clientID: Bytes())) { [self] _ in start() }
         }
     }
 
-    /// The first retained message creates the store, of which this node may not have heard yet.
+    /// Confirms the metadata, because another node's first retained message may just have created the store.
     private func finish() {
         guard !host.store.isInUse else { return done() }
         host.gateway.confirmMetadata { [self] _ in if !session.connection.isClosed { done() } }

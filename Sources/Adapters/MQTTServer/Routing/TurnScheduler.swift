@@ -10,7 +10,7 @@ final class TurnScheduler {
     private static let limit = 65_536
     /// The work of adding or removing a filter.
     static let filterChange = 16
-    /// The time in which the event loop polls its sockets.
+    /// The pause between two turns, in which the event loop polls its sockets.
     private static let pause = Interval.microseconds(200)
     /// The time between two checks of waiters that could not continue.
     private static let idlePause = Interval.milliseconds(2)
@@ -26,10 +26,9 @@ final class TurnScheduler {
 
     func charge(_ work: Int) { spent += work }
 
-    /// Counts a copy of a message.
     func charge(bytes: Int) { spent += 1 + bytes / 256 }
 
-    /// Starts a new turn at the end of a tick, unless waiters are due to get it.
+    /// Starts a new turn at the end of a tick, unless the budget is spent and waiters are scheduled to renew it.
     func renew() {
         if !isScheduled || !isSpent { spent = 0 }
     }
@@ -49,7 +48,7 @@ final class TurnScheduler {
         }
     }
 
-    /// Waiters take turns: one that waits again goes behind those that were not reached.
+    /// Resumes waiters round-robin: one that waits again queues behind those that did not run.
     private func resumeWaiters() {
         spent = 0
         let due = waiters

@@ -16,9 +16,9 @@ final class VirtualHostRouter {
     private(set) lazy var wills = WillForwarder(self)
     /// By client identifier.
     private(set) var sessions: [Bytes: MQTTSession] = [:]
-    /// The sessions that the store has been asked for, by connection.
+    /// The sessions for which a `connect` command was submitted to the MQTT store, by connection.
     var storedSessions: [UInt64: MQTTSession] = [:]
-    /// What has not been added to the gateway's statistics.
+    /// The traffic that has not been added to the gateway's metrics yet.
     private var traffic = MessageTraffic()
     private var isDirty = false
 
@@ -89,7 +89,7 @@ final class VirtualHostRouter {
     ///
     /// - Parameter connections: nil for all.
     func closeReliableSubscribers(among connections: Set<UInt64>?) {
-        // The newest go first, because they are at the ends of their filters' lists of subscribers.
+        // Close the newest first, because they are cheapest to remove from the ends of the subscriber lists.
         for session in sessionsInOrder.reversed()
         where connections?.contains(session.id) != false && session.needsReliableMesh {
             closeAfterGap(session)
@@ -122,7 +122,7 @@ final class VirtualHostRouter {
         router.mesh.broadcast(.storeFilters(vhost: nameBytes, store: group, version: version))
     }
 
-    /// Passes on what another gateway has to know about this one's clients.
+    /// Enumerates the records that make up this gateway's state for another gateway.
     func forEachStateRecord(_ body: (MeshRecord) -> Void) {
         for (filter, interest) in interests.localInterests {
             body(.interest(vhost: nameBytes, filter: filter, interest))
@@ -142,7 +142,7 @@ final class VirtualHostRouter {
 
     func targets(of topic: UnsafeRawBufferPointer, isKept: Bool) -> MessageTargets {
         var targets = interests.targets(of: topic, isKept: isKept)
-        // The store itself knows who subscribes, so stale filters cost a log entry but never a message.
+        // If the filters may be stale, let the store match the message. That costs a log entry, but loses no message.
         if isKept && !targets.needsStore && store.mayHaveOtherFilters { targets.needsStore = true }
         router.turns.charge(4)
         return targets
@@ -218,7 +218,7 @@ final class VirtualHostRouter {
         deliver(message, to: targets.local, from: session, origin: origin)
     }
 
-    /// Takes a message from another gateway.
+    /// Handles a message from another gateway.
     ///
     /// - Parameter mayBeLate: the sender may have stopped waiting for this gateway.
     func receive(_ message: MQTTMessage, origin: MessageOrigin?, mayBeLate: Bool) {
@@ -256,7 +256,7 @@ final class VirtualHostRouter {
         }
     }
 
-    /// Takes a message from the store. It is nil for a delivery that only needs its PUBREL.
+    /// Handles a delivery from the store. `message` is nil if the delivery only needs its PUBREL.
     func deliver(_ delivery: MQTTStoreDelivery, _ message: MQTTMessage?) {
         guard delivery.connection == MQTTStoreCommand.noConnection else {
             return storedSessions[delivery.connection]?.outbox.handle(delivery, message) ?? ()

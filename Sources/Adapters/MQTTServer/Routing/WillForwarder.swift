@@ -4,10 +4,11 @@ import MQTTStore
 import Primitives
 import Topology
 
-/// Forwards the wills that a store has published to the subscribers that the store does not serve: clean sessions and
-/// queues. The main event loop of the store's leader does this, and the store keeps each will until it is done.
+/// Forwards the wills that an MQTT store has published to the subscribers that the store does not serve: clean sessions
+/// and queues. The main event loop of the store's leader does this, and the store keeps each will until it is
+/// forwarded.
 final class WillForwarder {
-    /// How long CONNACK waits for a will, and the longest time between two queries whether it has been forwarded.
+    /// How long CONNACK waits for a will to be forwarded, and the longest interval between two polls for that.
     private static let connackDelay = Interval.seconds(1)
 
     private unowned let host: VirtualHostRouter
@@ -21,7 +22,7 @@ final class WillForwarder {
     init(_ host: VirtualHostRouter) { self.host = host }
 
     /// Calls `accept` once the wills of the client's earlier connections have been forwarded, by whichever gateway. If
-    /// an unavailable queue delays that, the client is accepted all the same, and only its messages wait.
+    /// an unavailable queue delays that, the client is accepted anyway, and only its messages wait.
     func admit(_ session: MQTTSession, waited: Interval = .zero, _ accept: @escaping () -> Void) {
         guard !session.connection.isClosed else { return }
         guard host.gateway.node.topology.isEnabled(.mqttStore2), !host.router.planted(.acceptsBeforeWill) else {
@@ -44,7 +45,7 @@ final class WillForwarder {
         prepare()
     }
 
-    /// The next leader forwards the waiting wills. Their clients may be back before this node could do so.
+    /// Drops the waiting wills, which the next leader forwards. Sent later from here, they could follow a reconnect.
     func detached() {
         waiting = []
         detachments += 1
@@ -87,7 +88,7 @@ final class WillForwarder {
     private func forward(_ message: MQTTMessage, _ delivery: MQTTStoreDelivery, of store: GroupID) {
         let confirmation = Confirmation { [self, host] outcome in
             guard host.store.group == store else { return }
-            // Another queue may have replaced a deleted one. The other targets drop the repetition by its origin.
+            // Retry, because another queue may have replaced the deleted one. Other targets deduplicate by the origin.
             guard outcome != .refused(.queueDeleted) else { return forward(message, delivery, of: store) }
             host.store.submit(.acknowledge(connection: MQTTStoreCommand.noConnection, number: delivery.number))
         }
@@ -99,7 +100,7 @@ final class WillForwarder {
         confirmation.seal()
     }
 
-    /// A gateway without subscribers may have some by the time that an earlier leader's copy of the will arrives.
+    /// Tells all gateways that the will was forwarded, so that they drop a late copy from an earlier leader.
     private func announce(_ origin: MessageOrigin, _ confirmation: Confirmation) {
         _ = host.router.forwarded.admit(origin)
         guard host.gateway.node.topology.isEnabled(.mqttStore2) else { return }
