@@ -41,7 +41,6 @@ package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
     /// The URL without its user and its query, which may hold secrets.
     package var description: String { origin + target.prefix { $0 != "?" } }
 
-    /// Returns the URL with more parameters in its query.
     package func appending(_ parameters: [(name: String, value: [UInt8])]) -> HTTPURL {
         var url = self
         if !parameters.isEmpty { url.target += (target.contains("?") ? "&" : "?") + HTTPURL.formEncoded(parameters) }

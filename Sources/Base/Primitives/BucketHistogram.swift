@@ -1,19 +1,19 @@
-/// Counts values by upper bounds, as Prometheus wants them. A value takes one comparison for each bound below it.
+/// A histogram with Prometheus-style upper bounds. Counting a value costs one comparison for each bound below it.
 public struct BucketHistogram: Hashable, Sendable {
-    /// Ascending; what is above the last has a count of its own.
+    /// The upper bounds, in ascending order.
     public let bounds: [UInt64]
-    /// By bound, and behind them those above the last.
+    /// One count for each bound, followed by the count of values above the last bound.
     public private(set) var counts: [UInt64]
-    /// Of all values; it wraps around.
+    /// The sum of all values. It wraps around on overflow.
     public private(set) var sum: UInt64 = 0
 
-    /// Without values.
+    /// Creates an empty histogram.
     public init(bounds: [UInt64]) {
         self.bounds = bounds
         counts = Array(repeating: 0, count: bounds.count + 1)
     }
 
-    /// For times in nanoseconds: from 100 µs to 5 s.
+    /// An empty histogram for durations in nanoseconds, with bounds from 100 µs to 5 s.
     public static var times: BucketHistogram {
         var bounds: [UInt64] = []
         var unit: UInt64 = 100_000
@@ -32,10 +32,10 @@ public struct BucketHistogram: Hashable, Sendable {
         sum &+= value
     }
 
-    /// Counts a time.
+    /// Counts a duration.
     public mutating func note(_ time: Interval) { note(time.nanoseconds) }
 
-    /// What both have; of equal bounds.
+    /// Merges two histograms, which must have the same bounds.
     public static func + (a: BucketHistogram, b: BucketHistogram) -> BucketHistogram {
         precondition(a.bounds == b.bounds)
         var sum = a

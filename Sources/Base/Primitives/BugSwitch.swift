@@ -9,20 +9,16 @@
         /// The active bug. Only the simulator sets it.
         @usableFromInline package var activeBug: Bug?
 
-        /// Creates a switch with no active bug.
         @inlinable package init() {}
 
-        /// Returns whether `bug` is the active bug.
         @inlinable @inline(__always) package func callAsFunction(_ bug: Bug) -> Bool { activeBug == bug }
     }
 #else
     /// The packaged server's form of the switch for planted bugs: it has no state and always answers `false`.
     @usableFromInline
     package struct BugSwitch<Bug>: Sendable {
-        /// Creates the switch.
         @inlinable package init() {}
 
-        /// Returns `false`.
         @inlinable @inline(__always) package func callAsFunction(_ bug: Bug) -> Bool { false }
     }
 #endif

@@ -1,4 +1,4 @@
-/// How an executable was compiled. Measurements report it, because it affects their figures.
+/// How an executable was compiled. Measurements report it, because it affects the results.
 package enum BuildKind: String, Sendable {
     /// Every module is optimized: `swift build -c release`, and the packages.
     case full
@@ -9,7 +9,6 @@ package enum BuildKind: String, Sendable {
     /// Nothing is optimized: `swift build`.
     case debug
 
-    /// The kind of this executable.
     package static var current: BuildKind {
         #if DEBUG
             .debug

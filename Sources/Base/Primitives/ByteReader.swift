@@ -1,4 +1,4 @@
-/// What is wrong with bytes that were meant to be a value. They came from a socket or a disk, so this is never a trap.
+/// Why bytes could not be decoded. They come from a socket or a disk, so malformed input must never trap.
 public enum DecodingFailure: Error, Hashable, Sendable {
     /// Fewer bytes than the value needs.
     case truncated
@@ -23,10 +23,10 @@ public struct ByteReader {
     @inlinable public var offset: Int { position }
     /// Bytes left.
     @inlinable public var remaining: Int { buffer.count - position }
-    /// Everything is consumed.
+    /// Whether all bytes have been consumed.
     @inlinable public var isAtEnd: Bool { position == buffer.count }
 
-    /// - Throws: `DecodingFailure.truncated`.
+    /// Reads a little-endian integer. Throws `DecodingFailure.truncated` if too few bytes remain.
     @inlinable public mutating func read<T: FixedWidthInteger & BitwiseCopyable>(
         _ type: T.Type = T.self
     ) throws(DecodingFailure) -> T {
@@ -36,7 +36,7 @@ public struct ByteReader {
         return T(littleEndian: value)
     }
 
-    /// Big-endian, as AMQP 0-9-1 has it.
+    /// Reads a big-endian integer, as AMQP 0-9-1 uses.
     @inlinable public mutating func readBigEndian<T: FixedWidthInteger & BitwiseCopyable>(
         _ type: T.Type = T.self
     ) throws(DecodingFailure) -> T {
@@ -46,7 +46,7 @@ public struct ByteReader {
         return T(bigEndian: value)
     }
 
-    /// LEB128 of at most 64 bits.
+    /// Reads an unsigned LEB128 integer of at most 64 bits.
     @inlinable public mutating func readVarint() throws(DecodingFailure) -> UInt64 {
         var value: UInt64 = 0
         var shift: UInt64 = 0
@@ -60,7 +60,7 @@ public struct ByteReader {
         }
     }
 
-    /// The next `count` bytes in place.
+    /// Returns the next `count` bytes without copying them.
     @inlinable @inline(__always)
     public mutating func readBytes(_ count: Int) throws(DecodingFailure) -> UnsafeRawBufferPointer {
         guard count >= 0 && remaining >= count else { throw .truncated }
@@ -69,7 +69,7 @@ public struct ByteReader {
         return slice
     }
 
-    /// A varint length of at most `limit` and that many bytes, in place.
+    /// Reads a varint length of at most `limit`, and returns that many bytes without copying them.
     @inlinable public mutating func readLengthPrefixed(
         limit: Int = 1 << 24
     ) throws(DecodingFailure) -> UnsafeRawBufferPointer {
@@ -78,12 +78,12 @@ public struct ByteReader {
         return try readBytes(Int(count))
     }
 
-    /// A varint length of at most `limit` and UTF-8.
+    /// Reads a varint length of at most `limit`, and that many bytes of UTF-8.
     @inlinable public mutating func readString(limit: Int = 1 << 16) throws(DecodingFailure) -> String {
         String(decoding: try readLengthPrefixed(limit: limit), as: UTF8.self)
     }
 
-    /// Passes over `count` bytes.
+    /// Skips `count` bytes.
     @inlinable public mutating func skip(_ count: Int) throws(DecodingFailure) {
         guard count >= 0 && remaining >= count else { throw .truncated }
         position += count
@@ -91,7 +91,7 @@ public struct ByteReader {
 }
 
 extension ByteReader {
-    /// Reads a varint length and that many bytes, as a slice of `bytes`, which is what the reader reads.
+    /// Reads a varint length and that many bytes as a slice of `bytes`, which must be the reader's input.
     package mutating func readSlice(of bytes: Bytes, limit: Int = Int(UInt32.max)) throws(DecodingFailure) -> Bytes {
         let length = try readLengthPrefixed(limit: limit).count
         return bytes[offset - length..<offset]

@@ -1,8 +1,7 @@
-/// A growing output buffer, little-endian unless a method says otherwise; `take()` turns it into `Bytes` without a
-/// copy.
+/// A growing output buffer, little-endian unless a method says otherwise. `take()` yields `Bytes` without a copy.
 ///
-/// Hot encoders reserve once with `append(maximum:_:)` and write through the raw pointer; the `write` methods check per
-/// call.
+/// Hot encoders reserve once with `append(maximum:_:)` and write through the raw pointer. The `write` methods check the
+/// capacity on every call.
 public struct ByteWriter: ~Copyable, Sendable {
     @usableFromInline var storage: ByteStorage
     @usableFromInline var written: Int
@@ -17,7 +16,7 @@ public struct ByteWriter: ~Copyable, Sendable {
 
     /// Bytes written so far.
     @inlinable public var count: Int { written }
-    /// Nothing written.
+    /// Whether nothing has been written.
     @inlinable public var isEmpty: Bool { written == 0 }
 
     /// Makes room for `extra` more bytes.
@@ -39,26 +38,26 @@ public struct ByteWriter: ~Copyable, Sendable {
         written += used
     }
 
-    /// One byte.
+    /// Appends one byte.
     @inlinable public mutating func write(_ value: UInt8) {
         reserve(1)
         storage.base.storeBytes(of: value, toByteOffset: written, as: UInt8.self)
         written += 1
     }
 
-    /// Little-endian.
+    /// Appends a little-endian integer.
     @inlinable public mutating func write<T: FixedWidthInteger & BitwiseCopyable>(_ value: T) {
         reserve(MemoryLayout<T>.size)
         storage.base.storeBytes(of: value.littleEndian, toByteOffset: written, as: T.self)
         written += MemoryLayout<T>.size
     }
 
-    /// Big-endian, as AMQP 0-9-1 has it.
+    /// Appends a big-endian integer, as AMQP 0-9-1 uses.
     @inlinable public mutating func writeBigEndian<T: FixedWidthInteger & BitwiseCopyable>(_ value: T) {
         write(value.byteSwapped)
     }
 
-    /// A copy of `bytes`, without a length.
+    /// Appends `bytes`, without a length.
     @inlinable public mutating func write(_ bytes: UnsafeRawBufferPointer) {
         guard let source = bytes.baseAddress, bytes.count > 0 else { return }
         reserve(bytes.count)
@@ -66,18 +65,18 @@ public struct ByteWriter: ~Copyable, Sendable {
         written += bytes.count
     }
 
-    /// A copy of `bytes`, without a length.
+    /// Appends `bytes`, without a length.
     @inlinable public mutating func write(_ bytes: Bytes) { bytes.withUnsafeBytes { write($0) } }
-    /// A copy of `bytes`, without a length.
+    /// Appends `bytes`, without a length.
     @inlinable public mutating func write(_ bytes: [UInt8]) { bytes.withUnsafeBytes { write($0) } }
 
-    /// The UTF-8 of `string`, without a length.
+    /// Appends the UTF-8 of `string`, without a length.
     @inlinable public mutating func write(utf8 string: String) {
         var string = string
         string.withUTF8 { write(UnsafeRawBufferPointer($0)) }
     }
 
-    /// LEB128: seven bits a byte, least significant first.
+    /// Appends an unsigned LEB128 integer: seven bits per byte, least significant first.
     @inlinable public mutating func writeVarint(_ value: UInt64) {
         reserve(10)
         var rest = value
@@ -90,13 +89,13 @@ public struct ByteWriter: ~Copyable, Sendable {
         written += 1
     }
 
-    /// A varint length and the bytes.
+    /// Appends a varint length and the bytes.
     @inlinable public mutating func writeLengthPrefixed(_ bytes: Bytes) {
         writeVarint(UInt64(bytes.count))
         write(bytes)
     }
 
-    /// A varint length and the UTF-8.
+    /// Appends a varint length and the string's UTF-8.
     @inlinable public mutating func writeLengthPrefixed(_ string: String) {
         writeVarint(UInt64(string.utf8.count))
         write(utf8: string)
@@ -108,14 +107,14 @@ public struct ByteWriter: ~Copyable, Sendable {
         storage.base.storeBytes(of: value.littleEndian, toByteOffset: offset, as: T.self)
     }
 
-    /// What was written, in place, for the duration of the call.
+    /// Calls `body` with the written bytes. The pointer is valid only during the call.
     @inlinable public borrowing func withUnsafeBytes<R, E: Error>(
         _ body: (UnsafeRawBufferPointer) throws(E) -> R
     ) throws(E) -> R {
         try body(UnsafeRawBufferPointer(start: storage.base, count: written))
     }
 
-    /// What was written, without a copy; the writer is empty afterwards and has given its memory away.
+    /// Returns the written bytes without a copy, and leaves the writer empty and without memory.
     @inlinable public mutating func take() -> Bytes {
         let bytes = Bytes(storage: storage, start: 0, count: written)
         storage = ByteWriter.empty
@@ -123,6 +122,6 @@ public struct ByteWriter: ~Copyable, Sendable {
         return bytes
     }
 
-    /// Forgets what was written and keeps the memory.
+    /// Empties the writer, and keeps its memory.
     @inlinable public mutating func removeAll() { written = 0 }
 }

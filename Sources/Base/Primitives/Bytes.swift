@@ -29,7 +29,7 @@ public struct Bytes: Sendable {
         self.count = count
     }
 
-    /// No bytes.
+    /// Creates an empty value.
     @inlinable public init() { self.init(storage: nil, start: 0, count: 0) }
 
     /// A copy of `buffer`.
@@ -51,10 +51,10 @@ public struct Bytes: Sendable {
     /// The UTF-8 of `string`.
     @inlinable public init(_ string: String) { self.init(Array(string.utf8)) }
 
-    /// No bytes.
+    /// Whether there are no bytes.
     @inlinable public var isEmpty: Bool { count == 0 }
 
-    /// The bytes in place, for the duration of the call; no base address when there are none and no storage.
+    /// Calls `body` with a pointer that is valid only during the call. The base address of an empty value may be nil.
     @inlinable public func withUnsafeBytes<R, E: Error>(_ body: (UnsafeRawBufferPointer) throws(E) -> R) throws(E) -> R
     {
         guard let storage else { return try body(UnsafeRawBufferPointer(start: nil, count: 0)) }
@@ -74,10 +74,10 @@ public struct Bytes: Sendable {
         return withUnsafeBytes { $0[index] }
     }
 
-    /// Bytes of memory that these keep alive.
+    /// The size of the storage that this slice keeps alive.
     @inlinable public var heldByteCount: Int { storage?.capacity ?? 0 }
 
-    /// A copy in storage of its own.
+    /// Returns a copy with its own storage.
     @inlinable public func compacted() -> Bytes { withUnsafeBytes { Bytes(copying: $0) } }
 
     /// A copy as an array.
@@ -85,12 +85,12 @@ public struct Bytes: Sendable {
 }
 
 extension Bytes: Hashable {
-    /// Equal bytes, whatever the storage.
+    /// Compares the contents, not the storage.
     @inlinable public static func == (a: Bytes, b: Bytes) -> Bool {
         guard a.count == b.count else { return false }
         return a.withUnsafeBytes { x in b.withUnsafeBytes { y in x.elementsEqual(y) } }
     }
-    /// Equal bytes have equal hashes.
+    /// Hashes the contents.
     @inlinable public func hash(into hasher: inout Hasher) { withUnsafeBytes { hasher.combine(bytes: $0) } }
 }
 

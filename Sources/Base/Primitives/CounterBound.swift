@@ -1,10 +1,9 @@
-/// Numbers that only count up stay far from where an addition overflows, whatever a disk or a peer gives: what is above
-/// these bounds is damage, or a lie.
+/// Bounds for counters from a disk or a peer, so that incrementing cannot overflow. Higher values are corrupt.
 public enum CounterBound {
-    /// Of indexes, terms, frames and records that a disk gives back.
+    /// The bound for indexes, terms, and frame and record numbers that are read from disk.
     public static let stored: UInt64 = 1 << 56
-    /// Of indexes and terms that a peer names; below what the disk gives back, as counting goes on from there.
+    /// The bound for indexes and terms from a peer. It is below `stored`, so that later values can still be read back.
     public static let received: UInt64 = 1 << 55
-    /// Of segments and incarnations that a disk gives back.
+    /// The bound for segment numbers and incarnations that are read from disk.
     public static let segment: UInt32 = 1 << 31
 }

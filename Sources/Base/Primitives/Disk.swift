@@ -5,17 +5,17 @@ public enum DiskFailure: Error, Hashable, Sendable {
     case notFound(String)
     /// The disk is full, or a quota is used up.
     case noSpace
-    /// The reading was called off; this says nothing of the disk.
+    /// The read was cancelled. This does not indicate a disk fault.
     case cancelled
-    /// An `errno` with the operation and the file that met it.
+    /// An `errno`, with the operation and the file that caused it.
     case system(errno: Int32, operation: String, file: String)
 
-    /// Whether the same operation may succeed once there is space. Nothing was promised by a write that failed so.
+    /// Whether the operation may succeed once space is freed. A write that failed this way is not durable.
     public var isOutOfSpace: Bool { self == .noSpace }
 }
 
 extension DiskFailure: CustomStringConvertible {
-    /// What failed, which file, and the system's words for why.
+    /// The operation, the file and the system's error text.
     public var description: String {
         switch self {
         case .notFound(let file): "there is no file '\(file)'"
@@ -27,40 +27,37 @@ extension DiskFailure: CustomStringConvertible {
     }
 }
 
-/// A directory of files, for whoever only reads. Calls block; they are made from the log writer or a reader thread,
-/// never from an event loop.
+/// A read-only directory of files. Calls block, so only the log writer or a reader thread makes them.
 public protocol ReadableDisk: Sendable {
     /// An open file.
     associatedtype File: Sendable
 
     /// Names of all files in the directory, sorted.
     func list() throws(DiskFailure) -> [String]
-    /// Opens an existing file; that of a ``Disk`` for writing, too.
+    /// Opens an existing file. A ``Disk`` opens it for writing too.
     func open(_ name: String) throws(DiskFailure) -> File
     func length(of file: File) throws(DiskFailure) -> Int
     /// Reads up to `buffer.count` bytes at `offset`; fewer only at the end of the file.
     func read(_ file: File, at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(DiskFailure) -> Int
     func close(_ file: File)
-    /// Lets go of what memory keeps of that range, so that the next read comes from the device. It changes nothing
-    /// else.
+    /// Evicts a range from the page cache, so that the next read comes from the device.
     func evict(_ file: File, at offset: Int, count: Int)
 }
 
-/// A directory of files, as the log store needs it. Production gives POSIX files, the simulator virtual ones that lose
-/// what was not synced.
+/// A writable directory of files, for the log store. The server uses POSIX files. The simulator uses virtual files,
+/// which lose unsynced data in a crash.
 public protocol Disk: ReadableDisk {
     /// Creates an empty file; it must not exist.
     func create(_ name: String) throws(DiskFailure) -> File
-    /// Takes space for the first `count` bytes of an empty file, so that its lack shows before anything is written.
-    /// - Returns: whether the file has these bytes now, all zero; false where the file system can only fill it.
+    /// Allocates the first `count` bytes of an empty file, so that a full disk is detected before any write.
+    /// - Returns: whether the file now has these bytes, all zero; false if the file system cannot preallocate.
     func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool
     /// Writes all of `parts`, one after the other, at `offset`.
     func write(_ file: File, at offset: Int, _ parts: [Bytes]) throws(DiskFailure)
     /// Makes the file's contents durable (fdatasync).
     func sync(_ file: File) throws(DiskFailure)
     func rename(_ name: String, to newName: String) throws(DiskFailure)
-    /// Gives each of two files the other's name, in one step. A file system that cannot renames `name` to `other`, and
-    /// the file that was called so is gone.
+    /// Atomically swaps the names of two files. Without file system support, it renames `name` over `other`.
     func exchange(_ name: String, _ other: String) throws(DiskFailure)
     /// Gives a file another name, which must not exist (a hard link).
     func link(_ name: String, as newName: String) throws(DiskFailure)
@@ -72,7 +69,7 @@ public protocol Disk: ReadableDisk {
 }
 
 extension Disk {
-    /// Takes nothing: for disks that find out when they write.
+    /// Reserves nothing, for disks that detect a lack of space only when they write.
     public func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool { false }
 
     /// Fails with `EOPNOTSUPP`, for disks without hard links.
@@ -85,6 +82,6 @@ extension Disk {
 }
 
 extension ReadableDisk {
-    /// A disk without a cache keeps nothing.
+    /// Does nothing, for disks without a cache.
     public func evict(_ file: File, at offset: Int, count: Int) {}
 }

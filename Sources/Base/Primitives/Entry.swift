@@ -8,7 +8,7 @@ public enum EntryKind: UInt8, Sendable {
     case configuration = 3
 }
 
-/// The fixed head of an encoded entry. The encoding is one and the same in memory, on the link and on disk.
+/// The fixed header of an encoded entry. The encoding is the same in memory, on peer links and on disk.
 ///
 /// Layout, little-endian, version 1:
 ///
@@ -27,41 +27,41 @@ public enum EntryKind: UInt8, Sendable {
 /// The checksum leaves the bodies out: each has a CRC32C of its own in the headers, so a body can be dropped when an
 /// entry is relocated and the rest stays verifiable.
 public struct EntryHeader: Hashable, Sendable {
-    /// Bytes of the head.
+    /// The size of the header in bytes.
     public static let size = 48
     /// The version that is written and read.
     public static let version: UInt8 = 1
-    /// Most commands in one entry.
+    /// The maximum number of commands in one entry.
     public static let commandLimit = 4_096
-    /// Bytes of headers and bodies at which a batch is closed; a single larger message is the exception.
+    /// The bytes of headers and bodies at which a batch is closed. Only a single large message can exceed it.
     public static let sizeLimit = 1 << 20
 
-    /// CRC32C of what follows it up to the bodies.
+    /// The CRC32C of the rest of this header and of the command headers.
     public var checksum: UInt32
-    /// What the entry is.
+    /// The kind of the entry.
     public var kind: EntryKind
     /// Bytes of the command headers.
     public var headersLength: Int
     /// Bytes of the bodies.
     public var bodiesLength: Int
-    /// The group whose log it is in.
+    /// The group to whose log the entry belongs.
     public var group: GroupID
-    /// Its place in that log.
+    /// The entry's index in the group's log.
     public var index: LogIndex
-    /// The term of the leader that made it.
+    /// The term of the leader that created the entry.
     public var term: Term
-    /// When it was made; never before an earlier entry of the log.
+    /// When the entry was created. It never decreases within a log.
     public var timestamp: WallTime
 
     /// Bytes of the whole encoded entry.
     @inlinable public var encodedLength: Int { EntryHeader.size + headersLength + bodiesLength }
 
-    /// Reads the head and checks its form and the lengths against `buffer`; the checksum is left to `Entry.verify`.
+    /// Decodes the header and checks its lengths against `buffer`. `Entry.isIntact` checks the checksum.
     public init(decoding buffer: UnsafeRawBufferPointer) throws(DecodingFailure) {
         try self.init(decoding: buffer, entryLength: buffer.count)
     }
 
-    /// Reads the head from the first bytes of an entry that is at most `entryLength` bytes long.
+    /// Reads the header from the first bytes of an entry that is at most `entryLength` bytes long.
     @inline(__always)
     package init(decoding buffer: UnsafeRawBufferPointer, entryLength: Int) throws(DecodingFailure) {
         var reader = ByteReader(buffer)
@@ -82,25 +82,25 @@ public struct EntryHeader: Hashable, Sendable {
 
 /// One encoded entry of a group's log: the header and its bytes.
 public struct Entry: Sendable {
-    /// The decoded head.
+    /// The decoded header.
     public let header: EntryHeader
     /// The whole encoding, header included.
     public let bytes: Bytes
 
-    /// Its place in the log.
+    /// The entry's index in the group's log.
     @inlinable public var index: LogIndex { header.index }
-    /// The term of the leader that made it.
+    /// The term of the leader that created the entry.
     @inlinable public var term: Term { header.term }
-    /// The group whose log it is in.
+    /// The group to whose log the entry belongs.
     @inlinable public var group: GroupID { header.group }
-    /// The command headers, in place.
+    /// The command headers, as a slice of `bytes`.
     @inlinable public var headers: Bytes { bytes[EntryHeader.size..<EntryHeader.size + header.headersLength] }
-    /// The message bodies, in place, one behind the other.
+    /// The concatenated message bodies, as a slice of `bytes`.
     @inlinable public var bodies: Bytes {
         bytes[EntryHeader.size + header.headersLength..<header.encodedLength]
     }
 
-    /// Takes bytes that hold exactly one entry.
+    /// Decodes bytes that hold exactly one entry.
     public init(_ bytes: Bytes) throws(DecodingFailure) {
         let header = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in try EntryHeader(decoding: buffer) }
         guard header.encodedLength == bytes.count else { throw .invalid("entry length") }
@@ -145,7 +145,7 @@ public struct Entry: Sendable {
         checksum: 0, kind: .noop, headersLength: 0, bodiesLength: 0, group: .topology, index: .zero, term: .zero,
         timestamp: .zero)
 
-    /// Whether the header's checksum holds. The bodies are vouched for by the checksums inside the headers.
+    /// Whether the header's checksum is correct. The bodies have their own checksums in the command headers.
     public var isIntact: Bool {
         bytes.withUnsafeBytes { buffer in
             let end = EntryHeader.size + header.headersLength
@@ -171,7 +171,7 @@ extension EntryHeader {
 }
 
 extension Entry {
-    /// The same entry in memory of its own: what a slice of a larger buffer needs before it is kept.
+    /// Returns a copy with its own storage, so that keeping the entry does not keep a larger buffer alive.
     public func compacted() -> Entry { Entry(header: header, bytes: bytes.compacted()) }
 
     private init(header: EntryHeader, bytes: Bytes) {

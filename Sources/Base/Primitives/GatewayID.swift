@@ -11,7 +11,7 @@ public struct GatewayID: Hashable, Comparable, Sendable {
         self.loop = loop
     }
 
-    /// By node, then shard.
+    /// Orders by node, then by event loop.
     @inlinable public static func < (a: GatewayID, b: GatewayID) -> Bool {
         (a.node.rawValue, a.loop) < (b.node.rawValue, b.loop)
     }

@@ -6,11 +6,11 @@ public struct Term: RawRepresentable, Hashable, Comparable, Sendable {
     @inlinable public init(rawValue: UInt64) { self.rawValue = rawValue }
     /// The term with this number.
     @inlinable public init(_ rawValue: UInt64) { self.rawValue = rawValue }
-    /// Earlier.
+    /// Orders terms by number.
     @inlinable public static func < (a: Term, b: Term) -> Bool { a.rawValue < b.rawValue }
     /// The term after this one.
     @inlinable public var next: Term { Term(rawValue + 1) }
-    /// Before every election.
+    /// The term before the first election.
     public static let zero = Term(0)
 }
 
@@ -22,17 +22,17 @@ public struct LogIndex: RawRepresentable, Hashable, Comparable, Sendable {
     @inlinable public init(rawValue: UInt64) { self.rawValue = rawValue }
     /// The index with this number.
     @inlinable public init(_ rawValue: UInt64) { self.rawValue = rawValue }
-    /// Before it in the log.
+    /// Orders indexes by number.
     @inlinable public static func < (a: LogIndex, b: LogIndex) -> Bool { a.rawValue < b.rawValue }
-    /// The index `n` places behind it.
+    /// The index `n` entries after `a`.
     @inlinable public static func + (a: LogIndex, n: UInt64) -> LogIndex { LogIndex(a.rawValue + n) }
-    /// The index `n` places before it; `n` must not be greater than it.
+    /// The index `n` entries before `a`. `n` must not be greater than `a`.
     @inlinable public static func - (a: LogIndex, n: UInt64) -> LogIndex { LogIndex(a.rawValue - n) }
-    /// The number of indices from `b` up to this one; `b` must not be greater.
+    /// The distance from `b` to `a`. `b` must not be greater than `a`.
     @inlinable public static func - (a: LogIndex, b: LogIndex) -> UInt64 { a.rawValue - b.rawValue }
     /// The index after this one.
     @inlinable public var next: LogIndex { LogIndex(rawValue + 1) }
-    /// Before the first entry.
+    /// The index before the first entry.
     public static let zero = LogIndex(0)
 }
 
@@ -44,7 +44,7 @@ public struct NodeID: RawRepresentable, Hashable, Comparable, Sendable {
     @inlinable public init(rawValue: UInt16) { self.rawValue = rawValue }
     /// The node with this number.
     @inlinable public init(_ rawValue: UInt16) { self.rawValue = rawValue }
-    /// By number.
+    /// Orders nodes by number.
     @inlinable public static func < (a: NodeID, b: NodeID) -> Bool { a.rawValue < b.rawValue }
 }
 
@@ -56,29 +56,29 @@ public struct GroupID: RawRepresentable, Hashable, Comparable, Sendable {
     @inlinable public init(rawValue: UInt64) { self.rawValue = rawValue }
     /// The group with this number.
     @inlinable public init(_ rawValue: UInt64) { self.rawValue = rawValue }
-    /// By number: the older queue first.
+    /// Orders groups by number, which is the order of their creation.
     @inlinable public static func < (a: GroupID, b: GroupID) -> Bool { a.rawValue < b.rawValue }
     /// The group of the cluster's metadata.
     public static let topology = GroupID(0)
 }
 
-/// The random identity of one data directory. A node that comes back with another store id has lost its disk.
+/// The random identity of one data directory. A node that returns with a different ID has lost its disk.
 public struct StoreID: Hashable, Comparable, Sendable {
     /// The upper 64 bits.
     public var high: UInt64
     /// The lower 64 bits.
     public var low: UInt64
-    /// The identity of these 128 bits.
+    /// Creates an ID from its two halves.
     @inlinable public init(high: UInt64, low: UInt64) {
         self.high = high
         self.low = low
     }
-    /// By number, so that sets of stores have one order.
+    /// Orders IDs numerically.
     @inlinable public static func < (a: StoreID, b: StoreID) -> Bool { (a.high, a.low) < (b.high, b.low) }
 }
 
 extension ByteWriter {
-    /// 16 bytes, the upper half first.
+    /// Appends the ID as 16 bytes, the upper half first.
     public mutating func write(store: StoreID) {
         write(store.high)
         write(store.low)
@@ -86,21 +86,21 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    /// What `ByteWriter.write(store:)` wrote.
+    /// Reads an ID that `ByteWriter.write(store:)` wrote.
     public mutating func readStore() throws(DecodingFailure) -> StoreID {
         StoreID(high: try read(), low: try read())
     }
 }
 
-/// Counts the starts of a node on one data directory, from 1; written durably before the node speaks to anyone.
+/// Counts the starts of a node on one data directory, from 1. It is synced to disk before the node sends anything.
 public struct Incarnation: RawRepresentable, Hashable, Comparable, Sendable {
     /// The number of the start.
     public var rawValue: UInt32
-    /// The start with this number.
+    /// The incarnation with this number.
     @inlinable public init(rawValue: UInt32) { self.rawValue = rawValue }
-    /// The start with this number.
+    /// The incarnation with this number.
     @inlinable public init(_ rawValue: UInt32) { self.rawValue = rawValue }
-    /// Earlier.
+    /// Orders incarnations by number.
     @inlinable public static func < (a: Incarnation, b: Incarnation) -> Bool { a.rawValue < b.rawValue }
 }
 

@@ -8,14 +8,14 @@ public enum LZ4Failure: Error, Hashable, Sendable {
     case invalid(String)
     /// The content has more bytes than the caller allows.
     case tooLarge(byteCount: UInt64)
-    /// The decoder had no memory for itself.
+    /// The decoder could not allocate its own memory.
     case outOfMemory
 }
 
 /// The LZ4 frame format, version 1.6: one frame with content size and content checksum (xxHash-32), in linked blocks of
 /// at most 256 KiB. The `lz4` tool reads it.
 public enum LZ4Frame {
-    /// One frame with all of `bytes`, at the fastest level; the same for the same bytes and version of liblz4.
+    /// Compresses `bytes` into one frame at the fastest level. The output is deterministic for one version of liblz4.
     public static func compress(_ bytes: Bytes) -> Bytes {
         var preferences = LZ4F_preferences_t()
         preferences.frameInfo.blockSizeID = LZ4F_max256KB
@@ -34,10 +34,10 @@ public enum LZ4Frame {
         return writer.take()
     }
 
-    /// The content of one frame that `compress(_:)` made. The bytes are not trusted: memory for the content is taken
-    /// once, when its size is known to be at most `limit` and within what these bytes can hold; the decoder itself
-    /// needs less than 1 MiB.
-    /// - Throws: when the frame is not whole, not alone, damaged, or has more than `limit` bytes of content.
+    /// Decompresses one frame from `compress(_:)`. The input is untrusted: the output is allocated once, after its size
+    /// has been checked against `limit` and the input's length. The decoder itself needs less than 1 MiB.
+    /// - Throws: if the frame is truncated, corrupt or followed by other bytes, or has more than `limit` bytes of
+    ///   content.
     public static func decompress(_ bytes: Bytes, limit: Int) throws(LZ4Failure) -> Bytes {
         try bytes.withUnsafeBytes { source throws(LZ4Failure) in
             guard let base = source.baseAddress else { throw .truncated }
@@ -49,17 +49,17 @@ public enum LZ4Frame {
             var head = source.count
             let size = try contentSize(context, base, &head)
             guard size <= UInt64(max(0, limit)) else { throw .tooLarge(byteCount: size) }
-            // A byte of LZ4 stands for 255 bytes at most.
+            // One byte of LZ4 expands to at most 255 bytes.
             guard size / 255 <= UInt64(source.count) else { throw .invalid("content size") }
             return try content(context, UnsafeRawBufferPointer(rebasing: source[head...]), size: Int(size))
         }
     }
 
-    /// Reads the frame's head, whose length becomes `head`.
+    /// Reads the frame's header. `head` is the available length on entry, and the header's length on return.
     private static func contentSize(
         _ context: OpaquePointer, _ base: UnsafeRawPointer, _ head: inout Int
     ) throws(LZ4Failure) -> UInt64 {
-        // The shortest head, the end mark and the checksum.
+        // The shortest header, the end mark and the checksum.
         guard head >= LZ4F_HEADER_SIZE_MIN + 8 else { throw .truncated }
         var info = LZ4F_frameInfo_t()
         try check(LZ4F_getFrameInfo(context, &info, base, &head))
@@ -70,7 +70,7 @@ public enum LZ4Frame {
         return info.contentSize
     }
 
-    /// Decodes the blocks behind the head, which must be exactly `size` bytes of content and end with the frame.
+    /// Decodes the blocks after the header. They must yield exactly `size` bytes, and end where the frame ends.
     private static func content(
         _ context: OpaquePointer, _ blocks: UnsafeRawBufferPointer, size: Int
     ) throws(LZ4Failure) -> Bytes {
@@ -94,7 +94,7 @@ public enum LZ4Frame {
     ) throws(LZ4Failure) {
         guard let source = blocks.baseAddress, let base = target.baseAddress else { throw .truncated }
         var options = LZ4F_decompressOptions_t()
-        // What was decoded stays where it is, so that later blocks may refer to it in place.
+        // The output does not move, so later blocks can refer to it in place.
         options.stableDst = 1
         var read = 0
         var written = 0

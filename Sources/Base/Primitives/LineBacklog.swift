@@ -1,10 +1,10 @@
-/// Lines that wait to be written, in their order and bounded: of those that find no room only the number is kept.
+/// A bounded queue of lines that wait to be written. Lines that do not fit are dropped and counted.
 public struct LineBacklog: Sendable {
-    /// What is written next.
+    /// The lines to write next.
     public struct Portion: Hashable, Sendable {
-        /// Whole lines.
+        /// Complete lines.
         public var text: [UInt8]
-        /// Lines that were left out behind them.
+        /// The number of lines that were dropped after `text`.
         public var omitted: Int
     }
 
@@ -12,13 +12,13 @@ public struct LineBacklog: Sendable {
     private var text: [UInt8] = []
     private var omitted = 0
 
-    /// - Parameter limit: bytes that wait at most.
+    /// - Parameter limit: the maximum number of waiting bytes.
     public init(limit: Int) { self.limit = limit }
 
-    /// Whether nothing waits.
+    /// Whether there is nothing to write or report.
     public var isEmpty: Bool { text.isEmpty && omitted == 0 }
 
-    /// Adds a line, or counts it. Behind one that was left out all others are until `take`, so that there is one gap.
+    /// Adds a line if it fits. After one is dropped, all lines are dropped until `take`, so that there is only one gap.
     public mutating func append(_ line: String) {
         guard omitted == 0, line.utf8.count <= limit - text.count else {
             omitted += 1
@@ -27,7 +27,7 @@ public struct LineBacklog: Sendable {
         text.append(contentsOf: line.utf8)
     }
 
-    /// Takes everything.
+    /// Removes and returns all waiting lines.
     public mutating func take() -> Portion {
         defer { self = LineBacklog(limit: limit) }
         return Portion(text: text, omitted: omitted)

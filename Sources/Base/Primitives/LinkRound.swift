@@ -8,7 +8,7 @@ public struct LinkRound: Hashable, Sendable {
     public var epoch: UInt64
     /// Grows with each round of an epoch.
     public var number: UInt64
-    /// The most messages that the link has stored and not yet acknowledged at its source; at least 1.
+    /// The maximum number of messages that the link has stored but not yet acknowledged at its source; at least 1.
     public var window: UInt16
     /// Whether the fingerprints are hashes of the messages' content, so that different messages may share one.
     public var matchesContent: Bool
@@ -27,8 +27,7 @@ public struct LinkRound: Hashable, Sendable {
         self.matchesContent = matchesContent
     }
 
-    /// Writes link, epoch and number (u64), window (u16) and flags (u8: 1 matchesContent, 2 forgets, 4
-    /// sharesSource).
+    /// Writes link, epoch, number (u64), window (u16) and flags (u8: 1 matchesContent, 2 forgets, 4 sharesSource).
     public func encode(into writer: inout ByteWriter) {
         for word in [link, epoch, number] { writer.write(word) }
         writer.write(window)

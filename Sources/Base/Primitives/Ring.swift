@@ -4,7 +4,7 @@ public struct Ring<Element> {
     @usableFromInline var head: Int
     @usableFromInline var length: Int
 
-    /// An empty ring without memory.
+    /// Creates an empty ring without allocating.
     @inlinable public init() {
         slots = []
         head = 0
@@ -15,7 +15,7 @@ public struct Ring<Element> {
     @inlinable public var count: Int { length }
     /// The number of elements that it has memory for.
     package var capacity: Int { slots.count }
-    /// No elements.
+    /// Whether the ring has no elements.
     @inlinable public var isEmpty: Bool { length == 0 }
     /// The oldest element.
     @inlinable public var first: Element? { length == 0 ? nil : slots[head] }
@@ -24,7 +24,7 @@ public struct Ring<Element> {
 
     @inlinable func slot(_ index: Int) -> Int { (head &+ index) & (slots.count &- 1) }
 
-    /// The element `index` places behind the head.
+    /// The element at `index`, counted from the oldest.
     @inlinable public subscript(index: Int) -> Element {
         get {
             precondition(index >= 0 && index < length)
@@ -51,7 +51,7 @@ public struct Ring<Element> {
         length += 1
     }
 
-    /// Takes the first element.
+    /// Removes and returns the first element.
     @inlinable @discardableResult public mutating func popFirst() -> Element? {
         guard length > 0 else { return nil }
         let element = slots[head]
@@ -61,7 +61,7 @@ public struct Ring<Element> {
         return element
     }
 
-    /// Takes the last element.
+    /// Removes and returns the last element.
     @inlinable @discardableResult public mutating func popLast() -> Element? {
         guard length > 0 else { return nil }
         let index = slot(length - 1)
@@ -71,7 +71,7 @@ public struct Ring<Element> {
         return element
     }
 
-    /// Empties the ring and gives its memory back.
+    /// Empties the ring and frees its memory.
     @inlinable public mutating func removeAll() { self = Ring() }
 
     @usableFromInline mutating func grow() {
@@ -85,7 +85,7 @@ public struct Ring<Element> {
 extension Ring: Sendable where Element: Sendable {}
 
 extension Ring: Sequence {
-    /// From the first to the last.
+    /// Iterates from the oldest element to the newest.
     @inlinable public func makeIterator() -> AnyIterator<Element> {
         var index = 0
         return AnyIterator {

@@ -1,9 +1,8 @@
-/// A small deterministic generator (SplitMix64, Steele et al. 2014): the same seed gives the same numbers on every
-/// machine.
+/// A small generator (SplitMix64, Steele et al. 2014). A seed gives the same numbers on every machine.
 public struct SeededRandom: RandomNumberGenerator, Sendable {
     private var state: UInt64
 
-    /// The sequence of `seed`.
+    /// Creates a generator with this seed.
     public init(seed: UInt64) { state = seed }
 
     /// The next 64 bits.

@@ -61,9 +61,9 @@ package struct URI {
 
     /// Replaces the password of every URI in a list by `***`. A password may itself contain commas, colons and `@`.
     package static func hidingPasswords(in list: String) -> String {
-        list.split(separator: "://", omittingEmptySubsequences: false).map { piece in
-            guard let password = URI(piece, loginEndsBefore: "").password else { return String(piece) }
-            return "\(piece[..<password.startIndex])***\(piece[password.endIndex...])"
+        list.split(separator: "://", omittingEmptySubsequences: false).map { part in
+            guard let password = URI(part, loginEndsBefore: "").password else { return String(part) }
+            return "\(part[..<password.startIndex])***\(part[password.endIndex...])"
         }.joined(separator: "://")
     }
 }

@@ -1,14 +1,13 @@
-/// Translates times of the monotonic clock into wall-clock times, by what the two clocks show when it is made.
+/// Converts monotonic instants to wall-clock times, using one simultaneous reading of both clocks.
 public struct WallClock: Sendable {
     private let monotonic: Instant
-    /// Since 1970.
+    /// The wall-clock time at `monotonic`, since 1970.
     private let nanoseconds: UInt64
 
-    /// Reads both clocks.
-    /// - Parameter nanoseconds: what the wall clock shows, since 1970.
+    /// Reads both clocks. `nanoseconds` returns the wall-clock time since 1970.
     public init(monotonic: () -> Instant, nanoseconds: () -> UInt64) {
         var best = (before: Instant.zero, after: Instant.distantFuture, wall: UInt64(0))
-        // A reading that the thread was interrupted in is worth less than the next one.
+        // Keep the fastest of three readings, because the thread may be preempted between the two clocks.
         for _ in 0..<3 {
             let before = monotonic()
             let wall = nanoseconds()

@@ -37,7 +37,8 @@ package final class HTTPClient: Sendable {
     }
 
     /// A middlebox may have dropped an idle connection without a reset, which looks the same as a slow server. So the
-    /// request is repeated on a new connection after a part of its time, and the first of the two responses counts.
+    /// request is repeated on a new connection after a third of its timeout at most, and the first of the two responses
+    /// counts.
     private func send(
         _ request: HTTPRequest, reusing connection: HTTPConnection, _ deadline: NIODeadline
     ) -> EventLoopFuture<HTTPResponse> {
@@ -45,7 +46,7 @@ package final class HTTPClient: Sendable {
         let needsRetry = eventLoop.makePromise(of: Bool.self)
         let delay = min(.nanoseconds((deadline - .now()).nanoseconds / 3), HTTPClient.longestRetryDelay)
         let timer = eventLoop.scheduleTask(in: delay) { [self] in
-            // The other connections have been idle for longer than this one.
+            // Close the other idle connections too, because they have been idle for even longer.
             for other in idle.value.removeValue(forKey: request.url.origin) ?? [] {
                 other.expiry.cancel()
                 other.connection.close()

@@ -60,7 +60,6 @@ private final class ExchangeHandler: ChannelInboundHandler {
     private let responseLimit: Int
     private var promise: EventLoopPromise<HTTPResponse>?
     private var response: HTTPResponse?
-    /// Why the connection has ended.
     private(set) var failure: NetworkFailure?
 
     init(responseLimit: Int) { self.responseLimit = responseLimit }

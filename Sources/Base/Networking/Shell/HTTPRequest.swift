@@ -7,7 +7,7 @@ package struct HTTPRequest: Sendable {
     package var url: HTTPURL
     package var headers: HTTPHeaders
     package var body: ByteBuffer
-    /// Whether the server may receive the request twice. Otherwise it never uses a connection that has been idle.
+    /// Whether the server may receive the request twice. If not, the request always gets a new connection.
     package var isRepeatable = true
 
     package init(_ method: HTTPMethod, _ url: HTTPURL, headers: HTTPHeaders, body: ByteBuffer) {
@@ -26,7 +26,6 @@ package struct HTTPRequest: Sendable {
     }
 }
 
-/// A response with its whole body.
 package struct HTTPResponse: Sendable {
     let head: HTTPResponseHead
     package internal(set) var body: [UInt8] = []

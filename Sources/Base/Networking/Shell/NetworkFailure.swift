@@ -46,7 +46,7 @@ package enum NetworkFailure: Error, Hashable, CustomStringConvertible {
         }
     }
 
-    /// The library's text has its name for the error between numbers and the paths of source files.
+    /// Extracts the error's name from the library's text, which also has numbers and source file paths.
     private static func ofTLSLibrary(_ text: String) -> NetworkFailure {
         guard let mark = text.firstRange(of: "OPENSSL_internal:") else {
             return .tls(reason: "the connection ended during the handshake")

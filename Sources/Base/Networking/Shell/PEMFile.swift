@@ -11,7 +11,7 @@ package struct PEMFile {
     /// Many times the size of a system's bundle of authorities.
     private static let sizeLimit = 4 << 20
 
-    /// What errors call the file.
+    /// The file's name in error messages.
     private let label: String
     private let content: [UInt8]
 

@@ -4,7 +4,7 @@ import NIOSSL
 /// The name or the address for which a server's certificate must be valid.
 ///
 /// NIOSSL also accepts a certificate for the address that a name resolved to, which a forged DNS answer controls. This
-/// check runs after the library's, and rules that match out.
+/// check runs after the library's, and rejects such a match.
 enum ServerIdentity: Sendable {
     case name(String)
     case address(SocketAddress)

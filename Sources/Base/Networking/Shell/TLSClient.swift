@@ -11,7 +11,7 @@ package struct TLSSetupError: Error, CustomStringConvertible {
 
 /// The TLS setup of outgoing connections. Making one reads files, so it must not happen on an event loop.
 package final class TLSClient: Sendable {
-    /// Who chose the paths in the options.
+    /// The origin of the file paths in the options.
     package enum PathSource: Sendable {
         /// The user who runs the process. A path may name a pipe, and errors show it.
         case local
@@ -48,7 +48,7 @@ package final class TLSClient: Sendable {
         self.init(context, configuration, serverName: options.serverName, sendsServerName: options.sendsServerName)
     }
 
-    /// Takes any configuration. The host name is checked if it asks for full verification.
+    /// Accepts any configuration. The host name is checked if the configuration asks for full verification.
     package convenience init(configuration: TLSConfiguration, serverName: String?) throws {
         let context = try NIOSSLContext(configuration: configuration)
         self.init(context, configuration, serverName: serverName, sendsServerName: true)
