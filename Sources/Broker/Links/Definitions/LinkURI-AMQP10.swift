@@ -1,7 +1,6 @@
 import AMQP10
 
 extension LinkURI {
-    /// The options of an AMQP 1.0 end.
     package struct AMQP10Settings: Hashable, Sendable {
         /// The SASL mechanism, if the URI asks for one.
         package enum Mechanism: String, Sendable { case anon, plain, external }
@@ -16,7 +15,7 @@ extension LinkURI {
 
     /// Reads a query parameter by the names of RabbitMQ's AMQP 1.0 client, and returns whether it is one of them.
     mutating func readAMQP10Parameter(_ key: String, _ value: String) throws(InvalidDefinition) -> Bool {
-        // These would reach another user or virtual host than the ones that the shovel's author is checked for.
+        // Refuse these, because they could select a user or virtual host that the shovel's author was not checked for.
         if host == nil && (key == "sasl" || key == "hostname") {
             throw InvalidDefinition("'\(key)' cannot be set in a URI without a host")
         }
@@ -61,7 +60,7 @@ extension LinkURI {
     }
 
     private func authentication(_ mechanism: AMQP10Settings.Mechanism?) -> AMQP10ClientConfiguration.Authentication {
-        // The adapter takes the user of a local end without a password from its socket.
+        // A local end without a password is authenticated by its `LocalSocket`.
         if host == nil && password == nil { return .withoutSASL }
         if mechanism == .external || usesExternalLogin { return .external }
         guard let user, mechanism != .anon else { return .anonymous }

@@ -7,8 +7,8 @@ package struct LinkURI: Hashable, Sendable {
     package var port = 5672
     /// The options of an `amqps` address. The paths name files on the node that runs the link.
     package var tls: ClientTLSOptions?
-    /// Nil stands for `guest` at another broker, or for an anonymous login with AMQP 1.0. In this cluster it stands
-    /// for all permissions in the virtual host.
+    /// Nil means `guest` at another broker, or an anonymous login with AMQP 1.0. In this cluster, nil means all
+    /// permissions in the virtual host.
     package var user: String?
     package var password: String?
     /// Nil if the URI has no path. A shovel then uses `/`, and a federation link its own virtual host.

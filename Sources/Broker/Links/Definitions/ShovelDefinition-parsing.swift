@@ -47,7 +47,7 @@ extension ShovelDefinition {
         }
     }
 
-    /// Reads what both ends have. Only an AMQP 1.0 end has an address.
+    /// Reads the settings that both ends have. Only an AMQP 1.0 end has an address.
     private static func end(
         _ end: String, _ fields: DefinitionFields
     ) throws(InvalidDefinition) -> (protocolName: String, uris: [LinkURI], address: String?) {
@@ -92,7 +92,7 @@ extension ShovelDefinition {
         isSourcePredeclared = try fields.flag("src-predeclared") ?? false
         consumerArguments = try fields.arguments("src-consumer-args")
         consumerTag = try fields.name("src-consumer-name") ?? ""
-        // RabbitMQ takes 0 as no limit, but the prefetch is what bounds a link's memory.
+        // RabbitMQ treats 0 as unlimited. Keep the default instead, because the prefetch bounds a link's memory.
         if let count = try fields.count(fields.key("src-prefetch-count", formerly: "prefetch-count")), count > 0 {
             prefetch = UInt16(clamping: count)
         }

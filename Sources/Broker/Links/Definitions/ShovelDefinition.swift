@@ -20,7 +20,7 @@ package struct ShovelDefinition: Hashable, Sendable {
 
     package enum Target: Hashable, Sendable {
         case queue(String)
-        /// A message keeps its own exchange or routing key where this has nil.
+        /// Nil keeps the message's own exchange or routing key.
         case exchange(String?, key: String?)
         /// A node of an AMQP 1.0 broker.
         case address(String)
@@ -34,7 +34,6 @@ package struct ShovelDefinition: Hashable, Sendable {
         }
     }
 
-    /// When the shovel deletes itself.
     package enum DeleteAfter: Hashable, Sendable {
         case never
         /// When it has moved as many messages as were ready when it started.
@@ -53,7 +52,7 @@ package struct ShovelDefinition: Hashable, Sendable {
     /// Used only for a queue that does not exist yet, like `targetQueueArguments`.
     package var sourceQueueArguments = FieldTable()
     package var targetQueueArguments = FieldTable()
-    /// What a static shovel declares on each new AMQP 0-9-1 connection, like `targetDeclarations`.
+    /// The declarations that a static shovel sends on each new AMQP 0-9-1 connection, like `targetDeclarations`.
     var sourceDeclarations: [Method] = []
     var targetDeclarations: [Method] = []
     /// Whether a missing queue is an error instead of being declared.
@@ -70,9 +69,9 @@ package struct ShovelDefinition: Hashable, Sendable {
     package var deleteAfterDuration: Interval?
     package var addsForwardHeaders = false
     package var addsTimestampHeader = false
-    /// The properties that replace those of each message. It has no headers.
+    /// The properties that replace those of each message. They never include headers.
     package var publishProperties = BasicProperties()
-    /// What is set in each message for an AMQP 1.0 target.
+    /// The sections to change in each message for an AMQP 1.0 target.
     package var sectionChanges = SectionChanges()
     /// Whether messages enter the target queue with their own exchange and routing key (`dest-keep-routing`).
     package var keepsRouting = false

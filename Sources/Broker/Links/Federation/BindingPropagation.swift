@@ -3,10 +3,10 @@ import Gateway
 package import Primitives
 package import Topology
 
-/// Keeps the bindings of a link's internal exchange on the upstream in step with those of the downstream exchange.
+/// Keeps the bindings of a link's internal exchange on the upstream in sync with those of the downstream exchange.
 ///
-/// Downstream bindings with the same key and arguments share one upstream binding. Changes are handed out one at a
-/// time, so a binding that comes and goes before its turn costs no request.
+/// Downstream bindings with the same key and arguments share one upstream binding. Changes are sent one at a time, so a
+/// binding that is added and removed in the meantime costs no request.
 package struct BindingPropagation {
     /// A binding on the upstream, before the link adds its own element to `x-bound-from`.
     package struct Key: Hashable {
@@ -24,9 +24,9 @@ package struct BindingPropagation {
     private var bindings: Set<Binding> = []
     /// The number of downstream bindings that need each upstream binding; never 0.
     private var wanted: [Key: Int] = [:]
-    /// What the upstream has once it has applied the changes that were handed out.
+    /// The upstream's bindings once it has applied the changes that `next` has returned.
     private var bound: Set<Key> = []
-    /// The keys that are to be sent although they are bound.
+    /// The keys to send again although they are in `bound`.
     private var toResend: Set<Key> = []
     private var additions = Ring<Key>()
     private var removals = Ring<Key>()
@@ -39,8 +39,9 @@ package struct BindingPropagation {
         self.maxHops = maxHops
     }
 
-    /// How many more links a binding may cross, this one included. Bindings travel against the messages, so the count
-    /// is the tightest limit among the links so far. It is 0 for a binding that has come from the upstream.
+    /// How many more links a binding may cross, this one included. Bindings propagate in the opposite direction to
+    /// messages, so the count is the tightest limit among the links so far. It is 0 for a binding that has come from
+    /// the upstream.
     package func hops(of arguments: TopologyArguments) -> Int16 {
         guard case .list(let route)? = arguments[FederationFilter.bindingArgument],
             case .table(let last)? = route.first,
@@ -91,8 +92,7 @@ package struct BindingPropagation {
         for (_, binding) in gone { set(binding, exists: false) }
     }
 
-    /// Returns the next request for the upstream. Additions come first, so that a binding that replaces another leaves
-    /// no gap.
+    /// Returns the next request for the upstream. Additions come first, so that replacing a binding leaves no gap.
     package mutating func next() -> Change? {
         while let key = additions.popFirst() {
             adding.remove(key)

@@ -16,17 +16,17 @@ final class ExchangeFederationRole: LinkRole {
     private let context: LinkContext
     /// The internal exchange that follows the downstream's bindings.
     private var current: InternalExchange?
-    /// This cluster under its present name, by which cycles are detected.
+    /// This cluster under its current name, by which cycles are detected.
     private let downstream: FederationSite
     private let state: LinkState
     /// See `UpstreamNames.cluster`. The clean-up needs it after the stored names are gone.
     private var clusterInQueueName: String
     /// The number of the internal exchange that the last connection did not finish.
     private var unfinished: Int64?
-    /// What the present connection to the upstream has found there.
+    /// The upstream's site, as the current connection reports it.
     private var upstream: FederationSite?
     private let filter: FederationFilter
-    /// The last declaration of the exchange type `x-federation-upstream` has had no answer.
+    /// Whether the last declaration of an `x-federation-upstream` exchange got no reply.
     private var isTypeUnanswered = false
     private var refreshedAt: Instant
     private var refreshOffset = 0
@@ -84,7 +84,7 @@ final class ExchangeFederationRole: LinkRole {
         }
     }
 
-    /// Stores the number of this connection's internal exchange, so that every successor knows to delete it.
+    /// Stores the number of this connection's internal exchange first, so that any later runner can delete it.
     private func reserveExchange(for source: LinkConnection, then next: @escaping (Int64, _ older: [Int64]) -> Void) {
         var names = storedNames ?? UpstreamNames(cluster: clusterInQueueName, keepsQueue: false)
         clusterInQueueName = names.cluster
@@ -110,7 +110,7 @@ final class ExchangeFederationRole: LinkRole {
             String(number), of: queue, id, maxHops: definition.maxHops, downstream: downstream, on: source)
         current = exchange
         exchange.update { [bindings] in $0.setAll(bindings) }
-        // RabbitMQ and Warren 0.2.0 alternate between two letters.
+        // RabbitMQ and Warren 0.2.0 alternate between the suffixes A and B.
         let obsolete = (older.map { String($0) } + ["A", "B"]).map {
             Method.exchangeDelete(ExchangeDelete(exchange: FederationNames.exchange($0, of: queue)))
         }
@@ -125,7 +125,7 @@ final class ExchangeFederationRole: LinkRole {
         }
     }
 
-    /// If this fails, the next connection deletes them again.
+    /// Removes deleted exchanges from the stored names. If this fails, the next connection deletes them again.
     private func forgetExchanges(_ deleted: [Int64]) {
         unfinished = nil
         guard !deleted.isEmpty, var names = storedNames else { return }
@@ -156,7 +156,7 @@ final class ExchangeFederationRole: LinkRole {
 
     var needsCleanUp: Bool { !definition.keepsQueue }
 
-    /// The internal exchanges are auto-delete, so they go with the queue.
+    /// The internal exchanges are auto-delete, so deleting the queue deletes them too.
     func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void) {
         source.require(.queueDelete(QueueDelete(queue: queueName(at: source)))) { _ in done() }
     }

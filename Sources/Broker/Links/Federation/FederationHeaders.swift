@@ -75,7 +75,7 @@ package enum FederationHeaders {
                 messages[index].isDropped = messages[index - 1].isDropped
                 continue
             }
-            // Properties that cannot be decoded are left for the target to judge.
+            // Forward undecodable properties unchanged; the target validates them.
             guard var properties = try? message.properties.withUnsafeBytes({ try BasicProperties(decoding: $0) }) else {
                 continue
             }

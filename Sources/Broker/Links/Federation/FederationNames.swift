@@ -4,7 +4,7 @@ import Topology
 
 /// A virtual host of a cluster, which is the unit in which federation detects cycles.
 package struct FederationSite: Hashable, Sendable {
-    /// Nil for a broker that does not tell its name.
+    /// Nil if the broker does not report its name.
     package var cluster: String?
     package var vhost: String
 
@@ -27,8 +27,8 @@ package struct FederationSite: Hashable, Sendable {
     }
 }
 
-/// The names and arguments of what an exchange link declares on its upstream. They are RabbitMQ's, so that permissions
-/// and policies that were written for its links apply.
+/// The names and arguments of an exchange link's upstream queue and exchanges. They are RabbitMQ's, so that existing
+/// permissions and policies for its links apply.
 package enum FederationNames {
     /// Marks the queues and exchanges of links, which are never federated themselves.
     static let purposeArgument = "x-internal-purpose"
@@ -56,7 +56,6 @@ package enum FederationNames {
         return name.clipped(toBytes: 230) + " " + String(digest, radix: 16)
     }
 
-    /// - Parameter serverProperties: those of the upstream.
     package static func queueArguments(_ upstream: UpstreamDefinition, serverProperties: FieldTable) -> FieldTable {
         var arguments: FieldTable = [purposeArgument: "federation", "x-queue-type": .string(upstream.queueType)]
         arguments["x-expires"] = upstream.expires.map { .int64($0) }

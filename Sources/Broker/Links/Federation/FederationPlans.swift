@@ -17,7 +17,8 @@ struct FederationPlans {
     private var plans: [LinkPlan] = []
     private var ids: Set<LinkID> = []
 
-    /// It looks at the exchanges or queues of a virtual host only if a policy there names an upstream that exists.
+    /// Returns all federation links. A virtual host's exchanges or queues are scanned only if a policy there names an
+    /// upstream that exists.
     ///
     /// - Parameter parameters: sorted by virtual host and name.
     static func all(_ parameters: [LinkParameter], in topology: Topology) -> [LinkPlan] {

@@ -4,8 +4,8 @@ import Primitives
 /// The exchange through which a link's queue is bound to the upstream exchange, on one connection.
 ///
 /// A link cannot list the bindings that its predecessor has left. So it fills a new exchange, and then deletes the
-/// older ones. The queue is bound at all times, and gets one copy of a message that several exchanges route. No name is
-/// used again, because a request of an earlier connection may still arrive.
+/// older ones. The queue is bound at all times, and gets one copy of a message that several exchanges route. Names are
+/// never reused, because a request of an earlier connection may still arrive.
 final class InternalExchange {
     let name: String
     private let id: LinkID
@@ -35,7 +35,7 @@ final class InternalExchange {
         connection?.require(.queueBind(QueueBind(queue: queue, exchange: name))) { [self] _ in sendChanges(then: done) }
     }
 
-    /// Changes what the upstream is to have, and starts sending it.
+    /// Changes the desired upstream bindings, and starts sending the difference.
     func update(_ change: (inout BindingPropagation) -> Void) {
         change(&propagation)
         if !isBusy { sendChanges {} }

@@ -3,10 +3,10 @@ import Gateway
 import Primitives
 import Topology
 
-/// The link of a federated queue. It consumes from the upstream queue, behind that queue's own consumers, and only
-/// while the local queue is empty and has a consumer that waits.
+/// The link of a federated queue. It consumes from the upstream queue, at a lower priority than that queue's own
+/// consumers, and only while the local queue is empty and has a consumer that waits.
 ///
-/// The link polls the local queue's leader. It asks often while messages move, so that it takes few more than the
+/// The link polls the local queue's leader. It polls often while messages move, so that it takes little more than the
 /// consumers need, and less often while nothing changes.
 final class QueueFederationRole: LinkRole {
     private static let shortestInterval = Interval.milliseconds(5)
@@ -31,7 +31,7 @@ final class QueueFederationRole: LinkRole {
     }
 
     var wantsMessages: Bool { demand.map { $0.ready == 0 && $0.consumers > 0 } ?? false }
-    /// Two queues that federate each other must be able to expire, so only a link that is held up keeps its source.
+    /// Only a link that wants messages keeps its source alive, so that mutually federated queues can expire.
     var needsSource: Bool { demand == nil || wantsMessages }
 
     private var queue: QueueRecord? { context.gateway.node.topology.queue(id.name, vhost: id.vhost) }
@@ -74,7 +74,7 @@ final class QueueFederationRole: LinkRole {
     }
 
     private func handle(_ answer: QueueCounts?) {
-        // A backlog that shrinks will soon leave the consumers waiting.
+        // Poll faster while the backlog shrinks, because the consumers will soon be waiting.
         let isDraining = (answer?.ready ?? 0) < (demand?.ready ?? 0)
         let wanted = wantsMessages
         demand = answer
@@ -100,7 +100,7 @@ final class QueueFederationRole: LinkRole {
         }
         let key = Bytes(id.name)
         for index in messages.indices { (messages[index].exchange, messages[index].routingKey) = (Bytes(), key) }
-        // These messages may be the last that the consumers can take.
+        // Poll again soon, because these messages may have satisfied the demand.
         interval = Self.shortestInterval
         if let due = nextPoll, due > context.now + interval { schedulePoll() }
     }

@@ -15,7 +15,6 @@ package struct UpstreamDefinition: Hashable, Sendable {
     /// At least 1.
     package var prefetch: UInt16 = 1_000
     package var reconnectDelay = Interval.seconds(5)
-    /// Whether messages keep their `user_id`.
     package var trustsUserID = false
     /// The upstream exchange; nil if it has the downstream's name, like `queue`.
     package var exchange: String?
@@ -44,7 +43,7 @@ package struct UpstreamDefinition: Hashable, Sendable {
         func name(_ key: String) throws(InvalidDefinition) -> String? {
             try fields.name(key).flatMap { $0.isEmpty ? nil : $0 }
         }
-        // RabbitMQ takes 0 as no limit, but the prefetch is what bounds a link's memory.
+        // RabbitMQ treats 0 as unlimited. Keep the default instead, because the prefetch bounds a link's memory.
         if let count = try fields.count("prefetch-count"), count > 0 { prefetch = UInt16(clamping: count) }
         if let delay = try fields.seconds("reconnect-delay") { reconnectDelay = max(delay, .milliseconds(100)) }
         trustsUserID = try fields.flag("trust-user-id") ?? trustsUserID

@@ -1,12 +1,12 @@
 import Primitives
 import Topology
 
-/// The names of what an exchange link has declared on its upstream. The link stores them before it uses them.
+/// The names of an exchange link's upstream queue and exchanges. The link stores them before it declares them.
 struct UpstreamNames: Equatable {
-    /// A link that keeps failing stops taking new numbers when it has this many.
+    /// A link that keeps failing reuses its last number once it has this many.
     static let exchangeLimit = 8
 
-    /// The cluster's name in the name of the queue. A link that followed a change would abandon its messages.
+    /// The cluster name in the queue's name. It survives a cluster rename, which would otherwise abandon the queue.
     var cluster: String
     /// The numbers of the internal exchanges that may exist, ascending.
     var exchanges: [Int64] = []
@@ -17,7 +17,7 @@ struct UpstreamNames: Equatable {
         .table(["cluster": .string(cluster), "exchanges": .list(exchanges.map { .int($0) }), "kept": .bool(keepsQueue)])
     }
 
-    /// Adds a number that the link has not used. The time keeps it apart from those of a deleted predecessor.
+    /// Adds an unused number. It is based on the time, so that it differs from those of a deleted link of this name.
     mutating func addExchange(at time: WallTime) -> Int64 {
         let number = max((exchanges.last ?? 0) + 1, Int64(clamping: time.milliseconds))
         exchanges.append(number)

@@ -1,13 +1,13 @@
 /// The memory that the links of one node may fill with messages.
 ///
-/// A link cannot give memory back while its target is stalled. Half of the budget is therefore divided equally, and a
-/// link can borrow only half of what is free in the rest. A message that exceeds a link's allowance needs one of a few
-/// turns.
+/// A link cannot release memory while its target is stalled. Half of the budget is therefore divided into equal quotas,
+/// and a link can borrow only half of what is free in the rest. A message that exceeds a link's allowance needs a
+/// *turn*: one of a few permits for oversized messages.
 package final class LinkBudget {
-    /// More than this makes no link faster.
+    /// A larger allowance does not make a link faster.
     private static let largestAllowance = 64 << 20
-    /// A larger share would be at the expense of links that start later.
-    private static let largestShare = 1 << 20
+    /// A larger quota would leave too little for links that start later.
+    private static let largestQuota = 1 << 20
     private static let turns = 4
 
     package let limit: Int
@@ -20,19 +20,19 @@ package final class LinkBudget {
 
     package init(limit: Int) { self.limit = limit }
 
-    /// What each link may hold, whatever the others do.
-    var share: Int { max(1, min(limit / 2 / max(links, 1), LinkBudget.largestShare)) }
+    /// The bytes that each link may hold, regardless of the others.
+    var quota: Int { max(1, min(limit / 2 / max(links, 1), LinkBudget.largestQuota)) }
 
-    /// What a link may hold that accounts for `own` of the used bytes.
+    /// The bytes that a link may hold, including borrowed ones, if it is currently charged `own` bytes.
     func allowance(counting own: Int) -> Int {
-        min(max(share, (limit / 2 - (used - own)) / 2), LinkBudget.largestAllowance)
+        min(max(quota, (limit / 2 - (used - own)) / 2), LinkBudget.largestAllowance)
     }
 
     func addLinks(_ count: Int) { links += count }
 
     func charge(_ bytes: Int) { used += bytes }
 
-    /// Returns whether the link has a turn now. If not, it is told when it has.
+    /// Returns whether the link gets a turn now. If not, its `beginTurn` is called later.
     func requestTurn(for intake: LinkIntake) -> Bool {
         guard freeTurns > 0 else {
             waiting.append(intake)

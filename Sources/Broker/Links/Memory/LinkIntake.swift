@@ -1,21 +1,21 @@
 package import Primitives
 
-/// Keeps one link within its part of the ``LinkBudget``. It decides how many messages the source may send, and whether
-/// the link reads them.
+/// Keeps one link within its allowance of the ``LinkBudget``. It decides how many messages the source may send, and
+/// whether the link reads them. An oversized message needs one of the budget's turns.
 package final class LinkIntake {
-    /// What a link can change at its source while it consumes.
+    /// The flow control that a link has over its source while it consumes.
     package enum Control: Sendable {
-        /// Nothing, so what the link does not read waits in the network.
+        /// None. Messages that the link does not read wait in the network.
         case fixedPrefetch
-        /// The prefetch count, down to 1.
+        /// The link can lower the prefetch count to 1.
         case prefetch
-        /// The credit, down to 0.
+        /// The link can lower the credit to 0.
         case credit
-        /// The same, for a source that sends into this node's memory whether the link reads or not.
+        /// Like `credit`, for a local source, which sends into this node's memory whether or not the link reads.
         case localCredit
     }
 
-    /// What a link has in memory.
+    /// The messages that a link has in memory.
     package struct Load {
         /// The number and the bytes of the messages in the window.
         package var count = 0
@@ -37,11 +37,11 @@ package final class LinkIntake {
         case used
     }
 
-    /// About what the window needs for a message besides its bytes.
+    /// The estimated memory of a message in the window, without its bytes.
     private static let overhead = 256
-    /// A source that sends nothing for this long is taken to be empty.
+    /// A source that sends nothing for this long counts as empty.
     private static let idleTime = Interval.seconds(1)
-    /// Turns change far more often than this, unless the targets of the links that have them are stalled.
+    /// A link waits this long for a turn only if the targets of the links that hold the turns are stalled.
     private static let starvationTime = Interval.seconds(10)
 
     private let budget: LinkBudget
@@ -60,9 +60,9 @@ package final class LinkIntake {
 
     /// The most messages that the source may have delivered without an acknowledgement.
     package private(set) var prefetch: UInt16
-    /// Since when the link should not read; nil while it should.
+    /// When reading was paused; nil while the link should read.
     package private(set) var pausedSince: Instant?
-    /// Called when the link has got a turn that it waited for, from within the `update` of another link.
+    /// Called when the link gets a turn that it waited for, from within the `update` of another link.
     package var onTurn: (() -> Void)?
 
     /// - Parameter maximum: the prefetch count of the link's definition.
@@ -94,7 +94,7 @@ package final class LinkIntake {
         control = .fixedPrefetch
         guard whileConsuming, size != nil else { return }
         let wasStalled = pausedSince.map { now - $0 >= LinkIntake.idleTime } ?? false
-        nextFixedPrefetch = wasStalled ? fittingCount(in: budget.share) : maximum
+        nextFixedPrefetch = wasStalled ? fittingCount(in: budget.quota) : maximum
     }
 
     package func received(count: Int, bytes: Int, at now: Instant) {
@@ -109,18 +109,18 @@ package final class LinkIntake {
     ///
     /// - Parameters:
     ///   - isOpen: whether the link should take more messages at all.
-    ///   - mayBorrow: whether it may use more than its share.
+    ///   - mayBorrow: whether it may use more than its quota.
     package func update(_ load: Load, isOpen: Bool, mayBorrow: Bool, at now: Instant) {
         guard !isClosed else { return }
         let held = load.bytes + load.count * LinkIntake.overhead + load.partial
-        let allowance = mayBorrow ? budget.allowance(counting: charged) : budget.share
+        let allowance = mayBorrow ? budget.allowance(counting: charged) : budget.quota
         let isOversize = size ?? .max > allowance
         let needsInvitation = control == .localCredit && isOversize
         if control != .fixedPrefetch {
-            resize(to: fittingCount(in: now - lastDelivery < LinkIntake.idleTime ? allowance : budget.share))
+            resize(to: fittingCount(in: now - lastDelivery < LinkIntake.idleTime ? allowance : budget.quota))
         }
         let promised = control == .fixedPrefetch || isOversize ? 0 : Int(prefetch) * (size ?? 0)
-        // A source that is limited by its prefetch count should not be stopped just as it reaches it.
+        // Leave headroom, so that reading does not pause just as the source reaches its prefetch count.
         let readLimit = max(allowance, 2 * promised)
         let isStuck = load.count == 0 && load.partial >= readLimit
         if isFinishedWithTurn(load, exceeds: held > allowance, at: now) { endTurn() }
@@ -134,13 +134,13 @@ package final class LinkIntake {
         let canStopSource = control == .credit || control == .localCredit
         if canStopSource && (!isOpen || (needsInvitation && !isInvited)) { prefetch = 0 }
         var reads = held < readLimit && (isOpen || canStopSource)
-        // The memory of an incomplete message is freed only by completing it.
+        // Keep reading during a turn, because a partial message's memory is freed only once it is complete.
         if case .open = turn { reads = true }
         pausedSince = reads ? nil : pausedSince ?? now
         charge(max(held, prefetch == 0 ? 0 : promised))
     }
 
-    /// Gives everything back to the budget, because the link has stopped.
+    /// Returns the link's memory and turn to the budget, because the link has stopped.
     package func close() {
         guard !isClosed else { return }
         isClosed = true

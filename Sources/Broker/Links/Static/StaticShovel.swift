@@ -1,7 +1,7 @@
 import AMQP
 package import Topology
 
-/// A shovel from the configuration, as the metadata store it: a shovel parameter outside all virtual hosts, where no
+/// A shovel from the configuration, as the metadata stores it: a shovel parameter outside all virtual hosts, where no
 /// request can read or change it.
 package struct StaticShovel: Equatable {
     /// No virtual host has this name.

@@ -3,7 +3,7 @@ import Logging
 import Primitives
 package import Topology
 
-/// Brings the static shovels in the metadata in line with this node's configuration, once after the node has started.
+/// Reconciles the static shovels in the metadata with this node's configuration, once after the node has started.
 ///
 /// The cluster runs each shovel once, with the definition of the node that has started last. A shovel is deleted when
 /// no member of the cluster has it any more.
@@ -12,7 +12,7 @@ package final class StaticShovelInstaller {
     private let configured: [String: TopologyValue?]
     private let keepsRemoved: Bool
     private unowned let gateway: GatewayLoop
-    /// The shovels that are as this node wants them. Another node may change them again.
+    /// The shovels that already match this node's configuration. Another node may change them again.
     private var finished: Set<String> = []
     private var hasReportedWait = false
 

@@ -29,18 +29,18 @@ final class ChunkFinder {
     private let context: LinkContext
     private var socket: (any LinkSocket)?
     private var input: [UInt8] = []
-    /// The bytes of the present chunk that are still to be skipped.
-    private var unwanted = 0
+    /// The bytes of the current chunk that are still to be skipped.
+    private var bytesToSkip = 0
     private var isExpectedCluster = false
     private var isOpen = false
-    /// Changes whenever a subscription begins or ends, which tells the answers to earlier ones apart.
+    /// Changes whenever a subscription begins or ends, so that replies to earlier subscriptions are ignored.
     private var subscriptions: UInt32 = 0
     private var query: (start: StreamOffsetSpecification, answer: Answer)?
     private var lastActivity: Instant
 
     /// - Parameters:
     ///   - uri: the address of the stream listener.
-    ///   - cluster: the name that RabbitMQ must give before it gets the password.
+    ///   - cluster: the name that RabbitMQ must report before it gets the password.
     init(to uri: LinkURI, cluster: String, stream: String, _ context: LinkContext) {
         login = StreamLogin(
             [StreamProperty("product", "Warren")],
@@ -72,7 +72,7 @@ final class ChunkFinder {
     private func subscribe() {
         guard let query else { return }
         request(.subscribe(id: 0, stream: stream, query.start, credit: 1, properties: []))
-        // RabbitMQ sends a chunk that it has before it answers the next request.
+        // RabbitMQ sends an available chunk before its next reply, so a reply without a chunk means there is none.
         subscriptions &+= 1
         send(.request(correlation: subscriptions, .metadata(streams: [stream])))
     }
@@ -108,11 +108,11 @@ final class ChunkFinder {
         case .close(_, _, let reason): socketFailed(reason.asOneLine)
         default: break
         }
-        // One of the replies contains the password.
+        // Log in only to the expected cluster, because one of the replies contains the password.
         if isExpectedCluster { login.replies(to: frame).forEach(send) }
     }
 
-    /// Takes the frames that are complete, and returns how many bytes they had.
+    /// Handles the complete frames, and returns their total size.
     private func parseFrames(_ bytes: UnsafeRawBufferPointer) throws(DecodingFailure) -> Int {
         var offset = 0
         while !isClosed, let size = StreamFrame.size(in: bytes, at: offset) {
@@ -137,13 +137,13 @@ extension ChunkFinder: LinkSocketDelegate {
 
     func socketReceived(_ bytes: UnsafeRawBufferPointer) {
         lastActivity = context.now
-        let received = input + bytes.dropFirst(unwanted)
-        unwanted -= min(unwanted, bytes.count)
+        let received = input + bytes.dropFirst(bytesToSkip)
+        bytesToSkip -= min(bytesToSkip, bytes.count)
         guard let used = try? received.withUnsafeBytes(parseFrames) else {
             return socketFailed("it does not speak the stream protocol")
         }
         input = Array(received.dropFirst(used))
-        unwanted = unwanted + max(0, used - received.count)
+        bytesToSkip = bytesToSkip + max(0, used - received.count)
     }
 
     func socketFailed(_ reason: String) {

@@ -1,24 +1,24 @@
 import Gateway
 import Primitives
 
-/// Keeps a shovel's `StreamPosition` in the metadata, a little behind the one in memory.
+/// Keeps a shovel's `StreamPosition` in the metadata, slightly behind the position in memory.
 ///
-/// A runner's first write claims the position: it succeeds only if no earlier runner has moved it since it was read,
-/// and earlier runners cannot move it afterwards.
+/// A *runner* is the process that runs the shovel. Its first write claims the position: it succeeds only if no earlier
+/// runner has moved it since it was read, and earlier runners cannot move it afterwards.
 final class PositionCheckpointer {
     private static let interval = Interval.seconds(1)
 
     private let state: LinkState
     private let epoch: UInt64
     private let context: LinkContext
-    /// What this runner has read, whichever source it is for.
+    /// The stored position as this runner read it, even if it belongs to another source.
     private var loaded: StreamPosition?
     private var lastWrite: Instant?
     private var isWriting = false
     private var hasFailed = false
     /// The last position that this runner has stored.
     private(set) var saved: StreamPosition?
-    /// The records that were moved after `saved`.
+    /// The number of records that were moved after `saved`.
     var unsavedCount = 0
     var onSaved: () -> Void = {}
 
@@ -42,7 +42,7 @@ final class PositionCheckpointer {
         guard var position = loaded, position.source == source.digest, !context.planted(.forgetsPosition) else {
             return nil
         }
-        // Another filter may leave the landmark out.
+        // Drop the landmark, because a different filter may exclude that record.
         if position.filter != source.filter { position.landmark = nil }
         position.filter = source.filter
         position.epoch = epoch
@@ -52,7 +52,7 @@ final class PositionCheckpointer {
     /// Starts a write if one is due. After a failure, even an urgent one waits a little.
     func save(_ position: StreamPosition?, isUrgent: Bool) {
         guard !isWriting else { return }
-        // Messages of a queue that carry offsets are counted too, although they may leave nothing to write.
+        // Reset the count, which also includes queue messages with offsets that did not change the position.
         guard position != saved else {
             unsavedCount = 0
             return

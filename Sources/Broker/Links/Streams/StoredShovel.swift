@@ -1,7 +1,7 @@
 import Gateway
 package import Topology
 
-/// What the metadata say about a shovel whose source may be a stream.
+/// The stored definition and position of a shovel whose source may be a stream.
 package struct StoredShovel {
     let parameter: LinkParameter
     let source: StreamSource
@@ -24,7 +24,7 @@ package struct StoredShovel {
         localSource = name.flatMap { topology.queue($0, vhost: uri.vhost ?? "/") }
     }
 
-    /// The next offset, if it belongs to a stream or a history that this cluster has now.
+    /// The next offset, if it belongs to an existing stream or queue history of this cluster.
     package var localPosition: (source: QueueRecord, offset: UInt64)? {
         guard let localSource, position?.stream == localSource.streamIdentity, let next = position?.next else {
             return nil
@@ -32,7 +32,7 @@ package struct StoredShovel {
         return (localSource, UInt64(clamping: next))
     }
 
-    /// Nil unless a shovel that a backup has no position for could skip messages.
+    /// A warning if the shovel could skip messages because a backup has no position for it; otherwise nil.
     func warningWithoutPosition(isComplete: Bool) -> String? {
         guard position == nil, source.lookBack != nil else { return nil }
         let isStream = source.isDeclared || localSource?.type == .stream

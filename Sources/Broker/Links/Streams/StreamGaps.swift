@@ -3,10 +3,10 @@ import Logging
 import Primitives
 import StreamProtocol
 
-/// Finds out whether the offsets that a stream has left out hold messages.
+/// Checks whether the offsets that a stream has skipped in its deliveries hold messages.
 ///
-/// RabbitMQ delivers no compressed sub-batch over AMQP. Retention and its own records leave the same gaps, and only
-/// the stream protocol tells them apart.
+/// RabbitMQ delivers no compressed sub-batch over AMQP. Retention and RabbitMQ's internal records leave the same gaps,
+/// and only the stream protocol tells them apart.
 final class StreamGaps {
     /// Where a consumer should have continued.
     enum Start: Hashable {
@@ -19,7 +19,7 @@ final class StreamGaps {
         var start: Start
         /// The offset that was delivered instead.
         var end: Int64
-        /// False if the start was a time. That is a little early, so only compressed chunks were left out.
+        /// False if the start was a time. Such a start is slightly early, so only compressed chunks count as skipped.
         var isExact: Bool
     }
 
@@ -38,8 +38,8 @@ final class StreamGaps {
     private var hasReported = false
     /// Whether the stream listener has ever answered. A failure after that is an outage, which the shovel waits out.
     private var hasListener = false
-    /// Offsets with messages that the shovel cannot get. It must not pass them.
-    var obstacle: Range<Int64>?
+    /// Offsets with messages that the shovel cannot receive. The shovel must not advance past them.
+    var blockedOffsets: Range<Int64>?
     /// Called when the last gap has turned out to be harmless.
     var onChecked: () -> Void = {}
 
@@ -51,9 +51,9 @@ final class StreamGaps {
 
     var isChecking: Bool { !unchecked.isEmpty }
 
-    /// Why the shovel stops at the obstacle.
-    var obstacleReason: String? {
-        obstacle.map {
+    /// Why the shovel stops at `blockedOffsets`.
+    var blockingReason: String? {
+        blockedOffsets.map {
             "RabbitMQ does not deliver the compressed messages between the offsets \($0.lowerBound) and "
                 + "\($0.upperBound - 1); to skip them, set x-stream-offset to \($0.upperBound)"
         }
@@ -68,7 +68,7 @@ final class StreamGaps {
 
     func tick() { finder?.tick() }
 
-    /// Notes that a consumer has got the offset `end` next. This never fails the connection at once.
+    /// Records that a consumer skipped from `start` to the offset `end`. It never fails the connection synchronously.
     func note(from start: Start, to end: Int64, on connection: any EndConnection) {
         if case .offset(let offset) = start, offset >= end { return }
         guard !source.hasFilter else { return }
@@ -128,7 +128,7 @@ final class StreamGaps {
     }
 
     private func stop(at offsets: Range<Int64>) {
-        obstacle = offsets
+        blockedOffsets = offsets
         fail("the stream is read again, up to its compressed messages")
     }
 

@@ -1,6 +1,6 @@
 import Topology
 
-/// Where a shovel continues in its stream, in the form in which the metadata store it.
+/// A shovel's position in its source stream, as the metadata stores it.
 struct StreamPosition: Equatable {
     /// See `StreamSource.digest` and `StreamSource.filter`.
     var source: Int64
@@ -15,7 +15,7 @@ struct StreamPosition: Equatable {
     var next: Int64?
     /// A Warren source's ID for the stream; 0 for other brokers.
     var stream: UInt64 = 0
-    /// The record at `next` or the one before it. It shows whether another broker still has the same stream.
+    /// The record at `next` or the one before it. Rereading it verifies that another broker still has the same stream.
     var landmark: StreamRecord?
     /// Set while no message has shown whether the source is a stream. Such a position only remembers the start.
     var isTentative = false

@@ -3,11 +3,14 @@ import Gateway
 import Logging
 import Primitives
 
-/// Follows a shovel through its source, if that is a stream. A stream does not redeliver and keeps no position for a
-/// consumer, so the shovel has to say where it continues.
+/// Tracks a shovel's position in its source, if that is a stream. A stream does not redeliver and keeps no position for
+/// a consumer, so the shovel has to name the offset at which it continues.
+///
+/// A *pass* is one read through one stream. The *landmark* is a known record that the shovel reads again on each
+/// connection, to verify that the stream has not been replaced.
 final class StreamProgress {
-    /// A first subscription within this time uses the definition's start. A later one would skip too much.
-    private static let promptness = Interval.seconds(5)
+    /// A first subscription within this time uses the definition's start. A later one would skip records.
+    private static let firstSubscriptionWindow = Interval.seconds(5)
     /// How long a broker may take to deliver the landmark. The second connection in a row waits twice as long.
     private static let landmarkTimeout = Interval.seconds(4)
 
@@ -20,39 +23,39 @@ final class StreamProgress {
     private let startedAt: Instant
     private let startWallTime: WallTime
     /// The most records that the shovel moves beyond its stored position, in addition to its prefetch count.
-    private let slack: Int
-    /// The sum of the two.
-    private let reach: UInt16
+    private let maxUnsaved: Int
+    /// The sum of `maxUnsaved` and the prefetch count.
+    private let maxRepeats: UInt16
     /// Nil for a queue, and until the source has been asked what it is.
     private var position: StreamPosition?
-    /// Whether the next subscription may take the definition's start literally.
+    /// Whether the next subscription may use the definition's start unchanged.
     private var isFirstSubscription: Bool
     /// The source has refused an offset, although its messages carry one.
     private var refusesOffsets = false
 
-    /// What is known about the present consumer.
+    /// The state of the current consumer.
     private struct Reading {
         weak var connection: (any EndConnection)?
-        /// It has begun where the definition says, and in time.
-        var isPrompt = false
+        /// Whether the consumer began at the definition's start, within `firstSubscriptionWindow`.
+        var beganAtStart = false
         var isQueue = false
         /// The source has been asked whether it is a stream, and has neither answered nor delivered.
         var isUndecided = false
-        /// The record that has to come first, and since when the link has been waiting for it.
+        /// The record that has to arrive first, and when the link began to wait for it.
         var landmark: (record: StreamRecord, since: Instant)?
         /// The offset that follows the last delivery.
         var expected: Int64?
         /// The first record of a pass. It becomes the position once nothing is known to be missing before it.
         var first: StreamRecord?
-        /// It has reached `StreamGaps.obstacle`, and drops its deliveries.
-        var isAtObstacle = false
+        /// Whether the consumer has reached `StreamGaps.blockedOffsets`, and drops its deliveries.
+        var isBlocked = false
         var unacknowledged = Ring<(tag: UInt64, record: StreamRecord)>()
         /// How many more deliveries the target may have stored already.
         var repeats = 0
     }
 
     private var reading = Reading()
-    private var silences: UInt64 = 0
+    private var landmarkTimeouts: UInt64 = 0
 
     /// Nil for a link whose source cannot be a stream.
     ///
@@ -68,8 +71,8 @@ final class StreamProgress {
         self.context = context
         startedAt = context.now
         startWallTime = context.gateway.node.wallTime
-        slack = max(1, min(2_048, Int(UInt16.max - options.prefetch)))
-        reach = UInt16(clamping: Int(options.prefetch) + slack)
+        maxUnsaved = max(1, min(2_048, Int(UInt16.max - options.prefetch)))
+        maxRepeats = UInt16(clamping: Int(options.prefetch) + maxUnsaved)
         checkpointer = PositionCheckpointer(token: token, epoch: epoch, context)
         gaps = StreamGaps(id, source, context)
         position = checkpointer.load(for: source)
@@ -87,16 +90,16 @@ final class StreamProgress {
     var isIdentified: Bool { position?.stream ?? 0 != 0 }
     var isUndecided: Bool { reading.isUndecided }
     var isSaved: Bool { position == checkpointer.saved && !isUndecided }
-    /// Whether a successor would not yet know where this pass through the stream has begun.
+    /// Whether the start of this pass is not stored yet, so that another runner could not resume it.
     var isStarting: Bool {
         guard let position else { return false }
         return checkpointer.saved?.pass != position.pass || (position.next != nil && checkpointer.saved?.next == nil)
     }
     /// Whether nothing may be published until the position is stored, or a gap is explained.
-    var holdsBack: Bool { isStarting || gaps.isChecking || checkpointer.unsavedCount >= slack }
+    var holdsBack: Bool { isStarting || gaps.isChecking || checkpointer.unsavedCount >= maxUnsaved }
 
-    /// The most records that a successor may send again, which a target must remember; nil if it cannot recognize them.
-    var repeatLimit: UInt16? { isIdentified ? reach : nil }
+    /// The most records that another runner may resend, which the target must remember; nil if they have no identity.
+    var repeatLimit: UInt16? { isIdentified ? maxRepeats : nil }
 
     private func startingPosition(isTentative: Bool = false) -> StreamPosition {
         // The extra second allows for the difference between the brokers' clocks.
@@ -112,7 +115,7 @@ final class StreamProgress {
     /// Makes a consumer's arguments continue at the position.
     func resume(_ arguments: inout FieldTable) {
         endReading()
-        reading.isPrompt = isFirstSubscription && context.now - startedAt < StreamProgress.promptness
+        reading.beganAtStart = isFirstSubscription && context.now - startedAt < StreamProgress.firstSubscriptionWindow
         isFirstSubscription = false
         arguments[LinkFrame.streamArgument] = .int64(Int64(bitPattern: position?.stream ?? 0))
         guard let position, isStream else { return }
@@ -121,7 +124,7 @@ final class StreamProgress {
             reading.landmark = (landmark, context.now)
         } else if let next = position.next {
             arguments[StreamSource.offsetKey] = .int64(next)
-        } else if let since = position.since, !reading.isPrompt {
+        } else if let since = position.since, !reading.beganAtStart {
             arguments[StreamSource.offsetKey] = .timestamp(since)
         }
     }
@@ -129,7 +132,7 @@ final class StreamProgress {
     /// The source has accepted the consumer. This may fail the connection, to subscribe again at another position.
     func began(on connection: any EndConnection) {
         reading.connection = connection
-        reading.repeats = Int(reach)
+        reading.repeats = Int(maxRepeats)
         reading.landmark?.since = context.now
         switch connection.streamStart {
         case nil:
@@ -146,7 +149,7 @@ final class StreamProgress {
                 warn("the shovel's stream was replaced, so it reads the new one from its first record")
                 beginPass(at: nil)
             }
-            // Until the landmark has come, it is not known that the position belongs to this stream.
+            // Adopt the stream's ID only after the landmark has verified that the position belongs to this stream.
             if reading.landmark == nil { position?.stream = start.stream }
             if position?.next == nil { position?.next = Int64(clamping: start.offset) }
         }
@@ -154,8 +157,8 @@ final class StreamProgress {
         save()
     }
 
-    /// Asks a source that has said nothing about itself whether it is a stream. Its first delivery would show that too,
-    /// but a successor would skip the records that come until then.
+    /// Asks a source of unknown type whether it is a stream. Waiting for the first delivery is not enough: after a
+    /// failover, the next runner would skip the records that were written in the meantime.
     func detect(_ queue: String, on connection: any EndConnection, then advance: @escaping () -> Void) {
         guard !isStream, !reading.isQueue, !refusesOffsets, reading.connection === connection else { return }
         reading.isUndecided = true
@@ -172,20 +175,22 @@ final class StreamProgress {
         }
     }
 
-    /// The source has turned out to be a stream. Returns false if the consumer has begun too late, and is given up.
+    /// Treats the source as a stream. Returns false, and fails the connection, if the consumer began too late.
     private func adopt(on connection: any EndConnection) -> Bool {
         position = position ?? startingPosition()
         position?.isTentative = false
-        if !reading.isPrompt { connection.fail("the source is a stream, so it is read again from the shovel's start") }
-        return reading.isPrompt
+        if !reading.beganAtStart {
+            connection.fail("the source is a stream, so it is read again from the shovel's start")
+        }
+        return reading.beganAtStart
     }
 
     private func beginPass(at offset: Int64?) {
         position = startingPosition()
         position?.since = nil
         position?.next = offset
-        silences = 0
-        gaps.obstacle = nil
+        landmarkTimeouts = 0
+        gaps.blockedOffsets = nil
     }
 
     private func startOver(on connection: any EndConnection) {
@@ -194,7 +199,7 @@ final class StreamProgress {
     }
 
     func sourceFailed(_ reason: String) {
-        // RabbitMQ refuses the argument for a queue, whose messages have offsets if they once came from a stream.
+        // RabbitMQ refuses the offset argument for a queue, whose messages have offsets if they came from a stream.
         if !source.isDeclared && reading.connection == nil && reason.firstRange(of: StreamSource.offsetKey) != nil {
             position = nil
             refusesOffsets = true
@@ -227,15 +232,15 @@ final class StreamProgress {
                 startOver(on: connection)
                 return false
             }
-            silences = 0
+            landmarkTimeouts = 0
             position?.stream = connection.streamStart?.stream ?? 0
             if first.offset < position?.next ?? 0 {
                 connection.acknowledge(through: messages.removeFirst().deliveryTag)
             }
-        } else if position?.landmark == nil && reading.first == nil && !reading.isAtObstacle {
+        } else if position?.landmark == nil && reading.first == nil && !reading.isBlocked {
             reading.first = first
         }
-        dropFromObstacle(&messages)
+        dropBlocked(&messages)
         if reading.expected == nil, position?.landmark == nil, !messages.isEmpty, let start {
             gaps.note(from: start, to: first.offset, on: connection)
         }
@@ -254,7 +259,7 @@ final class StreamProgress {
         return true
     }
 
-    /// Where the present pass begins.
+    /// The start of the current pass.
     private var start: StreamGaps.Start? {
         position?.next.map { .offset($0) } ?? position?.since.map { .time($0) } ?? source.fixedStart
     }
@@ -267,16 +272,16 @@ final class StreamProgress {
         save()
     }
 
-    private func dropFromObstacle(_ messages: inout [LinkMessage]) {
-        guard let end = gaps.obstacle?.upperBound,
+    private func dropBlocked(_ messages: inout [LinkMessage]) {
+        guard let end = gaps.blockedOffsets?.upperBound,
             let index = messages.firstIndex(where: { StreamRecord($0)?.offset ?? end >= end })
         else { return }
         messages.removeSubrange(index...)
-        reading.isAtObstacle = true
+        reading.isBlocked = true
         if reading.first?.offset ?? end >= end { reading.first = nil }
     }
 
-    /// The target has confirmed the deliveries through this tag.
+    /// Advances the position, because the target has confirmed the deliveries up to this tag.
     func acknowledged(through tag: UInt64) {
         while let (own, record) = reading.unacknowledged.first, own <= tag {
             reading.unacknowledged.popFirst()
@@ -293,7 +298,7 @@ final class StreamProgress {
 
     /// - Parameter isStopping: whether the link only waits for `isSaved`.
     func save(isStopping: Bool = false) {
-        checkpointer.save(position, isUrgent: isStopping || isStarting || checkpointer.unsavedCount > slack / 2)
+        checkpointer.save(position, isUrgent: isStopping || isStarting || checkpointer.unsavedCount > maxUnsaved / 2)
     }
 
     /// - Parameters:
@@ -307,7 +312,7 @@ final class StreamProgress {
         }
         save()
         gaps.tick()
-        if reading.isAtObstacle, reading.unacknowledged.isEmpty, let reason = gaps.obstacleReason {
+        if reading.isBlocked, reading.unacknowledged.isEmpty, let reason = gaps.blockingReason {
             connection?.fail(reason)
         }
         guard let connection = reading.connection, let (_, since) = reading.landmark else { return }
@@ -315,10 +320,10 @@ final class StreamProgress {
             reading.landmark?.since = context.now
             return
         }
-        guard context.now - since > StreamProgress.landmarkTimeout * (silences + 1) else { return }
-        // A broker delivers nothing if the offset is beyond the end of a new stream, but it may also just be slow.
-        silences += 1
-        if silences > 1 { return startOver(on: connection) }
+        guard context.now - since > StreamProgress.landmarkTimeout * (landmarkTimeouts + 1) else { return }
+        // Retry once: silence can mean that the offset is beyond the end of a new stream, or only a slow broker.
+        landmarkTimeouts += 1
+        if landmarkTimeouts > 1 { return startOver(on: connection) }
         connection.fail("the stream has not delivered the shovel's last record again")
     }
 }

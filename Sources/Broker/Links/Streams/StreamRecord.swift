@@ -3,7 +3,7 @@ import AMQP10
 import Messages
 import Primitives
 
-/// A record of a stream, as far as a shovel needs to recognize it again.
+/// Identifies a record of a stream, so that a shovel can recognize it again.
 struct StreamRecord: Equatable {
     var offset: Int64
     /// Covers the body, the message ID and the creation time, which a broker delivers the same way every time.

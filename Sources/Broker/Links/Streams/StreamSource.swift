@@ -3,21 +3,21 @@ import Gateway
 import Primitives
 import Topology
 
-/// What a shovel's definition says about a source that may turn out to be a stream.
+/// The stream settings in a shovel's definition, for a source that may turn out to be a stream.
 struct StreamSource: Hashable {
     /// The name of the consumer's argument, and of the header or the annotation with a record's offset.
     static let offsetKey = "x-stream-offset"
 
     let name: String
-    /// Covers the source's name and the configured start. A stored position belongs to one digest. It leaves out the
-    /// URIs, which change with passwords and nodes.
+    /// A hash of the source's name and the configured start. A stored position belongs to one digest. The URIs are not
+    /// included, because they change with passwords and nodes.
     let digest: Int64
-    /// Covers the arguments that select records.
+    /// A hash of the arguments that select records.
     let filter: Int64
     let hasFilter: Bool
     /// Whether the definition itself says that the source is a stream.
     let isDeclared: Bool
-    /// How many milliseconds before the shovel's start it begins to read; nil if the definition has a fixed start.
+    /// How many milliseconds before its own start the shovel begins to read; nil if the definition has a fixed start.
     let lookBack: UInt64?
     /// The fixed start position in the definition.
     let fixedStart: StreamGaps.Start?

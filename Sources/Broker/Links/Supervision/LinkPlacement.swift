@@ -9,14 +9,14 @@ package struct LinkPlacement: Equatable, Sendable {
     package struct Runner: Equatable, Sendable {
         package var node: NodeID
         package var incarnation: Incarnation
-        /// Higher than that of every earlier runner of the slot. Target queues refuse the messages of those.
+        /// Higher than the epoch of every earlier runner of the slot, whose messages the target queues then refuse.
         package var epoch: UInt64
     }
 
     private static let slotCount: UInt64 = 256
 
     private var runners: [Int: Runner] = [:]
-    /// The processes that accept no clients. The local ends of their links could not connect.
+    /// The drained processes, which accept no clients, so that the local ends of links could not connect there.
     private var drained: [NodeID: Incarnation] = [:]
 
     package init() {}
@@ -39,7 +39,7 @@ package struct LinkPlacement: Equatable, Sendable {
         }
     }
 
-    /// The command that stores the placement, unless the stored one is no longer that of `topology`.
+    /// The command that stores the placement, unless the stored placement has changed since `topology`.
     func command(replacing topology: Topology) -> TopologyCommand {
         var entries = runners.sorted { $0.key < $1.key }.map { slot, runner in
             let numbers = [

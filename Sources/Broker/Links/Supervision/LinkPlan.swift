@@ -1,6 +1,6 @@
 package import Topology
 
-/// A link that the metadata ask for. Every node computes the same plans, and a link restarts when its plan changes.
+/// A link that should run, derived from the metadata on every node. A link restarts when its plan changes.
 package struct LinkPlan: Hashable, Sendable {
     package enum Definition: Hashable, Sendable {
         case shovel(ShovelDefinition)
@@ -8,10 +8,8 @@ package struct LinkPlan: Hashable, Sendable {
     }
 
     package var id: LinkID
-    /// See `LinkParameter.token`.
     package var token: UInt64
     package var isPaused: Bool
-    /// See `LinkParameter.hasStarted`.
     var hasStarted: Bool
     package var definition: Definition
 

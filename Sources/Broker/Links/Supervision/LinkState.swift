@@ -2,7 +2,7 @@ import Gateway
 import Primitives
 import Topology
 
-/// A hidden global parameter in which a link keeps what its next runner must know.
+/// A hidden global parameter in which a link keeps state for the next node that runs it.
 struct LinkState {
     private static let prefix = "internal_link_state_"
 
@@ -21,9 +21,7 @@ struct LinkState {
 
     func value(in topology: Topology) -> TopologyValue? { topology.parameter(key)?.value }
 
-    /// Stores a value, unless the stored one is no longer the one that this node knows.
-    ///
-    /// - Parameter done: gets whether the value is known to be stored.
+    /// Stores a value by compare-and-swap against this node's metadata. `done` gets whether it is known to be stored.
     func store(_ value: TopologyValue?, on node: any BrokerNode, done: @escaping (Bool) -> Void) {
         let basis = TopologyBasis.parameter(name: key, self.value(in: node.topology))
         node.propose(.ifUnchanged(basis, .setParameter(name: key, value))) { done((try? $0.get()) == .done) }

@@ -22,7 +22,7 @@ final class LinkStateSweeper {
         return current != definitions
     }
 
-    /// - Parameter plans: those of the node's present metadata.
+    /// - Parameter plans: the plans for the node's current metadata.
     func sweep(_ plans: @autoclosure () -> [LinkPlan], areNew: Bool, on node: any BrokerNode) {
         needsSweep = needsSweep || areNew
         guard needsSweep, removals == 0, node.leader(of: .topology).node == node.nodeID else { return }

@@ -1,6 +1,5 @@
 package import Primitives
 
-/// Identifies a link within the cluster.
 package struct LinkID: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case shovel
@@ -19,7 +18,6 @@ package struct LinkID: Hashable, Sendable, Codable {
     /// The name of the upstream exchange or queue; empty for a shovel.
     package var source = ""
 
-    /// Whether the link is a shovel from the configuration.
     package var isStatic: Bool { vhost == StaticShovel.vhost }
     /// RabbitMQ's name for the kind of shovel.
     package var shovelType: String { isStatic ? "static" : "dynamic" }
@@ -32,7 +30,7 @@ package struct LinkID: Hashable, Sendable, Codable {
     }
 }
 
-/// What the node that runs a link knows about it. It contains no credentials.
+/// The status of a link on the node that runs it. It contains no credentials.
 package struct LinkStatus: Hashable, Sendable, Codable {
     package enum State: String, Hashable, Sendable, Codable {
         /// The link is connecting for the first time.
@@ -49,7 +47,7 @@ package struct LinkStatus: Hashable, Sendable, Codable {
         case paused
     }
 
-    /// What the link can promise, given the brokers at its ends.
+    /// The link's delivery guarantee, which depends on the brokers at its ends.
     package enum Guarantee: String, Hashable, Sendable, Codable {
         case exactlyOnce = "exactly-once"
         /// Only a node of version 0.2.0 reports this, for a link from another broker.

@@ -31,8 +31,8 @@ package final class LinkSupervisor {
     }
 
     private static let tickInterval = Interval.milliseconds(100)
-    /// A node runs links only for this long after it last confirmed that its metadata are current. Another node may
-    /// have taken over from one that is cut off.
+    /// A node runs links only for this long after it last confirmed that its metadata is current, because another node
+    /// may take over the links of a node that is cut off.
     private static let lease = Interval.seconds(3)
 
     package let context: LinkContext
@@ -55,7 +55,7 @@ package final class LinkSupervisor {
     private var needsPlanning = true
     private var isStopped = false
 
-    /// Starts supervising. The broker keeps the supervisor from then on.
+    /// Starts supervising. The gateway retains the supervisor from then on.
     @discardableResult package init(on gateway: GatewayLoop, dialer: any LinkDialer, adapters: LocalAdapters) {
         context = LinkContext(gateway, dialer: dialer, adapters: adapters)
         gateway.metadataWork.observer = self
@@ -111,7 +111,7 @@ package final class LinkSupervisor {
     private func scheduleUpdate() {
         guard !isUpdateDue else { return }
         isUpdateDue = true
-        // Many changes in a row, as from an import, are followed together.
+        // Batch bursts of changes, such as those of an import.
         node.schedule(after: plans.count < 100 ? .milliseconds(5) : LinkSupervisor.tickInterval) { [weak self] in
             self?.isUpdateDue = false
             self?.update()
@@ -184,7 +184,7 @@ package final class LinkSupervisor {
         if next != placement { propose(next) }
     }
 
-    /// Whether a slot's node is silent, but may only be paused and still has its lease. Moving its links would
+    /// Whether a slot's node is unresponsive, but may only be paused and still has its lease. Moving its links would
     /// redeliver the messages that they hold.
     private func mayStillRun(_ slot: Int) -> Bool {
         guard let runner = placement[slot], let since = context.gateway.messaging.silentSince[runner.node] else {

@@ -1,7 +1,7 @@
 import Gateway
 package import Topology
 
-/// A `LinkState` in a form that another cluster can take over from a backup.
+/// A `LinkState` in a form that another cluster can restore from a backup.
 package struct SavedLinkState: Sendable {
     package enum Owner: Sendable {
         /// A restored shovel has another token, so it is found by its name.
@@ -32,18 +32,18 @@ package struct SavedLinkState: Sendable {
         return positions + names.map { SavedLinkState(.exchangeLink(key: $0.name), value: $0.value) }
     }
 
-    /// What a restore does about one link.
+    /// The action that a restore takes for one link.
     package enum Restoration: Sendable {
         case store(TopologyCommand)
-        /// The text follows the shovel's name.
+        /// A warning, to be printed after the shovel's name.
         case warn(String)
         case nothing
     }
 
     /// - Parameters:
     ///   - isComplete: whether the backup has all positions that its cluster had.
-    ///   - pass: a random number. The restored stream gives later offsets to other records than the original did, and
-    ///     a target must not take those for repetitions.
+    ///   - pass: a random number. The restored stream gives later offsets to other records than the original did, and a
+    ///     target must not mistake those for duplicates.
     package func restoration(in topology: Topology, isComplete: Bool, pass: UInt64) -> Restoration {
         switch owner {
         case .exchangeLink(let key):
@@ -66,12 +66,12 @@ package struct SavedLinkState: Sendable {
             }
             position.epoch = 0
             position.pass = pass
-            // With any other identity than the stream's, the shovel begins at the first record.
+            // Adopt the restored stream's identity, or the shovel would start again at the first record.
             if localStream != nil, let queue = shovel.localSource {
                 if queue.type == .stream {
                     position.stream = queue.streamIdentity
                 } else if position.landmark != nil {
-                    // A history is not always restored, so the landmark decides.
+                    // A queue's history is not always restored, so let the landmark verify the position.
                     position.stream = 0
                 }
             }

@@ -4,8 +4,8 @@ import Primitives
 ///
 /// Queues store them, so they must not change between releases.
 enum Fingerprint {
-    /// For a message that a Warren source has identified. The checksum tells it from another message with the same
-    /// position, which a cluster can have after a restore.
+    /// The fingerprint of a message with an identity from a Warren source. The checksum distinguishes it from another
+    /// message at the same position, which can exist after a restore.
     static func of(identity: UInt64, _ message: LinkMessage) -> UInt64 {
         max(1, identity &+ UInt64(CRC32C.checksum(message.body)) << 32)
     }

@@ -6,8 +6,9 @@ import Primitives
 /// A running shovel or federation link: it consumes from a source queue, publishes to a target, and acknowledges each
 /// message once the target has confirmed it.
 ///
-/// The two ends fail and reconnect independently. While the target is away or full, the link keeps its messages instead
-/// of requeueing them, because a source may count a requeue as a failed delivery and drop the message in the end.
+/// The two ends fail and reconnect independently. While the target is unavailable or full, the link keeps its messages
+/// instead of requeueing them, because a source may count a requeue as a failed delivery and eventually drop the
+/// message.
 package final class Link {
     private enum Consumer { case none, changing, active }
 
@@ -42,7 +43,7 @@ package final class Link {
     private var phase = Phase.running
     /// The next message needs a new round at the target.
     private var needsRound = true
-    /// The fingerprint of the last message that nothing but this link can identify.
+    /// The last fingerprint that was generated for a message without a source identity.
     private var lastFingerprint: UInt64
     private var retries = RetrySchedule()
     private var recovery = SourceRecovery()
@@ -51,10 +52,10 @@ package final class Link {
     private var isAsking = false
     private var startedAt: Instant
     private var lastDelivery: Instant
-    /// When the target last answered, or was given a message while it owed no answer.
+    /// When the target last answered, or was sent a message while none was in flight.
     private var lastAnswer: Instant
     private var onStopped: [() -> Void] = []
-    /// Called once, when a shovel has moved what it was to move and has stopped.
+    /// Called once, when a shovel has reached its `src-delete-after` limit and has stopped.
     var onFinished: (() -> Void)?
 
     init(_ id: LinkID, token: UInt64, epoch: UInt64, role: any LinkRole, _ context: LinkContext) {
@@ -91,7 +92,7 @@ package final class Link {
 
     // MARK: Moving messages
 
-    /// Does whatever is possible now. A role calls it when `wantsMessages` has changed.
+    /// Makes all progress that is possible now. A role calls this when `wantsMessages` has changed.
     package func advance() {
         if phase == .running {
             source.connectIfDue(name: reporter.name, context, owner: self)
@@ -113,7 +114,7 @@ package final class Link {
         if case .draining = phase { drain() }
         guard phase == .running else { return }
         let state = state
-        let held = state == .refused ? target.connection?.refusalReason : blockedReason ?? shortage
+        let held = state == .refused ? target.connection?.refusalReason : blockedReason ?? memoryShortage
         let kept = window.hasKeptMessages ? "the source has taken its messages back while the target was stalled" : nil
         let cause = source.failure ?? target.failure ?? loopGuard?.problem ?? held
         let reasons = [cause, keepAlive.problem, kept].compactMap { $0 }
@@ -124,10 +125,10 @@ package final class Link {
         context.gateway.node.schedule(after: delay) { [weak self] in self?.advance() }
     }
 
-    /// An alarm stops a link with a local target before it has published. Any other link may be what ends the alarm.
+    /// This node's alarm, which blocks only a link with a local target. A link to another broker may help to clear it.
     private var alarm: String? { target.uri.host == nil ? context.gateway.alarms.reason : nil }
     private var blockedReason: String? { target.connection?.blockedReason ?? alarm }
-    private var shortage: String? {
+    private var memoryShortage: String? {
         intake.isStarved(at: context.now) ? "the large messages of other links fill the node's memory for links" : nil
     }
     private var isTargetReady: Bool { target.prepared != nil && blockedReason == nil }
@@ -142,10 +143,10 @@ package final class Link {
         connection?.setReading(isReading)
     }
 
-    /// Without a consumer only answers can arrive, and a link that is stopping drops what it reads.
+    /// Always true without a consumer, when only replies arrive, and while stopping, when deliveries are dropped.
     private var isReading: Bool { intake.isReading || consumer == .none || phase != .running }
 
-    /// A link that does not read would not notice that the source has ended its consumer.
+    /// Keeps the source queue alive while the link has no consumer, or does not read and could miss a cancellation.
     private func keepSource() {
         guard phase == .running, role.needsSource, consumer != .active || !isReading, let connection = source.amqp091,
             let queue
@@ -157,7 +158,7 @@ package final class Link {
         if source.failure != nil || target.failure != nil { return .failed }
         if keepAlive.problem != nil || loopGuard?.problem != nil { return .failed }
         guard source.prepared != nil, target.prepared != nil else { return .starting }
-        if blockedReason != nil || shortage != nil { return .blocked }
+        if blockedReason != nil || memoryShortage != nil { return .blocked }
         if stream?.isStarting == true { return .starting }
         if retries.isBackingOff && window.pending > 0 { return .refused }
         if (consumer == .changing || stream?.isUndecided == true) && reporter.status.state != .running {
@@ -207,8 +208,8 @@ package final class Link {
         guard wantsMessages, let queue else { return }
         if consumer == .active && recovery.isConsumerOutdated { return consume(queue, on: connection) }
         guard consumer == .none else { return }
-        // An AMQP 1.0 source is attached at once, without credit, which keeps its queue from expiring.
-        // A Warren source would requeue what the link still holds from its previous AMQP 0-9-1 consumer.
+        // Attach to an AMQP 1.0 source at once, without credit, to keep its queue from expiring. Otherwise wait for an
+        // empty window, because a Warren source would requeue the messages of the previous consumer.
         guard options.amqp10Source != nil || (window.isEmpty && isTargetReady && intake.prefetch > 0) else { return }
         consume(queue, on: connection)
     }
@@ -216,7 +217,7 @@ package final class Link {
     private func consume(_ queue: SourceQueue, on connection: any EndConnection) {
         var queue = queue
         consumer = .changing
-        // A consumer that will be replaced leaves the tag to its successor.
+        // A temporary consumer gets a generated tag, so that its replacement can use the configured one.
         if recovery.beginConsumer(connection.control) { queue.consumerTag = "" }
         stream?.resume(&queue.consumerArguments)
         queue.consumerArguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token))
@@ -252,8 +253,8 @@ package final class Link {
 
     private func fingerprint(of message: LinkMessage) -> UInt64 {
         if let identity = message.identity { return Fingerprint.of(identity: identity, message) }
-        // Without an identity, the target recognizes only what the link sends again from its window. A redelivery
-        // cannot be told from another message with the same content, so it is stored again.
+        // Without an identity, the target deduplicates only resends from the link's window. A redelivery cannot be
+        // distinguished from another message with the same content, so it is stored again.
         reporter.status.guarantee = .atLeastOnce
         lastFingerprint += 1
         return lastFingerprint
@@ -290,7 +291,7 @@ package final class Link {
         guard limit.isByLength, consumer == .active, now - lastDelivery >= Link.idleTime, !isAsking,
             let connection = source.amqp091, intake.isReading, connection.partialBytes == 0
         else { return }
-        // Other consumers may have taken some of the messages, or they may have expired.
+        // Ask for the length again, because other consumers or expiry may have removed some of the messages.
         isAsking = true
         let asked = lastDelivery
         connection.ensureQueue(queue.name, declaring: nil) { [self] length in

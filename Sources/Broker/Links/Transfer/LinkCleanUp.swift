@@ -2,7 +2,7 @@ import Gateway
 import Logging
 import Primitives
 
-/// Connects to the source of a deleted or changed link once more, so that its role can remove what it has left there.
+/// Connects to the source of a deleted or changed link once more, so that its role can delete what it declared there.
 final class LinkCleanUp: LinkConnectionOwner {
     private let id: LinkID
     private let role: any LinkRole

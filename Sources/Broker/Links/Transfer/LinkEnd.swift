@@ -2,7 +2,7 @@ import Primitives
 
 /// The connection to one end of a link, and when and where to connect next.
 struct LinkEnd {
-    /// A connection that lasts this long has worked, even if it moved no message.
+    /// A connection that lasts this long counts as successful, even if it moved no message.
     private static let provenAfter = Interval.seconds(10)
 
     private let uris: [LinkURI]
@@ -32,7 +32,7 @@ struct LinkEnd {
     var uri: LinkURI { uris[index] }
     /// The connection, once the role has prepared it.
     var prepared: (any EndConnection)? { preparedAt == nil ? nil : connection }
-    /// The prepared connection, for what only AMQP 0-9-1 can do: deduplication, and looking at a queue.
+    /// The prepared connection, for features that need AMQP 0-9-1: deduplication and passive declarations.
     var amqp091: LinkConnection? { address == nil ? prepared as? LinkConnection : nil }
 
     mutating func connectIfDue(name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
@@ -52,7 +52,8 @@ struct LinkEnd {
 
     mutating func noteProgress() { failures = 0 }
 
-    /// Every URI is tried at once. After that the delay doubles from 100 ms with each pass.
+    /// Schedules the next attempt. Each URI is first tried without a delay. After that the delay doubles from 100 ms
+    /// with each pass.
     ///
     /// - Returns: the delay until the next attempt; nil if there is none.
     mutating func noteFailure(_ reason: String, at now: Instant) -> Interval? {

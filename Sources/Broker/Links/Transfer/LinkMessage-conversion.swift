@@ -3,7 +3,7 @@ import Primitives
 
 // Converts a batch of messages between the protocols of a shovel's ends, as a queue does for its consumers.
 extension [LinkMessage] {
-    /// About what a conversion adds to a message.
+    /// The estimated bytes that a conversion adds to a message.
     private static let overhead = 128
 
     /// The exchange and the routing key come from the annotations that Warren and RabbitMQ add, or else are empty.

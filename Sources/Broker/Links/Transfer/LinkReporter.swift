@@ -2,7 +2,7 @@ import Gateway
 import Logging
 import Primitives
 
-/// Keeps a link's status, and logs its changes without repeating itself.
+/// Keeps a link's status, and logs its changes. Repeated warnings are suppressed.
 struct LinkReporter {
     /// The minimum interval between log messages about the same failure.
     private static let repeatAfter = Interval.seconds(60)
@@ -50,7 +50,6 @@ struct LinkReporter {
 }
 
 extension LinkID {
-    /// The fields of a log line about the link.
     var metadata: Logger.Metadata {
         var fields: Logger.Metadata = [kind.rawValue: "\(name)", "vhost": "\(vhost)"]
         if kind != .shovel { fields["upstream"] = "\(upstream)" }

@@ -3,7 +3,7 @@ package import Gateway
 package import Primitives
 import Topology
 
-/// What distinguishes a shovel from the two kinds of federation link. A ``Link`` does everything else.
+/// The behaviour that differs between a shovel and the two kinds of federation link. A ``Link`` does everything else.
 ///
 /// The `prepare` calls are repeated for each new AMQP 0-9-1 connection. A role reports a problem by failing the
 /// connection.
@@ -18,11 +18,11 @@ package protocol LinkRole: AnyObject {
     func prepareTarget(_ target: LinkConnection, done: @escaping () -> Void)
     /// Gives a batch of messages the format, the address and the properties with which it is published.
     func rewrite(_ messages: inout [LinkMessage], from source: LinkURI, to target: LinkURI)
-    /// Called several times a second, and whenever the metadata have changed.
+    /// Called several times a second, and whenever the metadata has changed.
     func update(_ link: Link, topologyChanged: Bool)
 
     var needsCleanUp: Bool { get }
-    /// Removes what the link has left at its source, over a new connection.
+    /// Deletes the link's own queues and exchanges at its source, over a new connection.
     func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void)
 }
 
@@ -30,7 +30,7 @@ extension LinkRole {
     package var needsSource: Bool { true }
 }
 
-/// Why a link no longer needs what it has declared at its source.
+/// Why a link no longer needs its own queues and exchanges at its source.
 package enum CleanUpReason: Sendable {
     case deleted
     /// A shovel continues with another queue, exchange or binding key.
@@ -42,7 +42,7 @@ package struct LinkOptions: Hashable, Sendable {
     /// Not empty, like `targetURIs`. A URI without a virtual host means `/`.
     package var sourceURIs: [LinkURI]
     package var targetURIs: [LinkURI]
-    /// What an AMQP 1.0 source is asked for, with its address as the name; nil for AMQP 0-9-1.
+    /// The consumer settings of an AMQP 1.0 source, with its address as the name; nil for AMQP 0-9-1.
     package var amqp10Source: SourceQueue?
     /// Set for a shovel whose source may be a stream.
     var streamSource: StreamSource?
@@ -55,13 +55,12 @@ package struct LinkOptions: Hashable, Sendable {
     /// Whether all messages go to one queue through the default exchange. They are then mandatory, so that none is
     /// lost if the queue is deleted.
     package var hasSingleTarget = false
-    /// Whether nothing but the bindings keeps the link's messages from returning to its source for ever.
+    /// Whether the link has no message limit, so that bindings could return its messages to the source forever.
     package var mayLoop = false
     package var deleteAfter = ShovelDefinition.DeleteAfter.never
     package var deleteAfterDuration: Interval?
 }
 
-/// The queue from which a link consumes.
 package struct SourceQueue: Hashable, Sendable {
     package var name: String
     /// Empty to let the broker choose one.
@@ -78,7 +77,7 @@ package struct SourceQueue: Hashable, Sendable {
     }
 }
 
-/// What the links of one node share. It is confined to the node's main event loop.
+/// The state that the links of one node share. It is confined to the node's main event loop.
 package final class LinkContext {
     package unowned let gateway: GatewayLoop
     private let dialer: any LinkDialer
@@ -87,7 +86,7 @@ package final class LinkContext {
     private var lastNumber: UInt64 = 0
     /// Replaced whenever the definitions have changed.
     var localShovels = LocalShovels()
-    /// What has changed since the last call of `LinkRole.update`.
+    /// The binding changes since the last call of `LinkRole.update`.
     var bindingChanges = BindingChanges()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<TransferBug>()
@@ -100,10 +99,10 @@ package final class LinkContext {
     }
 
     package var now: Instant { gateway.node.instant }
-    /// The name that clients are told.
+    /// The cluster name that is reported to clients.
     package var clusterName: String { gateway.node.topology.clusterName ?? gateway.configuration.clusterName }
 
-    /// A number that is higher than all that this process has given to a link.
+    /// Returns a number that increases with every call in this process.
     func nextNumber() -> UInt64 {
         lastNumber += 1
         return lastNumber
@@ -116,14 +115,14 @@ package final class LinkContext {
     }
 }
 
-/// A rule of links that the simulator breaks on purpose.
+/// A bug that the simulator plants to test its checks.
 package enum TransferBug: Sendable {
-    /// A refusal by the target is taken for a confirm.
+    /// A refusal by the target is treated as a confirm.
     case ignoresRefusals
     /// A shovel does not read its stored position in a stream.
     case forgetsPosition
     /// An exchange link deletes its old internal exchange before the new one has its bindings.
     case unbindsEarly
-    /// A redelivery from another broker is taken for a message that the target has stored.
+    /// A redelivery from another broker is dropped as if the target had stored it.
     case dropsRedeliveries
 }

@@ -10,10 +10,10 @@ final class LocalShovels {
         var key: Bytes
     }
 
-    /// What a shovel with a target in this cluster does with a message.
+    /// How a shovel with a target in this cluster republishes a message.
     struct Hop: Hashable {
         var vhost: String
-        /// Nil where the message keeps its own.
+        /// Nil if the message keeps its own exchange or key.
         var exchange: Bytes?
         var key: Bytes?
         /// Whether the target queue stores the message with the route that it had before.

@@ -10,9 +10,9 @@ import Topology
 ///
 /// Each message is routed before it is sent, because the route depends on the message and on the present bindings.
 struct LoopGuard {
-    /// A random exchange returns a message to the source only now and then, and that ends by itself.
+    /// The number of routing attempts. A random exchange that only sometimes returns a message is no endless loop.
     private static let trials = 64
-    /// A route that is known not to loop is remembered, up to this many.
+    /// The maximum number of cached routes that are known not to loop.
     private static let cacheLimit = 256
 
     /// The most steps that are followed through other shovels.
@@ -20,11 +20,11 @@ struct LoopGuard {
 
     private typealias Route = LocalShovels.Route
 
-    /// A message in a queue on its way.
+    /// A queue that the message reaches, and its route there.
     private struct Step: Hashable {
         var queue: GroupID
         var route: Route
-        /// Whether an exchange has routed it to several queues so far.
+        /// Whether an exchange has routed the message to several queues so far.
         var isCopied: Bool
     }
 
@@ -32,18 +32,18 @@ struct LoopGuard {
     private let targetVhost: String
     private let source: String
     private let isSourceAnAddress: Bool
-    /// What an AMQP 1.0 target's address means.
+    /// The exchange and routing key of an AMQP 1.0 target's address.
     private let targetRoute: (exchange: String, key: String?)?
     private let context: LinkContext
-    private var harmless: Set<Route> = []
-    /// The version of the metadata for which `harmless` and `problem` hold.
+    private var loopFreeRoutes: Set<Route> = []
+    /// The version of the metadata for which `loopFreeRoutes` and `problem` hold.
     private var screenedAt: LogIndex?
     private var shovels: LocalShovels
 
     /// Why the shovel holds a message back; nil if it does not.
     private(set) var problem: String?
 
-    /// Fails unless a shovel without a limit has both ends in this cluster.
+    /// Returns nil unless the shovel has no limit and both of its ends are in this cluster.
     init?(from: LinkURI, queue: SourceQueue, to: LinkURI, _ options: LinkOptions, _ context: LinkContext) {
         guard options.mayLoop, from.host == nil, to.host == nil else { return nil }
         sourceVhost = from.vhost ?? "/"
@@ -60,7 +60,7 @@ struct LoopGuard {
         let version = context.gateway.node.topology.lastApplied
         let hasChanged = version != screenedAt || shovels !== context.localShovels
         if hasChanged {
-            harmless = []
+            loopFreeRoutes = []
             screenedAt = version
             shovels = context.localShovels
         }
@@ -73,7 +73,7 @@ struct LoopGuard {
         let route = route(of: message)
         // The target removes `BCC`, so that header can return a message only once.
         let otherKeys = message.routingKeys(inHeader: "CC")
-        guard !otherKeys.isEmpty || !harmless.contains(route) || message.origin != nil else { return false }
+        guard !otherKeys.isEmpty || !loopFreeRoutes.contains(route) || message.origin != nil else { return false }
         let exchange = String(decoding: route.exchange)
         for _ in 0..<LoopGuard.trials {
             var isCacheable = true
@@ -86,8 +86,8 @@ struct LoopGuard {
                 return routing?.queues ?? []
             }
             guard doesReturn else {
-                if harmless.count == LoopGuard.cacheLimit { harmless = [] }
-                if isCacheable { harmless.insert(route) }
+                if loopFreeRoutes.count == LoopGuard.cacheLimit { loopFreeRoutes = [] }
+                if isCacheable { loopFreeRoutes.insert(route) }
                 return false
             }
             if isCacheable { break }

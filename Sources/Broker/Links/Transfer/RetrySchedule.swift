@@ -1,6 +1,6 @@
 package import Primitives
 
-/// When a link sends a message again that its target has refused.
+/// The backoff with which a link resends a message that its target has refused.
 package struct RetrySchedule {
     /// The last wait; zero after any progress.
     private var backoff = Interval.zero

@@ -1,8 +1,8 @@
 package import AMQP10
 import Primitives
 
-/// What a shovel sets in the sections of an AMQP 1.0 message. Every other section is copied byte for byte, except for
-/// the delivery annotations, which are meant for one hop only.
+/// The values that a shovel sets in the sections of an AMQP 1.0 message. Every other section is copied byte for byte,
+/// except for the delivery annotations, which are meant for one hop only.
 package struct SectionChanges: Hashable, Sendable {
     package var annotations: [AMQP10Value.Pair] = []
     package var properties: [PropertyField: AMQP10Value] = [:]
@@ -16,7 +16,7 @@ package struct SectionChanges: Hashable, Sendable {
             + (applicationProperties.isEmpty ? [] : [.applicationProperties])
     }
 
-    /// Changes a batch of messages. One that cannot be decoded is left for the target to judge.
+    /// Changes a batch of messages. Undecodable messages stay unchanged; the target validates them.
     package func apply(to messages: inout [LinkMessage]) {
         let sections = sections
         var batch = MessageBatch()
@@ -60,7 +60,7 @@ package struct SectionChanges: Hashable, Sendable {
         for (index, payload) in zip(changed, batch.take()) { messages[index].body = payload }
     }
 
-    /// Returns the new value of a section, given the encoding of its present one.
+    /// Returns the new value of a section, given the encoding of its current value.
     private func merged(
         _ section: MessageSection, with encoded: Slice<UnsafeRawBufferPointer>?
     ) throws(DecodingFailure) -> AMQP10Value {

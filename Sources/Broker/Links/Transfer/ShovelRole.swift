@@ -4,7 +4,7 @@ import Gateway
 import Logging
 import Primitives
 
-/// What a shovel declares at its ends, and how it changes the messages.
+/// The role of a shovel: its declarations at both ends, and its changes to messages.
 final class ShovelRole: LinkRole {
     /// How long the queue of a shovel from an exchange keeps collecting messages without the shovel, in milliseconds.
     private static let bufferLifetime: Int64 = 24 * 3_600_000
@@ -13,7 +13,7 @@ final class ShovelRole: LinkRole {
     private let id: LinkID
     private let definition: ShovelDefinition
     private let context: LinkContext
-    /// The queue that a shovel from an exchange binds to it. Another exchange or key gets another queue.
+    /// The buffer queue of a shovel from an exchange. Its name depends on the exchange and the binding key.
     private let bufferName: String?
     private var hasWarned = false
 
@@ -84,8 +84,8 @@ final class ShovelRole: LinkRole {
         }
     }
 
-    /// A durable queue loses nothing while the shovel is away. RabbitMQ's shovels use an exclusive one with a generated
-    /// name, so a user who was set up for them may have no permission for another.
+    /// Declares a durable buffer queue, which loses nothing while the shovel is down. If that is refused, falls back to
+    /// an exclusive queue with a generated name, which is all that a user set up for RabbitMQ's shovels may be allowed.
     private func declareBuffer(at source: LinkConnection, then next: @escaping (String) -> Void) {
         let take = { (reply: Method) in
             guard case .queueDeclareOk(let declared) = reply else { return source.fail("unexpected \(reply.name)") }
@@ -130,7 +130,7 @@ final class ShovelRole: LinkRole {
         guard let name = bufferName, case .exchange(let exchange, let key) = definition.source else { return done() }
         let delete = { source.ask(.queueDelete(QueueDelete(queue: name))) { _ in done() } }
         guard reason == .sourceChanged else { return delete() }
-        // The operator has not asked to drop the messages that the queue has collected.
+        // Keep a queue that still has messages, because the operator has not asked to drop them.
         source.ask(.queueUnbind(QueueUnbind(queue: name, exchange: exchange, routingKey: key))) { [self] _ in
             source.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { [self] result in
                 guard case .success(.queueDeclareOk(let queue)) = result else { return done() }
@@ -166,7 +166,7 @@ final class ShovelRole: LinkRole {
         let record = definition.addsForwardHeaders ? forwardRecord(from: source, to: target) : nil
         let seconds = Int64(clamping: context.gateway.node.wallTime.milliseconds / 1_000)
         for index in messages.indices {
-            // Properties that cannot be decoded are left for the target to judge.
+            // Forward undecodable properties unchanged; the target validates them.
             guard
                 var properties = try? messages[index].properties.withUnsafeBytes({ try BasicProperties(decoding: $0) })
             else { continue }
@@ -182,7 +182,7 @@ final class ShovelRole: LinkRole {
         }
     }
 
-    /// The shovel's own marks are annotations, so that the bare message stays as it is.
+    /// The shovel's forwarding marks are annotations, so that the bare message is unchanged.
     private func rewriteForAMQP10(_ messages: inout [LinkMessage]) {
         if options.amqp10Source == nil { messages.convertToAMQP10() }
         var changes = definition.sectionChanges
@@ -221,7 +221,7 @@ final class ShovelRole: LinkRole {
 }
 
 extension BasicProperties {
-    /// Takes over every property that the other ones have, except for the headers.
+    /// Copies every property that `other` has, except for the headers.
     fileprivate mutating func replace(by other: BasicProperties) {
         let texts: [WritableKeyPath<BasicProperties, String?>] = [
             \.contentType, \.contentEncoding, \.correlationID, \.replyTo, \.expiration, \.messageID, \.type, \.userID,

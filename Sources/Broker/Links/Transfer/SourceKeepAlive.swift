@@ -5,15 +5,16 @@ import Primitives
 
 /// Keeps an AMQP 0-9-1 source queue from expiring while its link cannot take messages.
 ///
-/// A passive declaration counts as a use of a queue, except for RabbitMQ's quorum queues. On RabbitMQ the keeper
+/// A passive declaration counts as a use of a queue, except for RabbitMQ's quorum queues. On RabbitMQ this type
 /// therefore also adds a consumer without credit, as long as the queue has no other. That consumer gets no message, so
 /// neither the consumer timeout nor the delivery limit applies.
 ///
-/// A declaration does not count the consumers that wait behind a single active one. The keeper's consumer therefore has
-/// the lowest priority on RabbitMQ 4. Version 3 ignores that, so there it is replaced regularly to let others pass.
+/// A declaration does not count the consumers that wait behind a single active one. The added consumer therefore has
+/// the lowest priority on RabbitMQ 4. Version 3 ignores that, so there it is replaced regularly so that other consumers
+/// can become active.
 final class SourceKeepAlive {
     private static let interval = Interval.milliseconds(500)
-    /// A link often waits for a moment.
+    /// The delay before the first probe, because most waits are short.
     private static let delay = Interval.milliseconds(200)
     private static let retryDelay = Interval.seconds(2)
     private static let replacementInterval = Interval.seconds(2)
@@ -25,8 +26,8 @@ final class SourceKeepAlive {
     private var nextProbe = Instant.zero
     /// The connection with an unanswered request.
     private var asked: LinkConnection?
-    /// Asks in place of a source connection that is not being read.
-    private var substitute: (connection: LinkConnection, isOpen: Bool)?
+    /// A second connection for the probes, while the source connection is not being read.
+    private var prober: (connection: LinkConnection, isOpen: Bool)?
     /// The connection of the consumer without credit.
     private var holder: (connection: any EndConnection, isConsuming: Bool)?
     private var nextAttempt = Instant.zero
@@ -37,7 +38,7 @@ final class SourceKeepAlive {
     /// Why the queue is not protected.
     private(set) var problem: String?
 
-    /// - Parameter name: that of the link's connections.
+    /// - Parameter name: the name of the link's connections.
     init(name: String, _ context: LinkContext) {
         self.name = "\(name) (waiting)"
         self.context = context
@@ -50,14 +51,14 @@ final class SourceKeepAlive {
             kept = (source, queue)
             nextProbe = context.now + SourceKeepAlive.delay
         }
-        substitute?.connection.tick()
+        prober?.connection.tick()
         holder?.connection.tick()
         if !isReading && asked === source { asked = nil }
         guard asked == nil, context.now >= nextProbe else { return }
-        if !isReading && substitute == nil && context.now >= nextAttempt {
-            substitute = (LinkConnection(to: source.uri, name: name, context, owner: self), false)
+        if !isReading && prober == nil && context.now >= nextAttempt {
+            prober = (LinkConnection(to: source.uri, name: name, context, owner: self), false)
         }
-        guard let connection = isReading ? source : substitute.flatMap({ $0.isOpen ? $0.connection : nil }) else {
+        guard let connection = isReading ? source : prober.flatMap({ $0.isOpen ? $0.connection : nil }) else {
             return
         }
         asked = connection
@@ -71,7 +72,7 @@ final class SourceKeepAlive {
 
     func stop() {
         guard kept != nil else { return }
-        substitute.take()?.connection.leave(context)
+        prober.take()?.connection.leave(context)
         holder.take()?.connection.leave(context)
         kept = nil
         asked = nil
@@ -84,7 +85,7 @@ final class SourceKeepAlive {
         guard let (source, queue) = kept else { return }
         switch answer {
         case .failure(let refused) where refused.code == ReplyCode.notFound.rawValue: source.fail(refused.text)
-        // An exclusive queue refuses the substitute. It has no consumer timeout that could go unnoticed.
+        // An exclusive queue refuses the second connection, but has no consumer timeout that could go unnoticed.
         case .failure(let refused) where refused.code == ReplyCode.resourceLocked.rawValue: break
         case .failure(let refused): note(refused.text)
         case .success(let reply):
@@ -99,7 +100,8 @@ final class SourceKeepAlive {
             }
             guard mayHold != nil else { return probe(queue, on: connection) }
             if holder == nil && context.now >= nextAttempt { hold(queue, at: source.uri, version: version) }
-            if version < 4, let holder, holder.isConsuming, context.now >= nextReplacement {
+            let ignoresPriority = version < 4
+            if ignoresPriority, let holder, holder.isConsuming, context.now >= nextReplacement {
                 consume(queue, on: holder.connection)
             }
         }
@@ -108,7 +110,8 @@ final class SourceKeepAlive {
     /// Finds out whether the queue is auto-delete, in which case the end of the consumer would delete its messages.
     ///
     /// An auto-delete quorum queue cannot exist, so declaring one changes nothing. The refusal names the first
-    /// difference, in the order `durable`, `auto_delete`, arguments. Any but `auto_delete` shows a classic queue.
+    /// difference, in the order `durable`, `auto_delete`, arguments. Any difference other than `auto_delete` indicates
+    /// a classic queue.
     private func probe(_ queue: String, on connection: LinkConnection) {
         asked = connection
         let impossible = QueueDeclare(
@@ -150,7 +153,8 @@ final class SourceKeepAlive {
 
     /// RabbitMQ 4 gives credit only to AMQP 1.0 clients, which it always accepts.
     private func hold(_ queue: String, at uri: LinkURI, version: Int) {
-        guard version >= 4 else {
+        let needsAMQP10 = version >= 4
+        guard needsAMQP10 else {
             holder = (LinkConnection(to: uri, name: name, context, owner: self), false)
             return
         }
@@ -184,7 +188,7 @@ final class SourceKeepAlive {
 extension SourceKeepAlive: LinkConnectionOwner {
     func opened(_ connection: any EndConnection) {
         guard connection === holder?.connection, let queue = kept?.queue else {
-            substitute?.isOpen = true
+            prober?.isOpen = true
             return
         }
         connection.setPrefetch(0)
@@ -192,7 +196,7 @@ extension SourceKeepAlive: LinkConnectionOwner {
     }
 
     func failed(_ connection: any EndConnection, _ reason: String) {
-        if connection === holder?.connection { holder = nil } else { substitute = nil }
+        if connection === holder?.connection { holder = nil } else { prober = nil }
         if connection === asked { asked = nil }
         note(reason)
     }
@@ -200,10 +204,10 @@ extension SourceKeepAlive: LinkConnectionOwner {
     func received(from connection: any EndConnection) {
         guard let message = connection.deliveries.first else { return }
         connection.fail("the broker delivers to a consumer without credit")
-        // A stream of RabbitMQ 3 does that, but it never expires.
+        // A RabbitMQ 3 stream delivers without credit, but it never expires and needs no protection.
         let properties = try? message.properties.withUnsafeBytes { try BasicProperties(decoding: $0) }
         if properties?.headers?["x-stream-offset"] != nil { problem = nil }
-        // Each further attempt would count as a failed delivery.
+        // Do not retry, because each further attempt would count as a failed delivery.
         nextAttempt = Instant(nanoseconds: .max)
     }
 }

@@ -3,7 +3,7 @@ import Primitives
 /// Keeps a link with a stalled target or an unstable connection from using up its source's delivery limit.
 ///
 /// A source that ends the link's consumer, for example after a consumer timeout, may count a failed delivery for every
-/// message that it takes back. The link then keeps the oldest of them, and takes nothing until the target has confirmed
+/// message that it requeues. The link then keeps the oldest of them, and takes nothing until the target has confirmed
 /// it. It takes the others one at a time, so a further stall counts only against a message that the link keeps.
 ///
 /// A connection that keeps failing counts against the whole prefetch each time, even if the target is fast. After a
@@ -14,10 +14,10 @@ struct SourceRecovery {
 
     /// How many more deliveries are taken one at a time.
     private var remaining = 0
-    /// The same after a failure in the middle of redeliveries. A first delivery ends this early.
+    /// Like `remaining`, after a failure in the middle of redeliveries. A first delivery resets it.
     private var remainingRedeliveries = 0
     private var isRedelivering = false
-    /// Whether the present consumer has a fixed prefetch count of 1 because of `isLimited`.
+    /// Whether the current consumer has a fixed prefetch count of 1 because of `isLimited`.
     private var isConsumerLimited = false
 
     private var isLimited: Bool { remaining > 0 || remainingRedeliveries > 0 }
@@ -27,7 +27,7 @@ struct SourceRecovery {
     /// - Parameters:
     ///   - isTargetStalled: whether the target is known to take no messages.
     ///   - unread: how many more messages the source may have sent.
-    ///   - prefetch: the most messages that the source can have taken back.
+    ///   - prefetch: the most messages that the source can have requeued.
     mutating func sourceFailed(
         _ window: inout TransferWindow, isTargetStalled: Bool, unread: Int, prefetch: UInt16, at now: Instant
     ) {

@@ -17,7 +17,7 @@ package struct TransferLimit {
     /// Whether the shovel needs no more deliveries. With `queue-length`, redeliveries may still come.
     package var isReached: Bool { isExceeded || (!isByLength && remaining == taken) }
 
-    /// A new connection to the source has found this many ready messages. What the old one held comes again.
+    /// Call this with the ready count when the source reconnects. Unacknowledged messages are then redelivered.
     package mutating func sourceOpened(length: UInt32) {
         if isByLength && remaining == nil { remaining = UInt64(length) }
         taken = 0

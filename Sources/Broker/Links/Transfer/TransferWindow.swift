@@ -91,7 +91,7 @@ package struct TransferWindow {
         return (message, wasSent || message.isRedelivered || message.mayBeStored)
     }
 
-    /// Takes the target's answer to a range of publishes. Tags that are answered already are ignored, and so is a
+    /// Handles the target's answer to a range of publishes. Tags that are answered already are ignored, and so is a
     /// range that goes beyond the last publish.
     package mutating func answer(tags: ClosedRange<UInt64>, isAck: Bool) {
         guard tags.upperBound >= firstTag, tags.upperBound - firstTag < UInt64(publishes.count) else { return }

@@ -6,13 +6,13 @@ import Primitives
 
 /// An AMQP 1.0 end of a shovel: a connection with one session and one AMQP 1.0 link.
 ///
-/// A source's credit is the prefetch count less the unsettled messages. A target's `accepted` is a confirm, and any
+/// A source's credit is the prefetch count minus the unsettled messages. A target's `accepted` is a confirm, and any
 /// other outcome is a refusal.
 final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     /// RabbitMQ's highest `max_message_size`.
     private static let messageLimit = 512 << 20
     private static let attachTimeout = Interval.seconds(60)
-    /// A target that allows no message and answers none for this long counts as blocked.
+    /// A target that grants no credit and answers no message for this long counts as blocked.
     private static let blockedAfter = Interval.seconds(2)
 
     private let address: String
@@ -36,7 +36,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     private(set) var refusalReason: String?
     /// Whether the last refusal was `released`, which says that the target has not acted on the message.
     private var wasReleased = false
-    /// When the target last allowed or answered a message.
+    /// When the target last granted credit or answered a message.
     private var lastProgress: Instant
 
     init(to uri: LinkURI, address: String, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
@@ -56,7 +56,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
 
     /// AMQP 1.0 has no counterpart of `LinkFrame`.
     var supportsLinks: Bool { false }
-    /// Warren gives RabbitMQ's product name, which that broker's clients require.
+    /// Warren reports RabbitMQ's product name, because RabbitMQ's clients require it, so check the platform too.
     private var isWarren: Bool { serverProperty("product") == "RabbitMQ" && serverProperty("platform") == "Swift" }
     var rabbitMQCluster: String? {
         serverProperty("product") == "RabbitMQ" && !isWarren ? serverProperty("cluster_name") : nil
@@ -76,7 +76,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
         }
     }
 
-    /// Completes a request that needs no answer, in a later turn of the event loop like any other.
+    /// Completes a request that needs no reply. Like all others, it completes in a later turn of the event loop.
     private func complete(_ done: @escaping () -> Void) {
         context.gateway.node.schedule(after: .zero) { [self] in if phase == .open { done() } }
     }
@@ -102,11 +102,11 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
     func consume(from queue: SourceQueue, done: @escaping () -> Void) {
         var request = Performative.Attach.receiver(
             name: queue.consumerTag.isEmpty ? linkName : queue.consumerTag, from: address)
-        // What the link holds when it is lost must return to the source.
+        // If the link is lost, its unsettled messages must return to the source.
         request.source?.defaultOutcome = .released
         request.source?.outcomes = ["amqp:accepted:list", "amqp:released:list"]
         request.apply(consumerArguments: queue.consumerArguments)
-        // Whoever knows the link's number can replace its consumer, so other brokers do not get it.
+        // Send the link's token only to Warren, because anyone who knows it can replace the consumer.
         if isWarren, let link = queue.consumerArguments[LinkFrame.consumerArgument]?.integer {
             request.extensions.properties.append(.init(.symbol(StreamStart.linkProperty), .long(link)))
         }
@@ -120,7 +120,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
 
     var streamStart: StreamStart? { link?.answer.flatMap { StreamStart(linkProperties: $0.extensions.properties) } }
 
-    /// Other brokers also copy the messages of a topic, which has no offsets.
+    /// Only for RabbitMQ does the mode `copy` indicate a stream. Other brokers also use it for topics.
     func detectStream(_ queue: String, done: @escaping (Bool?) -> Void) {
         let isStream = rabbitMQCluster != nil && link?.answer?.source?.distributionMode == "copy"
         done(isStream ? true : nil)
@@ -167,7 +167,7 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
         let limit = link.answer?.maximumMessageSize ?? 0
         while session.canSend(on: link) && window.findNext() {
             if limit > 0 && window.nextSize > limit {
-                // The messages before it are finished first.
+                // Fail only after the earlier messages have been answered.
                 guard window.inFlight == 0 else { break }
                 return "a message has \(window.nextSize) bytes, but the target's max-message-size is \(limit)"
             }
@@ -237,8 +237,8 @@ final class AMQP10EndConnection: BaseEndConnection, EndConnection {
         flush()
     }
 
-    /// The broker answers the `detach` after it has taken the dispositions before it. RabbitMQ counts a failed delivery
-    /// for each message that is unsettled then.
+    /// Releases the unsettled messages before the `detach`, because RabbitMQ would count a failed delivery for each.
+    /// The broker answers the `detach` after it has processed the dispositions.
     func closeSource(then done: @escaping () -> Void) {
         while phase == .open, let id = unsettled.popFirst() { client.session.settle(id, as: .released) }
         close(then: done)
@@ -284,7 +284,7 @@ extension AMQP10EndConnection: LinkSocketDelegate {
         }
         if let failure {
             flush()
-            // The messages that were accepted before a failure need not be sent again.
+            // Report the confirms first, so that the accepted messages are not sent again.
             if !confirms.isEmpty { owner?.received(from: self) }
             return fail(failure)
         }
@@ -343,7 +343,7 @@ extension String {
 }
 
 extension Performative.Attach {
-    /// Asks for what RabbitMQ's consumer arguments mean in AMQP 1.0. Other arguments have no counterpart.
+    /// Translates RabbitMQ's consumer arguments to AMQP 1.0. Other arguments have no counterpart.
     fileprivate mutating func apply(consumerArguments arguments: FieldTable) {
         if let priority = arguments["x-priority"]?.integer {
             extensions.properties = [AMQP10Value.Pair(.symbol("rabbitmq:priority"), .int(Int32(clamping: priority)))]

@@ -1,7 +1,7 @@
 import AMQP
 import Primitives
 
-/// What a connection reports to its link. Messages and confirms come in batches.
+/// Receives the events of a link's connection. Messages and confirms come in batches.
 protocol LinkConnectionOwner: AnyObject {
     func opened(_ connection: any EndConnection)
     /// The connection is closed, and reports nothing more.
@@ -13,7 +13,7 @@ protocol LinkConnectionOwner: AnyObject {
 /// The target's answer to a range of publishes. The publishes of a connection are numbered from 1.
 typealias TargetAnswer = (tags: ClosedRange<UInt64>, isAck: Bool)
 
-/// The connection to the source or the target of a link, in any protocol. It is called once for a batch of messages.
+/// The connection to the source or the target of a link, in any protocol. Its calls handle batches of messages.
 ///
 /// When the connection fails or is closed, the callbacks of its requests are dropped.
 protocol EndConnection: AnyObject {
@@ -29,18 +29,18 @@ protocol EndConnection: AnyObject {
     var deliveries: [LinkMessage] { get set }
     /// The bytes that have arrived of the next message.
     var partialBytes: Int { get }
-    /// What `setPrefetch` can change while the link consumes.
+    /// The flow control that `setPrefetch` has while the link consumes.
     var control: LinkIntake.Control { get }
     func prepareSource(for role: any LinkRole, done: @escaping (SourceQueue) -> Void)
     /// Sets the most messages that the source may deliver without an acknowledgement. It must precede `consume`.
     func setPrefetch(_ count: UInt16)
-    /// An AMQP 0-9-1 end then cancels its previous consumer. In this order, an auto-delete queue stays.
+    /// Starts a consumer. An AMQP 0-9-1 end cancels its previous one afterwards, so that an auto-delete queue stays.
     func consume(from queue: SourceQueue, done: @escaping () -> Void)
     /// Asks for no more messages. Those that were delivered can still be acknowledged.
     func cancelConsumer(done: @escaping () -> Void)
     func acknowledge(through tag: UInt64)
     func setReading(_ isOn: Bool)
-    /// Where the consumer has begun; nil if the broker does not tell.
+    /// Where the consumer has begun; nil if the broker does not report that.
     var streamStart: StreamStart? { get }
     /// Finds out whether a consumer that has just begun reads a stream, if the broker sends no `streamStart`. The
     /// answer is nil if only a message can show that.
@@ -52,7 +52,7 @@ protocol EndConnection: AnyObject {
     var confirms: [TargetAnswer] { get set }
     /// Set while the broker takes no messages.
     var blockedReason: String? { get }
-    /// Why the broker last refused a message, if the protocol tells.
+    /// Why the broker last refused a message, if the protocol reports that.
     var refusalReason: String? { get }
     /// Whether some queues may have stored a message that the broker has refused, and would not recognize it again.
     func mayHaveStored(refused message: LinkMessage) -> Bool
@@ -73,7 +73,7 @@ protocol EndConnection: AnyObject {
     func fail(_ reason: String)
     /// Closes the connection gracefully, and calls `done` when the broker has agreed or the socket has failed.
     func close(then done: @escaping () -> Void)
-    /// Closes a prepared source once the broker has taken the last acknowledgement.
+    /// Closes a prepared source once the broker has processed the last acknowledgement.
     func closeSource(then done: @escaping () -> Void)
     /// Closes the socket without notifying the link.
     func abort()

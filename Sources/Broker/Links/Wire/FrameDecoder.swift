@@ -28,7 +28,7 @@ package struct FrameDecoder: ~Copyable {
 
     package init() {}
 
-    /// The bytes that belong to no event yet.
+    /// The buffered bytes of incomplete frames and bodies.
     var partialBytes: Int { input.count + body.count }
 
     /// Appends the events that the bytes complete. After an error, the decoder must not be used again.

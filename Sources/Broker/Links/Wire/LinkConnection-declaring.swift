@@ -7,10 +7,10 @@ extension LinkConnection {
         require(method) { [self] _ in require(all: methods.dropFirst(), then: next) }
     }
 
-    /// Makes sure that a queue exists. One that does is used as it is, whatever its arguments are.
+    /// Makes sure that a queue exists. An existing queue is used whatever its arguments are.
     ///
     /// - Parameters:
-    ///   - arguments: those of the durable queue that is declared if there is none; nil to fail instead.
+    ///   - arguments: the arguments with which a missing queue is declared as durable; nil to fail instead.
     ///   - next: gets the number of ready messages.
     package func ensureQueue(_ name: String, declaring arguments: FieldTable?, then next: @escaping (UInt32) -> Void) {
         ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { [self] result in

@@ -1,8 +1,8 @@
 import AMQP
 import Primitives
 
-/// The prefetch count of an AMQP 0-9-1 consumer. The protocol takes 0 for no limit, so a link that wants no more
-/// messages keeps its acknowledgements back instead.
+/// The prefetch count of an AMQP 0-9-1 consumer. In the protocol 0 means unlimited, so a link that wants no more
+/// messages withholds its acknowledgements instead.
 struct PrefetchCount {
     var wanted: UInt16 = 1
     var sent: UInt16?
@@ -41,7 +41,7 @@ extension LinkConnection: EndConnection {
         if let tag = prefetch.withheldTag.take() { acknowledge(through: tag) }
     }
 
-    /// Sets the prefetch count. The reply also shows that the broker has taken all earlier acknowledgements.
+    /// Sets the prefetch count. The reply also shows that the broker has processed all earlier acknowledgements.
     private func synchronize(then next: @escaping () -> Void) {
         prefetch.sent = prefetch.wanted
         call(.basicQos(BasicQos(prefetchCount: prefetch.wanted, global: supportsLinks))) { _ in next() }
@@ -82,7 +82,7 @@ extension LinkConnection: EndConnection {
     func closeSource(then done: @escaping () -> Void) {
         sendWithheldAcknowledgement()
         synchronize { [self] in
-            // From RabbitMQ 4.3 on, a nack is no failed delivery, but the end of a connection is.
+            // Requeue explicitly: from RabbitMQ 4.3 on, only a closed connection counts as a failed delivery.
             guard serverProperties.rabbitMQVersion ?? 0 >= 4, consumerTag.isEmpty else { return close(then: done) }
             requeueAll()
             synchronize { [self] in close(then: done) }

@@ -15,7 +15,7 @@ package final class LinkConnection: BaseEndConnection {
 
     private struct Channel {
         var isOpen = false
-        /// The broker has the first one. The others wait for its answer.
+        /// The first request has been sent. The others wait for its reply.
         var requests = Ring<(method: Method, answer: Answer)>()
         var askedAt = Instant.zero
     }
@@ -48,9 +48,9 @@ package final class LinkConnection: BaseEndConnection {
     }
 
     var isOpen: Bool { phase == .open }
-    /// What the broker said about itself in `connection.start`.
+    /// The broker's properties from `connection.start`.
     package var serverProperties: FieldTable { handshake.serverProperties }
-    /// Whether the broker is a Warren cluster that knows links.
+    /// Whether the broker is a Warren cluster that supports `LinkFrame`s.
     package var supportsLinks: Bool { handshake.supportsLinks }
     var partialBytes: Int { decoder.partialBytes }
 
@@ -222,7 +222,7 @@ extension LinkConnection: LinkSocketDelegate {
         owner?.received(from: self)
     }
 
-    /// The messages that were confirmed before a failure need not be sent again.
+    /// Reports the confirms before the failure, so that the confirmed messages are not sent again.
     private func failAfterConfirms(_ reason: String) {
         guard phase != .closing else { return }
         if !confirms.isEmpty { owner?.received(from: self) }

@@ -16,14 +16,14 @@ package struct LinkMessage: Sendable {
     var mayBeStored = false
     /// Set by a role for a message that is acknowledged at the source without being forwarded.
     package var isDropped = false
-    /// Zero once the source has taken the message back.
+    /// Zero once the source has requeued the message.
     package var deliveryTag: UInt64 = 0
     package var receivedAt = Instant.zero
     /// The exchange and the routing key that the target stores in place of those that it routes by.
     var origin: (exchange: Bytes, key: Bytes)?
     /// A Warren source's ID for the message, which stays the same in a redelivery.
     var identity: UInt64?
-    /// What a Warren target recognizes the message by.
+    /// The value by which a Warren target deduplicates the message.
     package var fingerprint: UInt64 = 0
 
     package init() {}

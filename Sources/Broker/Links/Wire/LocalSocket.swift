@@ -78,7 +78,7 @@ final class LocalSocket: LinkSocket {
         }
     }
 
-    /// Whoever defined the link was checked for access to the virtual host and the user. A password is checked now.
+    /// The link's author was checked for access to the virtual host and the user. Nil if a password has to be checked.
     private static func principal(for uri: LinkURI, _ topology: Topology) -> Principal? {
         guard uri.password == nil else { return nil }
         if let user = uri.user { return Principal(name: user, tags: topology.user(user)?.tags ?? []) }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Writes the encodings of several messages into one piece of memory, which they then share.
+/// Writes the encodings of several messages into one buffer, which they then share.
 struct MessageBatch: ~Copyable {
     private var writer = ByteWriter()
     private var ranges: [Range<Int>] = []
