@@ -45,6 +45,7 @@ package struct GatewayTable: Sendable {
 
     /// Records the outcome of a gateway's next command.
     mutating func record(_ outcome: MQTTStoreOutcome, for gateway: GatewayID) {
+        invariant(records[gateway] != nil, "a batch is admitted before its outcomes are recorded")
         guard let index = records.index(forKey: gateway) else { return }
         records.values[index].applied += 1
         if case .done = outcome { return }

@@ -188,6 +188,7 @@ package struct MQTTStoreMachine: Sendable {
             existing = queues.sessions.clients[request.clientID]
         }
         let number = existing ?? queues.sessions.add(StoredSession(clientID: request.clientID))
+        invariant(queues.sessions[number]?.connection == nil, "a takeover closes the previous connection first")
         cancelWill(of: number)
         let will = request.will.map { will in
             StoredWill(

@@ -258,6 +258,7 @@ package struct SessionQueues: Sendable {
 
     /// Removes an offline session with all that it holds.
     mutating func remove(_ number: UInt64) {
+        invariant(sessions[number]?.connection == nil, "a session is disconnected before it is removed")
         returnBorrowed(of: number)
         let total: Int = sessions.read(number) { $0.subscriptions.count } ?? 0
         if rules.splitsLongJobs && total > RetiredSubscriptions.threshold {

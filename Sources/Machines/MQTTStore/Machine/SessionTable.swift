@@ -60,6 +60,7 @@ package struct SessionTable: Sendable {
     }
 
     mutating func add(_ session: StoredSession) -> UInt64 {
+        invariant(numbers[session.clientID] == nil, "a client identifier has at most one session")
         lastNumber += 1
         insert(session, as: lastNumber)
         return lastNumber

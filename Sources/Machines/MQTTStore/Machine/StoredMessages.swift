@@ -160,6 +160,7 @@ package struct StoredMessages: Sendable {
 
     /// Returns the length of the message.
     @discardableResult mutating func addReferences(_ added: Int = 1, to id: UInt64) -> Int {
+        invariant(self[id] != nil, "only a message that is still referenced gets further references")
         guard let position = position(of: id) else { return 0 }
         rows[position].references += UInt32(added)
         return rows[position].length
@@ -167,6 +168,7 @@ package struct StoredMessages: Sendable {
 
     /// Returns the length of the message.
     @discardableResult mutating func release(_ id: UInt64) -> Int {
+        invariant(self[id] != nil, "each reference to a message is released once")
         guard let position = position(of: id) else { return 0 }
         rows[position].references -= 1
         let row = rows[position]

@@ -71,6 +71,7 @@ package struct QueueRebalancer: Sendable {
         for _ in 0..<QueueRebalancer.passLimit { guard balanceLeaders() else { break } }
         return queues.indices.compactMap { index in
             let queue = queues[index]
+            invariant(members[index].contains(leaders[index]), "a queue's preferred leader is one of its members")
             guard queue.members != members[index] || queue.preferredLeader != leaders[index] else { return nil }
             return Move(of: queue, to: members[index], preferredLeader: leaders[index])
         }

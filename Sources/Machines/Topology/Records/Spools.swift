@@ -182,6 +182,7 @@ package struct Spools: Sendable {
             for chunk in pieces { _ = countUses(of: chunk, adding: -1) }
         }
         self[id] = nil
+        invariant(!isEmpty || (size == 0 && shared.isEmpty), "removing the last spool releases all bytes and chunks")
     }
 
     mutating func end(_ id: SpoolID, isDelivered: Bool, _ changes: inout [TopologyChange]) -> TopologyOutcome {

@@ -68,12 +68,16 @@ func sorted<Value>(_ dictionary: some Collection<(key: Bytes, value: Value)>) ->
 // MARK: - Elementary changes
 
 extension VirtualHost {
-    mutating func add(_ record: ExchangeRecord) { exchanges[Bytes(record.name)] = Exchange(record: record) }
+    mutating func add(_ record: ExchangeRecord) {
+        invariant(exchanges[Bytes(record.name)] == nil, "replacing an exchange would drop its bindings")
+        exchanges[Bytes(record.name)] = Exchange(record: record)
+    }
 
     mutating func add(_ record: QueueRecord) -> TopologyState.QueueKey {
         var record = record
         if record.arguments == VirtualHost.usualArguments { record.declaration.arguments = VirtualHost.usualArguments }
         let name = Bytes(record.name)
+        invariant(queues[name] == nil, "replacing a queue would drop its bindings")
         queues[name] = Queue(record: record)
         return TopologyState.QueueKey(vhost: key, name: name)
     }
@@ -84,6 +88,7 @@ extension VirtualHost {
     /// The source and destination must exist, and the binding must not.
     mutating func add(_ binding: Binding, key: Bytes) {
         let source = Bytes(binding.source)
+        invariant(exchanges[source] != nil && missing(binding.destination) == nil, "both ends of a binding exist")
         exchanges[source]?.outgoing[key] = binding
         switch binding.destination {
         case .queue(let name): queues[Bytes(name)]?.incoming[key] = source

@@ -93,6 +93,7 @@ extension TopologyState {
         record.membership = QueueMembership(
             revision: lastID, preferredLeader: preferredLeader, replicas: (kept + new).sorted { $0.node < $1.node })
         hosts[Bytes(record.vhost)]?.update(record)
+        invariant(record.members == members, "the replicas that are not leaving are exactly the requested members")
         placements.insert(record)
         changes.append(.queueMembersChanged(record))
         return .queue(record, created: false)

@@ -143,6 +143,7 @@ extension TopologyState {
     // MARK: The index of queues
 
     mutating func remember(_ record: QueueRecord, as key: QueueKey) {
+        invariant(record.id <= lastID && queueKeys[record.id] == nil, "a queue's ID is assigned, and not in use")
         queueKeys[record.id] = key
         if case .transient(let owner, _, _) = record.placement { transients[owner, default: []].insert(record.id) }
         if let owner = record.exclusiveOwner { exclusives[owner, default: []].insert(record.id) }
