@@ -8,7 +8,7 @@ package struct LeaderEligibility: Sendable {
     /// Lets a replica with damaged log entries campaign, as a last resort when the group stays without a leader. If it
     /// wins, it replicates its log and then transfers the leadership.
     package var mayLeadDamaged = false
-    /// Lets a replica campaign although it is no voter. If it wins, it steps down once the voters have its log.
+    /// Lets a learner campaign after a forced recovery. If it wins, it steps down once the voters have its log.
     package var mayLeadAsLearner = false
     /// Whether the replica must not be a candidate in the next term; see `RestoredLog.mayHaveCampaigned`.
     var isNextTermSpent = false

@@ -61,14 +61,14 @@ struct Progress: Sendable {
     /// The latest round of ReadIndex heartbeats that the follower has acknowledged.
     var echoed: UInt64 = 0
     var isPaused = false
-    /// The first entry that the leader has put off sending to this follower, because the others suffice for a quorum.
+    /// The first entry whose sending is deferred, because the other followers suffice for a quorum.
     var deferredFrom: LogIndex?
     /// Whether the follower's last acknowledgement reported that it could lead.
     var mayLead = false
 
     var isProbing: Bool { state == .probe }
 
-    /// False if the leader has put off sending this follower's next entry until `sendDeferredAppends` is called.
+    /// False if this follower's next entry is deferred until `sendDeferredAppends` is called.
     var isNextDue: Bool { deferredFrom.map { next < $0 } ?? true }
 
     /// The minimum index of the snapshot that the follower is waiting for, if any.

@@ -30,9 +30,9 @@ public struct RaftConfiguration: Hashable, Sendable {
     /// majorities overlap. A new voter must have been a learner, so that its log is not empty. Learners may change
     /// freely. An unchanged configuration is valid, because its entry may carry other data for the caller.
     public func isOneStep(to next: RaftConfiguration) -> Bool {
-        let coming = next.voters.filter { !voters.contains($0) }
-        let going = voters.filter { !next.voters.contains($0) }
-        return !next.voters.isEmpty && coming.count + going.count <= 1 && coming.allSatisfy { learners.contains($0) }
+        let added = next.voters.filter { !voters.contains($0) }
+        let removed = voters.filter { !next.voters.contains($0) }
+        return !next.voters.isEmpty && added.count + removed.count <= 1 && added.allSatisfy { learners.contains($0) }
     }
 
     /// The position of `node` in `voters`; nil if it is not a voter.

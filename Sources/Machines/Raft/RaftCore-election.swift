@@ -70,9 +70,9 @@ extension RaftCore {
             isCandidacyOpen = false
             setRole(.follower, into: &ready)
         }
-        let why = refusal(lastIndex: message.lastIndex, lastTerm: message.lastTerm, isTermOld: message.term <= term)
+        let reason = refusal(lastIndex: message.lastIndex, lastTerm: message.lastTerm, isTermOld: message.term <= term)
         ready.decision = VoteDecision(
-            term: message.term, candidate: node, isPreVote: true, refusal: isGranted ? nil : why)
+            term: message.term, candidate: node, isPreVote: true, refusal: isGranted ? nil : reason)
         let reply = VoteReply(term: isGranted ? message.term : term, isGranted: isGranted)
         send(.preVoteReply(reply), to: node, into: &ready)
         if !isGranted { announceLeader(to: node, into: &ready) }
@@ -149,8 +149,8 @@ extension RaftCore {
         isTransferCandidacy = isTransfer
         setRole(.candidate, into: &ready)
         for node in configuration.voters where node != id {
-            // A restarted replica skips only the term after its durable one. The voters of a first term may not have
-            // heard of the group yet.
+            // The request may precede the sync only in the term right after the durable one, because a replica skips
+            // only that term after a crash. In term 1 the voters may not know the group yet.
             if durableHardState.term.next == term && durableHardState.term > .zero {
                 ready.sendNow.append(RaftOutgoing(to: node, message: voteRequest))
             } else {
@@ -200,9 +200,9 @@ extension RaftCore {
     }
 
     private mutating func answer(_ message: Vote, from node: NodeID, isGranted: Bool, into ready: inout RaftReady) {
-        let why = refusal(lastIndex: message.lastIndex, lastTerm: message.lastTerm, isTermOld: message.term < term)
+        let reason = refusal(lastIndex: message.lastIndex, lastTerm: message.lastTerm, isTermOld: message.term < term)
         ready.decision = VoteDecision(
-            term: message.term, candidate: node, isPreVote: false, refusal: isGranted ? nil : why)
+            term: message.term, candidate: node, isPreVote: false, refusal: isGranted ? nil : reason)
         send(.voteReply(VoteReply(term: term, isGranted: isGranted)), to: node, into: &ready)
     }
 
@@ -282,7 +282,7 @@ extension RaftCore {
     }
 }
 
-// MARK: - Replicas that were restored from an older copy
+// MARK: - Rolled-back replicas
 
 extension RaftCore {
     /// Moves to a later term as a follower, for a replica that may have forgotten its votes in the terms between.

@@ -16,12 +16,12 @@ extension RaftCore {
 
     /// Accepts `node` as the leader of the given term, which is at least the current one. Reports a protocol violation
     /// and returns false if that term has another leader.
-    mutating func follow(_ node: NodeID, term shown: Term, into ready: inout RaftReady) -> Bool {
-        if shown > term || (role != .follower && role != .leader) {
-            becomeFollower(shown, leader: node, into: &ready)
+    mutating func follow(_ node: NodeID, term leaderTerm: Term, into ready: inout RaftReady) -> Bool {
+        if leaderTerm > term || (role != .follower && role != .leader) {
+            becomeFollower(leaderTerm, leader: node, into: &ready)
         }
         guard role == .follower, leader == nil || leader == node else {
-            ready.violations.append(.secondLeader(node: node, term: shown))
+            ready.violations.append(.secondLeader(node: node, term: leaderTerm))
             return false
         }
         setLeader(node, into: &ready)
@@ -76,8 +76,8 @@ extension RaftCore {
             }
             log.append(count: last - index + 1, term: message.entriesTerm)
             ready.addPersist(index...last)
-            for placed in configurations where placed.index >= index && placed.index <= last {
-                configurationLog.append(placed)
+            for indexed in configurations where indexed.index >= index && indexed.index <= last {
+                configurationLog.append(indexed)
             }
             adoptConfiguration(into: &ready)
         }

@@ -255,12 +255,12 @@ extension RaftCore {
     func canDefer(_ peer: Int) -> Bool {
         guard case .quorum(let turn) = recipients, transferTarget == nil, peers[peer].isVoter, ownPosition != nil
         else { return false }
-        let order = keepsUp(peer) ? self.sendOrder(of: peer, turn) : .max
-        let others = peers.indices.count { $0 != peer && keepsUp($0) && self.sendOrder(of: $0, turn) < order }
+        let order = isPipelinedVoter(peer) ? self.sendOrder(of: peer, turn) : .max
+        let others = peers.indices.count { $0 != peer && isPipelinedVoter($0) && self.sendOrder(of: $0, turn) < order }
         return others >= configuration.quorum - 1
     }
 
-    private func keepsUp(_ peer: Int) -> Bool {
+    private func isPipelinedVoter(_ peer: Int) -> Bool {
         let progress = peers[peer]
         return progress.isVoter && progress.state == .replicate && !progress.isPaused && progress.mayLead
     }
@@ -362,7 +362,7 @@ extension RaftCore {
         commit = best
         ready.commit = best
         guard ownPosition != nil || configurationIndex > commit else {
-            // A committed configuration does not have this node among its voters.
+            // The committed configuration has removed this node from the voters, so it steps down.
             return becomeFollower(term, leader: nil, into: &ready)
         }
         startReadRound(into: &ready)

@@ -96,27 +96,27 @@ extension RaftCore {
     /// - A snapshot with an invalid index or term, or from a second leader of the same term, is ignored.
     /// - Precondition: `ready` holds no entries to persist. Process earlier inputs first.
     public mutating func installSnapshot(
-        index: LogIndex, term snapshotTerm: Term, configuration placed: IndexedConfiguration? = nil, leaderTerm: Term,
+        index: LogIndex, term snapshotTerm: Term, configuration indexed: IndexedConfiguration? = nil, leaderTerm: Term,
         from node: NodeID, into ready: inout RaftReady
     ) {
         precondition(ready.persist == nil && ready.truncateFrom == nil, "entries of an earlier input wait")
         guard index > .zero, index.rawValue <= RaftLimits.highestNumber, snapshotTerm > .zero,
-            snapshotTerm <= leaderTerm, placed.map({ $0.index <= index }) ?? true
+            snapshotTerm <= leaderTerm, indexed.map({ $0.index <= index }) ?? true
         else { return }
         let isFollowed = receiveSnapshotOffer(term: leaderTerm, from: node, into: &ready)
         guard role != .leader, isFollowed || leaderTerm < term else { return }
-        if index > commit { resetLog(after: index, term: snapshotTerm, placed, into: &ready) }
+        if index > commit { resetLog(after: index, term: snapshotTerm, indexed, into: &ready) }
         if isFollowed { sendAccepted(0, into: &ready) }
     }
 
     /// Makes the log start after a received snapshot, whose `index` must be above the commit index.
     private mutating func resetLog(
-        after index: LogIndex, term snapshotTerm: Term, _ placed: IndexedConfiguration?, into ready: inout RaftReady
+        after index: LogIndex, term snapshotTerm: Term, _ indexed: IndexedConfiguration?, into ready: inout RaftReady
     ) {
         guard snapshotTerm >= log.baseTerm else { return }
         let keepsSuffix = keepsSuffix(afterSnapshotAt: index, term: snapshotTerm)
         configurationLog.restart(
-            after: index, with: placed ?? configurationLog.configuration(at: index), keepsSuffix: keepsSuffix)
+            after: index, with: indexed ?? configurationLog.configuration(at: index), keepsSuffix: keepsSuffix)
         if keepsSuffix {
             log.compact(through: index)
             durableIndex = max(durableIndex, index)

@@ -106,7 +106,7 @@ public struct RaftCore: Sendable {
         self.id = id
         self.group = group
         configurationLog = ConfigurationLog(configuration)
-        for placed in restored.configurations { configurationLog.append(placed) }
+        for indexed in restored.configurations { configurationLog.append(indexed) }
         configurationLog.compact(through: restored.snapshotIndex)
         self.configuration = configurationLog.newest.configuration
         ownPosition = configurationLog.newest.configuration.position(of: id)
@@ -125,7 +125,7 @@ public struct RaftCore: Sendable {
 
     /// The newest term seen.
     public var term: Term { hardState.term }
-    /// For whom this node voted in `term`.
+    /// The candidate that this node voted for in `term`.
     public var vote: NodeID? { hardState.vote }
     /// The last entry of the log, durable or not.
     public var lastIndex: LogIndex { log.lastIndex }
@@ -192,7 +192,7 @@ public struct RaftCore: Sendable {
             awaitsReply: awaitsReply(peer), isPaused: progress.isPaused, mayLead: progress.mayLead)
     }
 
-    /// Leader: whether something was sent to `node` that it has not answered (see `FollowerProgress.awaitsReply`).
+    /// Leader: whether `node` has yet to answer an append, a ReadIndex heartbeat or a snapshot.
     public func awaitsReply(from node: NodeID) -> Bool {
         guard let peer = peerPosition(node) else { return false }
         return awaitsReply(peer)

@@ -22,9 +22,7 @@ public enum RaftMessage: Hashable, Sendable {
 public struct PreVote: Hashable, Sendable {
     /// The term that the sender would campaign in: its own plus one.
     public var term: Term
-    /// The last index of the sender's log.
     public var lastIndex: LogIndex
-    /// The term of the entry at `lastIndex`.
     public var lastTerm: Term
     /// The sender's turn to campaign, as assigned by the last leader. The lower rank wins a tie between pre-candidates.
     public var rank: UInt8
@@ -39,11 +37,8 @@ public struct PreVote: Hashable, Sendable {
 
 /// A request for a vote (Raft paper, section 5.2). The sender's own vote may not be durable yet.
 public struct Vote: Hashable, Sendable {
-    /// The term that the sender campaigns in.
     public var term: Term
-    /// The last index of the sender's log.
     public var lastIndex: LogIndex
-    /// The term of the entry at `lastIndex`.
     public var lastTerm: Term
     /// Whether the election is part of a leadership transfer, so that voters take part despite a live leader.
     public var isTransfer: Bool
@@ -56,7 +51,6 @@ public struct Vote: Hashable, Sendable {
     }
 }
 
-/// The answer to `preVote` and to `vote`.
 public struct VoteReply: Hashable, Sendable {
     /// The term asked for when a pre-vote is granted, else the sender's own term.
     public var term: Term
@@ -73,7 +67,6 @@ public struct VoteReply: Hashable, Sendable {
 /// The entries are `prevIndex + 1 ... prevIndex + count`. They all have the same term, because the leader starts a new
 /// message at each term boundary. The caller attaches their data after the header.
 public struct Append: Hashable, Sendable {
-    /// The leader's term.
     public var term: Term
     /// The index that precedes the entries. The receiver's entry at this index must have the term `prevTerm`.
     public var prevIndex: LogIndex
@@ -132,7 +125,6 @@ public struct Append: Hashable, Sendable {
 
 /// The reply to an append. It acknowledges only durable entries.
 public struct AppendReply: Hashable, Sendable {
-    /// The sender's term.
     public var term: Term
     /// Whether the sender's log matches the leader's at `prevIndex`.
     public var isAccepted: Bool

@@ -3,7 +3,6 @@ public import Primitives
 /// An append to send. The caller attaches the data of `append.entries`, and need not wait for its own disk.
 public struct OutgoingAppend: Hashable, Sendable {
     public var to: NodeID
-    /// The message header, which identifies the entries.
     public var append: Append
 
     public init(to: NodeID, append: Append) {
@@ -23,15 +22,14 @@ public struct RaftOutgoing: Hashable, Sendable {
     }
 }
 
-/// Who leads the group, as far as this replica knows.
+/// The group's leader, as far as this replica knows.
 public struct LeaderChange: Hashable, Sendable {
     /// The leader; nil if none is known, in which case the caller runs its campaign timer.
     public var leader: NodeID?
-    /// The term to which `leader` applies.
     public var term: Term
 }
 
-/// A confirmed read: whatever was committed before `readIndex(context:)` is at or below `index`.
+/// A confirmed read. All entries that were committed before `readIndex(context:)` are at or below `index`.
 public struct ReadableIndex: Hashable, Sendable {
     /// The value that the caller passed to `readIndex` to identify the read.
     public var context: UInt64
@@ -139,7 +137,6 @@ public struct RaftReady: Sendable {
         decision = nil
     }
 
-    /// Lists a follower as needing a snapshot, unless it is listed already.
     mutating func addSnapshotNeeded(_ node: NodeID) {
         if !snapshotNeeded.contains(node) { snapshotNeeded.append(node) }
     }

@@ -46,8 +46,8 @@ public struct RestoredLog: Sendable {
     public var isJoined: Bool
     /// False while entries are damaged. The replica follows and votes by their indices and terms, but cannot campaign.
     public var mayLead: Bool
-    /// Whether an earlier process may have asked for votes in the next term without recording that. It may have shown
-    /// entries that the log has lost, and the grants can still arrive, so the replica is no candidate in that term.
+    /// Whether an earlier process may have requested votes in the next term before it persisted that term. The request
+    /// may have described entries that the crash lost, and its grants can still arrive, so the replica skips that term.
     public var mayHaveCampaigned = false
 
     /// Creates the recovered state. The defaults describe a new group.

@@ -87,7 +87,7 @@ package struct TermLog: Sendable {
         baseIndex = index
     }
 
-    /// Drops every entry; a snapshot up to `index`, whose last entry is of `term`, takes their place.
+    /// Replaces all entries by a snapshot whose last entry has this `index` and `term`.
     /// - Precondition: `index` is above the previous snapshot's index, and `term` is at least that snapshot's term.
     package mutating func restart(after index: LogIndex, term: Term) {
         precondition(index > baseIndex && term >= baseTerm)

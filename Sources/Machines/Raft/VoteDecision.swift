@@ -12,7 +12,6 @@ public struct VoteDecision: Hashable, Sendable {
         case alreadyVoted = "already_voted"
     }
 
-    /// The term that the candidate campaigns in.
     public var term: Term
     public var candidate: NodeID
     public var isPreVote: Bool
