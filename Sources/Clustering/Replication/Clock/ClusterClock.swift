@@ -7,7 +7,7 @@ package struct ClusterClock {
     /// A peer's clock reading from a heartbeat.
     private struct Reading {
         /// The peer's offset from this process's monotonic clock, in milliseconds; nil if the peer sends no time.
-        var lead: Int64?
+        var offset: Int64?
         /// The heartbeat's sequence number, because the same heartbeat may be reported more than once.
         var sequence: UInt64
     }
@@ -15,7 +15,7 @@ package struct ClusterClock {
     /// The wall clock readings of the reachable peers.
     private var others: [NodeID: Reading] = [:]
     private var own: Int64 = 0
-    private var middle: Int64 = 0
+    private var median: Int64 = 0
     /// The number of nodes in the cluster, including this one.
     package var size = 1 {
         didSet { update() }
@@ -36,28 +36,28 @@ package struct ClusterClock {
 
     package init() {}
 
-    private static func lead(of wall: WallTime, at now: Instant) -> Int64 {
+    private static func offset(of wall: WallTime, at now: Instant) -> Int64 {
         // The value may come from a peer, so clamp it to prevent overflow.
         Int64(min(wall.milliseconds, 1 << 60)) - Int64(now.nanoseconds / 1_000_000)
     }
 
     package mutating func record(_ wall: WallTime, at now: Instant) {
-        let lead = ClusterClock.lead(of: wall, at: now)
-        guard abs(lead - own) > ClusterClock.tolerance else { return }
-        own = lead
+        let offset = ClusterClock.offset(of: wall, at: now)
+        guard abs(offset - own) > ClusterClock.tolerance else { return }
+        own = offset
         update()
     }
 
     /// Records a reading of a peer's wall clock. `wall` is nil if the peer sends no time.
     package mutating func record(_ wall: WallTime?, of node: NodeID, sequence: UInt64, at now: Instant) {
         guard others[node]?.sequence != sequence else { return }
-        let lead = wall.map { ClusterClock.lead(of: $0, at: now) }
-        let known = others.updateValue(Reading(lead: lead, sequence: sequence), forKey: node)
-        if let lead, let before = known?.lead, before - ClusterClock.latency...before ~= lead {
-            others[node]?.lead = before
+        let offset = wall.map { ClusterClock.offset(of: $0, at: now) }
+        let known = others.updateValue(Reading(offset: offset, sequence: sequence), forKey: node)
+        if let offset, let before = known?.offset, before - ClusterClock.latency...before ~= offset {
+            others[node]?.offset = before
             return
         }
-        if known == nil || known?.lead != lead { update() }
+        if known == nil || known?.offset != offset { update() }
     }
 
     package mutating func forget(_ node: NodeID) {
@@ -67,17 +67,17 @@ package struct ClusterClock {
     private mutating func update() {
         let hasMajority = (others.count + 1) * 2 > size
         guard hasMajority || !isKnown else { return }
-        let leads = (others.values.compactMap(\.lead) + [own]).sorted()
-        // A minority of the nodes serves if it has most voters. Three clocks are enough to outvote a wrong one.
-        middle = hasMajority || leads.count >= 3 ? leads[(leads.count - 1) / 2] : own
+        let offsets = (others.values.compactMap(\.offset) + [own]).sorted()
+        // A minority of the nodes can serve if it has most of the voters. Three clocks suffice to outvote a wrong one.
+        median = hasMajority || offsets.count >= 3 ? offsets[(offsets.count - 1) / 2] : own
         isKnown = hasMajority
     }
 
     /// The milliseconds by which this node's clock is ahead of the median; negative if it is behind.
-    package var error: Int64 { own - middle }
+    package var error: Int64 { own - median }
 
     package subscript(now: Instant) -> WallTime {
-        let lead = 0...ClusterClock.agreement ~= error ? own : middle
-        return WallTime(milliseconds: UInt64(max(0, Int64(now.nanoseconds / 1_000_000) + lead)))
+        let offset = 0...ClusterClock.agreement ~= error ? own : median
+        return WallTime(milliseconds: UInt64(max(0, Int64(now.nanoseconds / 1_000_000) + offset)))
     }
 }

@@ -26,7 +26,6 @@ package struct DeadlineQueue<Item> {
         next = min(next, deadline)
     }
 
-    /// Removes and returns the earliest item if it is due.
     package mutating func pop(due now: Instant) -> Item? {
         guard next <= now, let first = heap.popMin() else { return nil }
         next = heap.min?.deadline ?? .distantFuture

@@ -38,7 +38,7 @@ package struct PendingCommands {
     }
 
     package mutating func append(_ others: PendingCommands) {
-        // An iterator's type would be instantiated during the first failover, with a search of all conformances.
+        // Avoid `for`: instantiating the iterator's type scans all conformances, which delays the first failover.
         var rest = others.batches
         while let batch = rest.popFirst() { append(batch) }
     }

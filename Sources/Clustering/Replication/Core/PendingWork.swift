@@ -13,7 +13,7 @@ struct PendingWork {
     var awaitingDisk: Set<GroupID> = []
     /// Recently active groups, which the next periodic sweep checks for retransmissions and snapshots.
     var sweep = GroupBatchTimer()
-    /// Groups that this node leads and that are delaying commands, or appends that the quorum does not need.
+    /// Groups that this node leads and that have deferred commands or deferred appends.
     var spares = GroupBatchTimer()
     /// Groups that this node leads, ordered by the next timeout of their state machines.
     var timeouts = DeadlineQueue<GroupID>()

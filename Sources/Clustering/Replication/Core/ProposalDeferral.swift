@@ -1,14 +1,14 @@
 import Primitives
 
-// A consumer's acknowledgement arrives between two publishes, such as two requests of an RPC client. An entry of its
-// own would occupy the disks just when the next publish arrives, which would then wait for two syncs.
+// A consumer's acknowledgement often arrives between two publishes, as with an RPC client. If it got its own entry, the
+// next publish would have to wait for that entry's fsync as well as for its own.
 extension Replica {
-    /// Bounds the work of examining the waiting commands, which every tick repeats.
+    /// Limits the cost of checking the pending commands, which is repeated in every tick.
     private static let deferredCommandLimit = 256
     private static let proposalDelay = Interval.milliseconds(4)
 
-    /// Returns whether the leader's pending commands hold up no message and wait to share the next entry. It starts
-    /// their delay if so.
+    /// Returns whether the leader's pending commands are deferred so that they share the next entry. Only commands that
+    /// no message waits for are deferred. The first deferral starts the delay.
     func defersPending(at now: Instant) -> Bool {
         guard let leadership, leadership.pending.commandCount <= Replica.deferredCommandLimit,
             now < leadership.deferredUntil ?? .distantFuture, reads.isEmpty, !isVolatile, let machine,

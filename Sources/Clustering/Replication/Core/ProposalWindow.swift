@@ -1,21 +1,21 @@
 package import Primitives
 
-/// Limits the uncommitted bytes of each group that a shard leads, so that a backlog waits in its own queue. In the
-/// node logs of the majority, or in the peer links, it would delay all groups.
+/// A congestion window: limits the uncommitted bytes of each group that a shard leads. A backlog then waits at its own
+/// queue. Otherwise it would fill the node logs or the peer links, where it would delay all groups.
 ///
-/// The window shrinks while entries take long to commit because of the bytes before them, and otherwise grows. It
-/// changes once in a *round*, which ends when an entry commits that was proposed after the last change.
+/// The window shrinks while a backlog makes commits slow, and otherwise grows. It changes once per *round*. A round
+/// ends with the commit of an entry that was proposed after the last change.
 package struct ProposalWindow {
     package static let bounds = (16 << 10)...(8 << 20)
-    /// Shorter than the time after which a gateway retransmits its commands.
+    /// The longest `Pause`. It is shorter than the timeout after which a gateway retransmits its commands.
     private static let longestPause = Interval.milliseconds(800)
-    /// A commit may take this much longer than twice the base time, because disks and processors hesitate.
+    /// To allow for jitter, a commit counts as slow only if it takes this much longer than twice `baseTime`.
     private static let toleratedDelay = Interval.milliseconds(100)
     private static let longestCommit = Interval.milliseconds(400)
-    /// A longer base time comes from a fault, or from the backlog of other leaders.
+    /// The cap on `baseTime`. Longer commits are caused by a fault or by other leaders' backlogs.
     private static let longestBaseTime = Interval.milliseconds(250)
 
-    /// A batch of commands cannot be split. A group whose entry exceeded the window skips rounds to make up for it.
+    /// Makes a group skip rounds after an entry that exceeded the window, because a command batch cannot be split.
     package struct Pause {
         fileprivate var untilGranted: Int
         fileprivate var deadline: Instant
@@ -33,24 +33,24 @@ package struct ProposalWindow {
     private var backlog = 0
     private var committed = 0
     private var hasProgressed = false
-    /// The time that a commit takes behind a short backlog.
+    /// The commit latency without congestion, that is, with at most `shortBacklog` bytes ahead of the entry.
     private var baseTime = Interval.zero
     /// The sum of the window's sizes in all past rounds.
     private var granted = 0
-    /// The most uncommitted bytes of any group, in this round and in the previous one.
+    /// The largest number of uncommitted bytes in any group, in this round and in the previous one.
     private var peak = (current: 0, previous: 0)
     private var roundBegan = Instant.zero
-    /// The delays of entries from before this time have been responded to.
+    /// When the window last shrank. Slow commits of entries proposed before then do not shrink it again.
     private var reducedAt = Instant.zero
 
-    /// No more than this delays nobody, even if every shard has as much: the disks are about to become idle.
+    /// A backlog up to this size is not congestion: the disks drain it at once, even if every shard has as much.
     private let shortBacklog: Int
 
     package init(shards: Int = 1) { shortBacklog = max((256 << 10) / shards, 32 << 10) }
 
     package func sample(at now: Instant) -> Sample { Sample(time: now, committedBefore: committed) }
 
-    /// Records a new entry behind `earlier` uncommitted bytes, and returns the pause that its group owes.
+    /// Records a new entry that follows `earlier` uncommitted bytes. Returns a pause if the entry exceeds the window.
     package mutating func proposed(bytes: Int, after earlier: Int, now: Instant) -> Pause? {
         backlog += bytes
         peak.current = max(peak.current, earlier + bytes)
@@ -71,7 +71,7 @@ package struct ProposalWindow {
         return hasProgressed
     }
 
-    /// Whether a pause continues. If so, other entries are uncommitted, so that a round will end.
+    /// Whether a pause is still in effect. That requires other uncommitted entries, whose commit will end a round.
     package func lasts(_ pause: Pause, now: Instant) -> Bool {
         pause.untilGranted &- granted > 0 && now < pause.deadline
             && backlog > max(pause.entryBytes, shortBacklog)
@@ -79,18 +79,18 @@ package struct ProposalWindow {
 
     /// Adapts the window to the commit of a timed entry. Call it after `release`.
     ///
-    /// - Parameter writeTime: what this node's own disk takes.
+    /// - Parameter writeTime: the write latency of this node's own disk.
     package mutating func committed(_ sample: Sample, writeTime: Interval = .zero, now: Instant) {
         let time = now - sample.time
         let isBehindBacklog = committed &- sample.committedBefore > shortBacklog
         baseTime = isBehindBacklog ? min(baseTime, time) : min((baseTime + time) / 2, ProposalWindow.longestBaseTime)
-        // If the smallest window does not help, the disks or the network have become slower.
+        // If commits are slow even with the smallest window, the disks or the network have become slower.
         if size == ProposalWindow.bounds.lowerBound {
             baseTime = min(max(baseTime, time / 2), ProposalWindow.longestBaseTime)
         }
-        // The backlogs of other leaders raise the base time too, so only slow syncs can excuse a very long commit.
-        let excused = max(ProposalWindow.longestCommit, writeTime * 3)
-        let isCongested = isBehindBacklog && time > min(baseTime * 2 + ProposalWindow.toleratedDelay, excused)
+        // Other leaders' backlogs inflate `baseTime`, so cap the tolerated latency unless local syncs are slow.
+        let toleratedTime = max(ProposalWindow.longestCommit, writeTime * 3)
+        let isCongested = isBehindBacklog && time > min(baseTime * 2 + ProposalWindow.toleratedDelay, toleratedTime)
         guard sample.time >= (isCongested ? reducedAt : roundBegan) else { return }
         granted &+= size
         if isCongested {

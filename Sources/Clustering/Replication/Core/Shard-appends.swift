@@ -4,17 +4,17 @@ import Raft
 // A leader's appends: attaching their entries, and holding them back while the peer link or the follower is busy.
 extension Shard {
     /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
-    func send(_ order: OutgoingAppend, of replica: Replica) {
+    func send(_ outgoing: OutgoingAppend, of replica: Replica) {
         // A member is a node with a specific data directory. Do not replicate to a node that runs on an unexpected one.
-        guard follows(order.to, replica) else { return }
-        guard replica.leadership?.waitingAppends[order.to]?.isEmpty ?? true else {
-            replica.leadership?.waitingAppends[order.to]?.append(order)
+        guard follows(outgoing.to, replica) else { return }
+        guard replica.leadership?.waitingAppends[outgoing.to]?.isEmpty ?? true else {
+            replica.leadership?.waitingAppends[outgoing.to]?.append(outgoing)
             return
         }
-        guard let rest = sendAvailable(order, of: replica) else { return }
+        guard let rest = sendAvailable(outgoing, of: replica) else { return }
         var waiting = Ring<OutgoingAppend>()
         waiting.append(rest)
-        replica.leadership?.waitingAppends[order.to] = waiting
+        replica.leadership?.waitingAppends[outgoing.to] = waiting
         postpone(with: rest, of: replica)
     }
 
@@ -23,28 +23,28 @@ extension Shard {
 
     /// Sends an append's cached entries, in messages of bounded size. Returns the rest of the append if an entry must
     /// be read from disk, the peer link is congested, or this tick's byte limit is reached.
-    private func sendAvailable(_ order: OutgoingAppend, of replica: Replica) -> OutgoingAppend? {
-        var rest = order.append
+    private func sendAvailable(_ outgoing: OutgoingAppend, of replica: Replica) -> OutgoingAppend? {
+        var rest = outgoing.append
         while true {
-            if rest.count > 0 && isFull(order.to, for: rest, of: replica) {
-                return OutgoingAppend(to: order.to, append: rest)
+            if rest.count > 0 && isFull(outgoing.to, for: rest, of: replica) {
+                return OutgoingAppend(to: outgoing.to, append: rest)
             }
             var entries: [Entry] = []
             var size = 0
             var index = rest.prevIndex.next
             while index <= rest.lastIndex, size < Shard.appendLimit {
-                guard let entry = replica.entry(at: index, for: .follower(order.to)) else { break }
+                guard let entry = replica.entry(at: index, for: .follower(outgoing.to)) else { break }
                 entries.append(entry)
                 size += entry.bytes.count
                 index = index.next
             }
-            if entries.isEmpty && rest.count > 0 { return OutgoingAppend(to: order.to, append: rest) }
+            if entries.isEmpty && rest.count > 0 { return OutgoingAppend(to: outgoing.to, append: rest) }
             guard entries.count < Int(rest.count) else {
-                write(rest, entries, size, of: replica, to: order.to)
+                write(rest, entries, size, of: replica, to: outgoing.to)
                 return nil
             }
             let parts = rest.split(after: UInt64(entries.count))
-            write(parts.first, entries, size, of: replica, to: order.to)
+            write(parts.first, entries, size, of: replica, to: outgoing.to)
             rest = parts.rest
         }
     }
@@ -58,9 +58,9 @@ extension Shard {
 
     /// Resumes the appends to a follower that waited for a disk read, the peer link or a new tick.
     func sendWaitingAppends(_ replica: Replica, to node: NodeID) {
-        while let order = replica.leadership?.waitingAppends[node]?.first {
+        while let outgoing = replica.leadership?.waitingAppends[node]?.first {
             replica.leadership?.waitingAppends[node]?.popFirst()
-            guard let rest = sendAvailable(order, of: replica) else { continue }
+            guard let rest = sendAvailable(outgoing, of: replica) else { continue }
             replica.leadership?.waitingAppends[node]?.prepend(rest)
             postpone(with: rest, of: replica)
             return
@@ -69,8 +69,8 @@ extension Shard {
 
     /// Whether the peer link is congested, or this tick's byte limit for the peer is reached.
     ///
-    /// While the other members are up, no client waits for the committed entries that a returning node lacks. They go
-    /// in small steps, which keeps the ticks short. That ends, or a heavy load could keep the node from catching up.
+    /// Committed entries for a node that has just returned get a lower limit, to keep ticks short: no client waits for
+    /// them while all members are up. That ends after 30 seconds, or heavy load could prevent the catch-up.
     private func isFull(_ node: NodeID, for append: Append, of replica: Replica) -> Bool {
         let isPaced =
             append.prevIndex < replica.raft.commit && now - (peers[node]?.upSince ?? .zero) < .seconds(30)
@@ -84,12 +84,11 @@ extension Shard {
         guard isFull(rest.to, for: rest.append, of: replica) else {
             return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next)
         }
-        // Every tick goes through the list, so it must not collect all groups of a lost node. A new link resends.
+        // Every tick scans this list, so keep a disconnected node's groups out of it. Reconnecting retransmits.
         if idle.isEnabled && !isLinked(rest.to) { return }
         pendingWork.postponedAppends.append((replica.group, rest.to))
     }
 
-    /// Resumes the appends that waited for the peer link or a new tick.
     func sendPostponedAppends() {
         guard !pendingWork.postponedAppends.isEmpty else { return }
         let due = pendingWork.postponedAppends

@@ -15,16 +15,16 @@ extension Shard {
         if replica.defersPending(at: now) { return scheduleDeferred(of: replica) }
         while let leadership = replica.leadership, !leadership.pending.isEmpty, mayProposeEntry(replica, leadership) {
             let (commit, last) = (replica.raft.commit, replica.raft.lastIndex)
-            // The limit on the number of entries serves to make them larger, so it does not hold back a large one.
+            // The in-flight limit exists to batch small entries into larger ones, so a large entry is exempt.
             let isLarge = leadership.pending.byteCount >= EntryHeader.sizeLimit / 2
-            // Nor do the entries of earlier terms count, or resent commands would miss the sync of the no-op.
+            // Count only entries after this term's no-op, so that resent commands can share the no-op's fsync.
             let base = max(commit, leadership.noop)
             guard last <= base || last - base < configuration.entriesInFlightLimit || isLarge else { return }
             let bytes = replica.entryBytes(after: commit, through: last)
             let isLimited = replica.group != .topology && !replica.isVolatile
             let limit = isLimited ? proposalWindow.size : ProposalWindow.bounds.upperBound
-            // Two entries fit into the limit, so that one can wait while the other is synced. A read expects the next
-            // entry to hold the commands that preceded it.
+            // Cap an entry at half the window, so that one entry can wait while another is synced. Do not cap it if a
+            // linearizable read is waiting: the read expects the next entry to hold all commands that preceded it.
             let sizeLimit = replica.reads.awaitsEntry(after: last) ? EntryHeader.sizeLimit : limit / 2
             guard bytes < limit, let size = proposeEntry(replica, leadership, sizeLimit: sizeLimit) else { return }
             guard isLimited else { continue }
@@ -35,10 +35,10 @@ extension Shard {
 
     private func mayProposeEntry(_ replica: Replica, _ leadership: Leadership) -> Bool {
         // Entries stay in memory until this node's disk has them, even if the followers have committed them.
-        let hasRoom = barriers.entryBytes < proposalBacklogLimit(of: replica) || replica.group == .topology
-        guard hasRoom, leadership.pause.map({ proposalWindow.lasts($0, now: now) }) != true else {
+        let hasDiskCapacity = barriers.entryBytes < proposalBacklogLimit(of: replica) || replica.group == .topology
+        guard hasDiskCapacity, leadership.pause.map({ proposalWindow.lasts($0, now: now) }) != true else {
             awaitDisk(replica)
-            if hasRoom { stayActive(replica) }
+            if hasDiskCapacity { stayActive(replica) }
             balancer.handOverIfDiskLags(replica)
             return false
         }
@@ -105,7 +105,7 @@ extension Shard {
 
     // MARK: Applying
 
-    /// Applies the replica's share of a tick, and returns whether that share is used up.
+    /// Applies committed entries up to the replica's quota for this tick, and returns whether the quota is used up.
     func applyShare(_ replica: Replica, budget: inout Int) -> Bool {
         guard replica.group == .topology, topology.groupCount > 4_096 else {
             apply(replica, budget: &budget)
@@ -117,10 +117,10 @@ extension Shard {
             count += 1
             bytes += entry.bytes.count
         }
-        let share = min(budget, max(count, 1))
-        var left = share
+        let quota = min(budget, max(count, 1))
+        var left = quota
         apply(replica, budget: &left)
-        budget -= share - left
+        budget -= quota - left
         return left == 0
     }
 

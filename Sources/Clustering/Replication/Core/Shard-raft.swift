@@ -79,7 +79,7 @@ extension Shard {
         for envelope in ready.sendAfterDurable {
             barriers.add(envelope.message, to: envelope.to, group: replica.group)
         }
-        for order in ready.appends { send(order, of: replica) }
+        for outgoing in ready.appends { send(outgoing, of: replica) }
         for node in ready.snapshotNeeded { snapshotSender.offer(replica, to: node) }
         if let change = ready.leader { leaderChanged(replica, to: change.leader) }
         // Copy the step's results first: installing a metadata snapshot runs other Raft steps, which overwrite `ready`.
@@ -175,7 +175,7 @@ extension Shard {
             reports.note(.elected(replica.raft.term), of: replica, at: now)
             if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
             replica.leadership = Leadership(now: now)
-            // The request for votes may have left before the frame with this node's own vote was synced.
+            // Send the voters this node's log position again: the vote requests may have preceded its own vote's sync.
             for peer in replica.peers { histories.send(beforeVoteTo: peer) }
             replica.machine?.didBecomeLeader()
             if !replica.isVolatile {
@@ -227,7 +227,6 @@ extension Shard {
 
     // MARK: Node log completions
 
-    /// Handles the node log's report that records are durable.
     package func logCompleted(_ completions: [LogCompletion], now: Instant) {
         self.now = now
         for completion in completions {
@@ -298,7 +297,7 @@ extension Shard {
         if replica.listed.isIdle { idle.wake(replica) }
         lossRecovery.skipForgottenTerms(replica)
         // A request may come from a member of a newer configuration. Replies count only from known members.
-        if message.isAnswer && !isMember(node, of: replica) {
+        if message.isReply && !isMember(node, of: replica) {
             guard case .appendReply(var reply) = message, follows(node, replica) else { return }
             reply.mayVote = false
             reply.mayLead = false
@@ -377,8 +376,7 @@ extension Shard {
 }
 
 extension RaftMessage {
-    /// Whether the message is a reply to a pre-vote, a vote request or an append.
-    fileprivate var isAnswer: Bool {
+    fileprivate var isReply: Bool {
         switch self {
         case .preVoteReply, .voteReply, .appendReply: true
         case .preVote, .vote, .append, .timeoutNow, .leaderGone: false

@@ -10,7 +10,7 @@ private struct SweepTimeouts {
     /// The retransmission timeout for an append that a commit or a read is waiting for.
     let quorumRetransmission: Interval
     /// The retransmission timeout for an append that the quorum does not need.
-    let spareRetransmission: Interval
+    let nonQuorumRetransmission: Interval
     /// The limit of the exponential retransmission backoff. At a fixed rate, the retransmissions of many groups could
     /// arrive faster than a slow follower handles them.
     let longestBackoff: Interval
@@ -21,7 +21,7 @@ private struct SweepTimeouts {
         let load = UInt64(1 + activeGroups * configuration.shards / 256)
         stall = configuration.stallLimit * min(load, 8)
         quorumRetransmission = configuration.retransmitAfter * min(load, 8)
-        spareRetransmission = configuration.retransmitAfter * load
+        nonQuorumRetransmission = configuration.retransmitAfter * load
         longestBackoff = configuration.retransmitAfter * UInt64(min(activeGroups * configuration.shards / 8, 32))
         pause = configuration.sweepInterval * (load / 8)
     }
@@ -93,7 +93,7 @@ extension Shard {
                 continue
             }
             let timeout = max(
-                awaitsQuorum ? timeouts.quorumRetransmission : timeouts.spareRetransmission,
+                awaitsQuorum ? timeouts.quorumRetransmission : timeouts.nonQuorumRetransmission,
                 min(replica.followers.backoff[peer] ?? .zero, timeouts.longestBackoff))
             if now - heard >= timeout {
                 replica.followers.heard[peer] = now

@@ -4,7 +4,7 @@ package import Primitives
 import Raft
 package import Topology
 
-/// Hosts the replicas of a node, or its share of them, on one event loop. This is the pure core of replication.
+/// Hosts some or all of a node's replicas on one event loop. This is the pure core of replication.
 ///
 /// Inputs are methods that change state and collect work. `flush` ends a tick: it applies committed entries, turns the
 /// tick's commands into entries and returns the work as a value. The shard has no clock, does no I/O and derives all
@@ -66,7 +66,7 @@ package final class Shard {
     ///
     /// - Parameters:
     ///   - peers: all other configured nodes.
-    ///   - recovered: what the node log held.
+    ///   - recovered: the state recovered from the node log.
     ///   - services: one for each kind of group, other than the metadata, that this node can host.
     ///   - seed: the source of all jitter.
     package convenience init(
@@ -134,7 +134,7 @@ package final class Shard {
     /// replaying old entries, so the metadata may still show things that were deleted or revoked long ago.
     package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
-    /// The members that founded the cluster; empty before that.
+    /// The cluster's initial members; empty until the cluster is bootstrapped.
     package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? mainState.founders }
 
     /// Returns a request ID that is unique in this process, for disk reads, follower requests and state machines alike.
@@ -166,13 +166,13 @@ package final class Shard {
     package func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
         if let replica = replicas[group] { return (replica.knownLeader, replica.raft.term) }
         if let known = workers.leaders.leader(of: group, isUp: isUp) { return known }
-        if let distant = leaders.announcedLeader(of: group), isUp(distant.node) { return (distant.node, distant.term) }
+        if let remote = leaders.announcedLeader(of: group), isUp(remote.node) { return (remote.node, remote.term) }
         let members = topology.queue(group: group)?.members ?? []
         return (members.first { isUp($0) }, .zero)
     }
 
-    /// Creates the metadata group with the founders as `members`. Called once, when `Formation` decides to bootstrap
-    /// the cluster, or when an empty data directory replaces a founder's.
+    /// Creates the metadata group with these initial members. Called once: when the cluster is bootstrapped, or when
+    /// this node joins it with an empty data directory.
     package func found(members: [GroupDescriptor.Member], now: Instant) {
         self.now = now
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
@@ -253,8 +253,8 @@ package final class Shard {
         evict()
         entryLoader.startReads(now: now)
         let held = holdRecordsBack()
-        for free in barriers.takeUnblocked(hasRecords: !output.records.isEmpty) {
-            send(free.message, to: free.to, group: free.group)
+        for unblocked in barriers.takeUnblocked(hasRecords: !output.records.isEmpty) {
+            send(unblocked.message, to: unblocked.to, group: unblocked.group)
         }
         if !workers.isEmpty { workers.writeMarks() }
         for peer in peerNodes {

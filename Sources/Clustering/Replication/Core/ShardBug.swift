@@ -13,7 +13,7 @@ package enum ShardBug: Sendable {
     case choosesVotersWithoutZones
     /// Self-healing puts a replica on the first free node, whatever its zone.
     case healsWithoutZones
-    /// Self-healing goes on while a third of the nodes are away.
+    /// Self-healing continues while a third of the nodes are unreachable.
     case healsDuringPartition
     /// Self-healing removes a lost replica without adding another.
     case healsByShrinking
@@ -50,7 +50,6 @@ package enum ShardBug: Sendable {
             for group in groups { replicas[group]?.raft.planted.activeBug = bug }
         }
 
-        /// Activates a bug in the shard itself.
         package func plant(_ bug: ShardBug) {
             planted.activeBug = bug
             guard bug == .skipsSurvivorReports else { return }

@@ -14,24 +14,24 @@ package struct ShardConfiguration: Sendable {
     package var backlogLimit = 64 << 20
     /// Bytes of entries that were read back from disk or are being read, for all groups together.
     package var readBackLimit = 64 << 20
-    /// The most uncommitted entries per group. Further commands wait, unless they fill half an entry.
+    /// The maximum number of uncommitted entries per group. Further commands wait, unless they fill half an entry.
     package var entriesInFlightLimit = 4
     /// Bytes that one tick sends to one peer, or to the clients of one event loop; the last message may exceed it.
     package var tickBytesLimit = 8 << 20
-    /// The most entries that one tick applies, so that a long replay does not hold the loop.
+    /// The maximum number of entries that one tick applies, so that a long replay does not block the event loop.
     package var applyLimit = 2_048
     /// Staggers elections. A leader ranks its followers, and if it fails, follower k waits k times this to campaign.
     package var rankStep = Interval.milliseconds(15)
     /// The base delay before a failed campaign is retried. The first three retries normally wait only `rankStep`.
     package var campaignRetry = Interval.milliseconds(50)
-    /// The most concurrent campaigns on a node.
+    /// The maximum number of concurrent campaigns on a node.
     package var campaignLimit = 512
-    /// A shard with at most this many replicas gives a node event to all of them at once. A larger one visits the idle
-    /// replicas in the background, a quarter of this number in each `sweepInterval`; see `IdleReplicas`.
+    /// A shard with at most this many replicas delivers a node event to all of them at once. A larger shard visits its
+    /// idle replicas in the background, a quarter of this number per `sweepInterval`; see `IdleReplicas`.
     package var sweepLimit = 256
-    /// The node's most concurrent membership changes. Each may transfer a whole log.
+    /// The maximum number of concurrent membership changes on a node. Each may transfer a whole log.
     package var reconciliationLimit = 64
-    /// How long a voter of the metadata group may be away before another node takes its vote.
+    /// How long a voter of the metadata group may be unreachable before another node replaces it as a voter.
     package var voterReplacementDelay = Interval.seconds(30)
     package var healing = HealingConfiguration()
     /// Whether every start waits for all other nodes, as a start on copied files does (`cluster.verify_every_start`).
@@ -85,11 +85,11 @@ package struct ShardConfiguration: Sendable {
 
     package init() {}
 
-    /// The most bytes of old entries and snapshots in flight to one lagging peer. This is only part of `backlogLimit`,
-    /// because the peer's disk must also take new entries and other leaders' catch-up data.
-    package var catchUpLimit: Int { shardShare(of: backlogLimit / 4) }
+    /// The maximum bytes of old entries and snapshots in flight to one lagging peer. This is only part of
+    /// `backlogLimit`, because the peer's disk must also take new entries and other leaders' catch-up data.
+    package var catchUpLimit: Int { perShard(of: backlogLimit / 4) }
 
-    /// The most concurrent election campaigns on one shard, which is its share of the node's limit.
+    /// The maximum number of concurrent campaigns on one shard: its quota of the node's limit.
     var shardCampaignLimit: Int { max(campaignLimit / shards, min(campaignLimit, 64)) }
     var shardReconciliationLimit: Int { max(reconciliationLimit / shards, 1) }
 
@@ -101,16 +101,16 @@ package struct ShardConfiguration: Sendable {
     }
 
     /// Divides a limit on the traffic to one peer among the shards, leaving each enough to saturate a fast network.
-    private func shardShare(of bytes: Int) -> Int { max(bytes / shards, min(bytes, 2 << 20)) }
+    private func perShard(of bytes: Int) -> Int { max(bytes / shards, min(bytes, 2 << 20)) }
 
     /// Caps the entry cache, the disk backlog and the read buffers at fractions of the node's memory limit. Entries in
     /// the disk backlog are also in the cache, so those two limits do not add up.
     package mutating func fit(memoryLimit: UInt64) {
         let memory = memoryLimit / UInt64(shards)
-        func share(_ divisor: UInt64) -> Int { max(EntryHeader.sizeLimit, Int(clamping: memory / divisor)) }
-        tickBytesLimit = shardShare(of: tickBytesLimit)
-        cacheLimit = min(cacheLimit, share(4))
-        backlogLimit = min(backlogLimit, share(4))
-        readBackLimit = min(readBackLimit, share(8))
+        func fraction(_ divisor: UInt64) -> Int { max(EntryHeader.sizeLimit, Int(clamping: memory / divisor)) }
+        tickBytesLimit = perShard(of: tickBytesLimit)
+        cacheLimit = min(cacheLimit, fraction(4))
+        backlogLimit = min(backlogLimit, fraction(4))
+        readBackLimit = min(readBackLimit, fraction(8))
     }
 }

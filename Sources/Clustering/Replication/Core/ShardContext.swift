@@ -1,7 +1,7 @@
 import Primitives
 import Topology
 
-/// What every component may use of its shard: the node's identity, the time, the replicas, the peers and the output.
+/// The parts of a shard that every component may use: the node's identity, time, replicas, peers and output.
 ///
 /// A component that needs more declares it in a protocol that refines `ShardContext`. The shard owns its components and
 /// outlives them.
@@ -22,7 +22,7 @@ protocol ShardContext: AnyObject {
     var output: ShardOutput { get set }
     var isMain: Bool { get }
     var workers: WorkerShards { get }
-    /// What a worker shard asks of the main shard at the end of the tick.
+    /// A worker shard's requests to the main shard, which are sent at the end of the tick.
     var requests: [WorkerRequest] { get set }
 
     func hosts(_ group: GroupID) -> Bool

@@ -7,7 +7,7 @@ package import Topology
 package struct ReadRequest: Sendable {
     package let id: UInt64
     package let locations: [EntryLocation]
-    /// If set, `locations` is empty, and `EntryLoader.bodiesRead` takes the answer.
+    /// If set, `locations` is empty, and the result goes to `EntryLoader.bodiesRead`.
     package var bodies: BodyRead?
 
     /// The memory to reserve for the result.
@@ -46,7 +46,7 @@ package struct ShardOutput: Sendable {
     package var topologyExpired: [UInt64] = []
     /// The results of checks that the metadata is up to date. `isConfirmed` is false after a timeout.
     package var metadataAnswers: [(requestID: UInt64, isConfirmed: Bool)] = []
-    /// Peers' requests to be told when this node has applied a metadata index, which it now has. Answer each with
+    /// Requests from peers that wait for a metadata index which this node has now applied. Answer each with
     /// `MetadataQueries.answer`.
     package var metadataSyncRequests: [MetadataSyncRequest] = []
     /// Messages for the client-facing layer (gateway) of one of this node's event loops.
@@ -60,7 +60,7 @@ package struct ShardOutput: Sendable {
     package var events: [ShardEvent] = []
     /// The number of the worker shard that produced this output; zero for the main shard.
     package var shard = 0
-    /// What the state machines of a worker shard produced for the main loop; see `MachineService.takeWorkerOutput`.
+    /// The output of a worker shard's state machines for the main loop; see `MachineService.takeWorkerOutput`.
     package var serviceOutputs: [any Sendable] = []
 
     package init() {}
@@ -104,7 +104,7 @@ package enum ShardEvent: Equatable, Sendable {
     case healing(HealingEvent)
     /// The logs of this node and a peer have diverged after a data directory was restored from an older copy.
     case historiesDiverged(from: NodeID)
-    /// A forced recovery has begun this epoch, with these nodes.
+    /// A forced recovery has started this epoch, and these nodes took part in it.
     case epochEntered(UInt16, founders: [NodeID])
     /// A connected peer took no part in the forced recovery.
     case leftOutOfEpoch(node: NodeID, store: StoreID)

@@ -6,7 +6,7 @@ package import Raft
 package enum ElectionStep: Hashable, Sendable {
     /// The failure detector suspects a peer, which it last heard from `silence` ago. This concerns all groups.
     case suspected(NodeID, SuspicionReason, silence: Interval)
-    /// The replica no longer takes this node for the leader. `lastAppend` is zero if it never got an append.
+    /// The replica no longer regards this node as the leader. `lastAppend` is zero if it never received an append.
     case leaderLost(NodeID, lastAppend: Instant)
     case preVoteRequested(Term)
     case voteRequested(Term)
@@ -19,7 +19,7 @@ package enum ElectionStep: Hashable, Sendable {
     case truncated(from: LogIndex, count: UInt64)
 }
 
-/// A shard's recent election steps, from which the timelines of failovers are drawn.
+/// A shard's recent election steps, from which failover timelines are built.
 ///
 /// It is separate from ``EventJournal``, so that repeated campaigns do not displace the events that operators need.
 package struct ElectionJournal: Sendable {
@@ -45,8 +45,8 @@ package struct ElectionJournal: Sendable {
         records.append(Record(at: now, group: group, step: step))
     }
 
-    /// Returns a group's last `limit` steps, oldest first, or with nil those that concern all groups. Of a step that
-    /// was repeated with nothing in between, only the first and the last are returned.
+    /// Returns a group's last `limit` steps, oldest first. A nil `group` selects the steps that concern all groups. A
+    /// run of identical steps is reduced to its first and last.
     package func records(of group: GroupID?, within age: Interval?, now: Instant, limit: Int) -> [Record] {
         var found: [Record] = []
         for index in (0..<records.count).reversed() {

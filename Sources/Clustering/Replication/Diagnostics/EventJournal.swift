@@ -73,7 +73,7 @@ struct LeaderlessGroups {
     private var total = 0
     private var since = Instant.zero
     private var lastLed = Instant.zero
-    /// The shards with idle replicas that have yet to learn of a failure. Their elections belong to the same failover.
+    /// The number of shards whose idle replicas have yet to learn of a failure. Their elections extend the failover.
     private(set) var recoveringShards = 0
 
     mutating func add(at now: Instant) {

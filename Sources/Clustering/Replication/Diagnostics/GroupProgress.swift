@@ -10,7 +10,6 @@ package struct GroupProgress: Hashable, Sendable {
     package var lastIndex: LogIndex
     package var commit: LogIndex
     package var applied: LogIndex
-    /// The last index that is on this node's disk.
     package var durable: LogIndex
     /// The last index that the newest snapshot covers.
     package var snapshot: LogIndex

@@ -15,9 +15,7 @@ package struct ReplicaState: Hashable, Sendable {
     package var isServing: Bool
     /// The index of the entry that introduced the current configuration.
     package var configurationIndex: LogIndex
-    /// Whether the replica is a voter in the current configuration.
     package var isVoter: Bool
-    /// The last index that is durable on this node.
     package var durable: LogIndex
     /// Whether the replica may vote. It may not if its disk may have lost a vote or an acknowledged entry.
     package var mayVote: Bool

@@ -1,7 +1,7 @@
 package import NodeTypes
 import Primitives
 
-/// What a shard records for operators. None of its decisions depends on it.
+/// The journals and latency histograms that a shard keeps for operators. They never influence its decisions.
 struct Reports {
     var journal = EventJournal()
     var elections = ElectionJournal()
@@ -18,7 +18,7 @@ extension Shard {
         get { reports.journal }
         _modify { yield &reports.journal }
     }
-    /// The recent election steps of this shard's groups. The main shard also has the suspicions.
+    /// The recent election steps of this shard's groups. The main shard also records when peers were suspected.
     package var elections: ElectionJournal { reports.elections }
     /// How long commits and elections took, on all shards.
     package var times: ShardTimes {

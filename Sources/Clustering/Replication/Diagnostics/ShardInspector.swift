@@ -2,7 +2,7 @@ package import LogStore
 package import Primitives
 import Raft
 
-/// Lets the simulator and tests look into a shard's replicas, and provoke rare operations.
+/// Lets the simulator and tests inspect a shard's replicas and force rare operations.
 package struct ShardInspector {
     private let shard: Shard
 
@@ -72,7 +72,6 @@ package struct ShardInspector {
     /// Returns the damaged entries of a group, with their terms where these are known.
     package func damagedEntries(of group: GroupID) -> [LogIndex: Term?] { shard.replicas[group]?.damaged.terms ?? [:] }
 
-    /// Whether a replica still has committed entries to replay.
     package func isReplaying(_ group: GroupID) -> Bool { shard.replicas[group]?.hasReplayBacklog ?? false }
 
     /// The bytes of entries in memory, counted from the buffers themselves and not from their budgets.

@@ -12,7 +12,7 @@ package struct ShardTimes: Hashable, Sendable {
 }
 
 extension Shard {
-    /// On a leader, records a commit's time and latency, and adds a term's first commit to the node's event history.
+    /// On a leader, records a commit's time and latency, and adds a term's first commit to the event journal.
     func noteCommit(_ replica: Replica) {
         guard let leadership = replica.leadership else { return }
         if leadership.awaitsCommit {

@@ -2,15 +2,15 @@ package import LogStore
 import PeerLink
 package import Primitives
 
-/// Decides in which order a node's inputs reach its main shard, and its output reaches the disk, the peers and the
-/// clients. The server and the simulator both run it, in a ``NodeShell`` that does the I/O.
+/// Sequences a node's inputs to its main shard, and the shard's output to the disk, the peers and the clients. The
+/// server and the simulator both run it, in a ``NodeShell`` that does the I/O.
 ///
 /// It is confined to the main event loop. All inputs of one loop iteration share a tick, at whose end the shard's
 /// output is collected and performed. ``PeerDriver`` takes the inputs from the peer links.
 package final class NodeDriver {
     private enum NextFlush {
         case unplanned, scheduled
-        /// The break after a very long tick, which a finished disk read must not cut short.
+        /// The loop is pausing after a very long tick. Completed disk I/O must not end the pause early.
         case afterBreak
     }
 
@@ -118,7 +118,6 @@ package final class NodeDriver {
         flush()
     }
 
-    /// Does the periodic work.
     package func ticked() {
         delegate?.observe(.tick(shell.now))
         if !shard.workers.isEmpty { shard.histories.noteDurable(frame: shell.lastFrame) }
@@ -132,7 +131,7 @@ package final class NodeDriver {
         peers.noteFrames()
         guard case let known = shard.rollbacks.knownStores, known != savedStores else { return }
         savedStores = known
-        // An older backup that is restored over the existing files then has an outdated stamp, and is detected.
+        // Renew the stamp, so that a backup restored over the existing files is detected by its outdated stamp.
         if shard.trust.mayVote && !shard.trust.awaitsVerification { shell.renewStamp() }
         shell.save(known)
     }
@@ -191,7 +190,7 @@ package final class NodeDriver {
         setNeedsFlush()
     }
 
-    /// During a disk alarm, the shards and the node log give back all the space that they can.
+    /// During a disk alarm, the shards and the node log free as much disk space as they can.
     package func setDiskAlarm(_ isRaised: Bool) {
         shard.logBudget.setDiskAlarm(isRaised, now: shell.now)
         shell.setDiskAlarm(isRaised)
@@ -199,7 +198,7 @@ package final class NodeDriver {
     }
 }
 
-/// What the files beside the log tell about a data directory at a start.
+/// Information about a data directory, read at startup from the files next to the log.
 package struct DirectoryFacts: Sendable {
     /// The log positions of the peers' data directories, as saved by an earlier process.
     let knownStores: [StoreID: ProcessFrame]

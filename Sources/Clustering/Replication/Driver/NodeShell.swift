@@ -1,13 +1,13 @@
 package import PeerLink
 package import Primitives
 
-/// The clocks, the event loop, the disk and the process, as a ``NodeDriver`` uses them. No call waits.
+/// A ``NodeDriver``'s interface to the clocks, the event loop, the disk and the process. No call blocks.
 package protocol NodeShell: AnyObject {
     var now: Instant { get }
     var wall: WallTime { get }
     /// Runs `task` on the main event loop, after the events that are already pending.
     func execute(_ task: @escaping () -> Void)
-    /// Calls `NodeDriver.timerFired` at this time, instead of at the time that was set before.
+    /// Calls `NodeDriver.timerFired` at this time. Replaces any earlier timer.
     func setTimer(_ time: Instant)
 
     /// Starts the log writes, disk reads and snapshot work of a tick of the main shard.
@@ -21,9 +21,9 @@ package protocol NodeShell: AnyObject {
     /// Writes ``KnownStores`` in the background, after the stamp. It may fail.
     func save(_ knownStores: [StoreID: ProcessFrame])
 
-    /// Adds the missing peers of the shard to the peer links, and removes all that are not `kept`.
+    /// Adds the shard's new peers to the peer links, and removes the peers that are not in `kept`.
     func updatePeers(keeping kept: [NodeID])
-    /// Sets what handshakes tell about this node's cluster.
+    /// Sets the cluster information that this node sends in handshakes.
     func announce(_ report: StoreReport, cluster: ClusterID?)
     /// Sets, for each peer, the hash of the groups that this node leads, which heartbeats carry.
     func publish(digests: [NodeID: UInt64])
@@ -50,9 +50,9 @@ package protocol PeerTransport: AnyObject {
     func isListening(_ node: NodeID) -> Bool
 }
 
-/// Why the process cannot go on.
+/// Why the process must exit or restart.
 package enum NodeEnding: Sendable {
-    /// Restart on an empty data directory, and keep the old contents.
+    /// Move the data directory's contents to a subdirectory, and restart empty.
     case setAside(reason: String)
     /// Restart with a start number above the one that the peers have seen.
     case staleIncarnation(by: Incarnation)
@@ -60,7 +60,7 @@ package enum NodeEnding: Sendable {
     case newerMetadata
 }
 
-/// What the operator should learn from the log.
+/// An event to log for the operator.
 package enum NodeNotice {
     case event(ShardEvent)
     case error(String)

@@ -2,13 +2,13 @@ package import PeerLink
 package import Primitives
 import Topology
 
-/// The part of a ``NodeDriver`` that faces the peers: it forms the cluster, admits processes, and passes the events of
-/// the peer links and the heartbeats to the main shard.
+/// The peer-facing part of a ``NodeDriver``. It bootstraps or joins the cluster, admits peers, and passes peer link
+/// events and heartbeats to the main shard.
 package final class PeerDriver: PeerLinksDelegate {
     private unowned let node: NodeDriver
     private let shard: Shard
     private unowned let shell: any NodeShell
-    /// Nil until the node starts. The shell owns them.
+    /// Nil until the node starts. The shell owns the links.
     private unowned var links: (any PeerTransport)?
     private let admission: PeerAdmission
     /// Nil once the data directory belongs to a cluster.
@@ -73,7 +73,7 @@ package final class PeerDriver: PeerLinksDelegate {
         formation = nil
         shard.found(members: founders, now: shell.now)
         shell.announce(StoreReport(members: founders), cluster: clusterID)
-        // Reconnect to the peers that are still waiting for a cluster: the new handshake tells them its founders.
+        // Reconnect to the peers that are still waiting for a cluster: the handshake tells them its initial members.
         shell.execute { [self] in for peer in waiting { reset(peer, .closed) } }
         node.setNeedsFlush()
     }
@@ -91,12 +91,12 @@ package final class PeerDriver: PeerLinksDelegate {
 
     /// Decides whether an unknown node may connect. A cluster member may, because this node's member list can be
     /// incomplete. A node from outside the cluster must first be added to the metadata.
-    package func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool {
-        if let cluster = stranger.cluster, cluster == clusterID || formation != nil {
-            shard.addPeer(stranger.identity.node)
+    package func admits(_ unknown: AuthenticatedPeer, at address: PeerAddress) -> Bool {
+        if let cluster = unknown.cluster, cluster == clusterID || formation != nil {
+            shard.addPeer(unknown.identity.node)
             return true
         }
-        if stranger.cluster == nil && formation == nil { proposeJoin(for: stranger.identity, at: address) }
+        if unknown.cluster == nil && formation == nil { proposeJoin(for: unknown.identity, at: address) }
         return false
     }
 
@@ -186,7 +186,7 @@ package final class PeerDriver: PeerLinksDelegate {
                 shell.note(.unreadableReport(peer.node, error))
             }
         }
-        // The metadata can drop a peer between its admission and here. The next handshake admits it again.
+        // The metadata may have removed the peer since its admission. Reset, so that a new handshake readmits it.
         guard shard.peers[peer.node] != nil else { return shell.execute { [self] in reset(peer.node, .closed) } }
         let level = FeatureLevel(bits: links?.features(of: peer.node) ?? 0)
         var route = links?.route(to: peer.node)

@@ -1,13 +1,13 @@
 package import PeerLink
 package import Primitives
 
-/// The thread of a worker shard, with its I/O. The server and the simulator share `flushWorker`, which gives the order.
+/// The thread and I/O of a worker shard. The server and the simulator share `flushWorker`, which sequences the calls.
 package protocol WorkerShell: AnyObject {
     var now: Instant { get }
     var wall: WallTime { get }
     /// Passes the queued inputs to the worker, and runs `body` while no other thread uses it.
     func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value
-    /// Shows the output of a tick before any of it is performed.
+    /// Lets the simulator check a tick's output before any of it is performed.
     func inspect(_ output: ShardOutput)
     func setRoute(_ route: PeerRoute?, to peer: NodeID)
     /// Starts the disk and snapshot work, and buffers the payloads.
@@ -17,7 +17,7 @@ package protocol WorkerShell: AnyObject {
     /// Sends the buffered payloads, and returns the connections that have become congested.
     func flushConnections() -> [PeerRoute]
     func setNeedsFlush()
-    /// Calls `flushWorker(isTimerDue: true)` at this time, unless it is due earlier.
+    /// Calls `flushWorker(isTimerDue: true)` at this time, unless an earlier timer is set.
     func setTimer(by time: Instant)
 }
 

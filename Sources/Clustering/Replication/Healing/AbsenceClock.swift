@@ -1,19 +1,19 @@
 package import Primitives
 
-/// Measures how long nodes have been away, while the cause is probably not the network.
+/// Measures how long nodes have been unreachable. It does not count time during a suspected network partition.
 package struct AbsenceClock {
     private var awaySince: [NodeID: Instant] = [:]
 
     package init() {}
 
-    /// Whether so many nodes are away that they are more likely cut off than broken.
+    /// Whether so many nodes are unreachable that a partition is more likely than their failure.
     package static func suggestsPartition(away: Int, of total: Int) -> Bool { away > 1 && away * 3 >= total }
 
-    /// Records who is away now. During a suspected partition the time does not run, and afterwards it starts again, so
-    /// that the nodes that are slowest to return keep their replicas.
+    /// Records the nodes that are unreachable now. A suspected partition resets their timers, so that the nodes that
+    /// are slowest to reconnect afterwards keep their replicas.
     ///
-    /// - Parameter ignored: nodes whose absence is no sign of a partition. Their time keeps running.
-    /// - Returns: the other nodes that are away.
+    /// - Parameter ignored: nodes whose absence does not indicate a partition. Their timers keep running.
+    /// - Returns: the unreachable nodes that are not in `ignored`.
     @discardableResult
     package mutating func observe(away: [NodeID], of total: Int, ignoring ignored: [NodeID] = [], now: Instant)
         -> [NodeID]
@@ -24,7 +24,7 @@ package struct AbsenceClock {
         return counted
     }
 
-    /// The nodes that have been away for at least `time`, sorted.
+    /// The nodes that have been unreachable for at least `time`, sorted.
     package func nodes(awayFor time: Interval, now: Instant) -> [NodeID] {
         awaySince.filter { now - $0.value >= time }.keys.sorted()
     }

@@ -1,10 +1,10 @@
 package import Primitives
 
-/// What the metadata leader tells the operator about self-healing.
+/// A self-healing event that the metadata leader logs.
 package enum HealingEvent: Hashable, Sendable {
     case started(lost: [NodeID])
-    /// Every queue that can be rebuilt now has been. The `remaining` ones are tried again later.
+    /// All queues that could be rebuilt are done. The `remaining` queues are retried later.
     case finished(remaining: Int)
-    /// So many nodes are away that the cause is probably the network.
+    /// So many nodes are unreachable that the cause is probably a network partition.
     case suspended(away: Int, of: Int)
 }

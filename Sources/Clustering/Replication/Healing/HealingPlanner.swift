@@ -9,7 +9,7 @@ package struct HealingPlanner {
     private let hosts: [NodeID]
     private var placer: ReplicaPlacer
 
-    /// A node that has only just failed is neither lost nor live.
+    /// A node that has failed only recently is in neither `lost` nor `nodes.live`.
     package init(_ topology: Topology, lost: [NodeID], among nodes: EligibleNodes) {
         self.topology = topology
         self.lost = lost
@@ -18,8 +18,8 @@ package struct HealingPlanner {
         placer = ReplicaPlacer(topology)
     }
 
-    /// Returns as many members as before, sorted, with at least one lost node replaced. Returns nil if the queue has no
-    /// majority to agree on the change, or if every choice would spread it less well over the zones.
+    /// Returns the queue's new members, sorted: the same number as before, with at least one lost node replaced.
+    /// Returns nil if the queue has no majority to commit the change, or if every choice would worsen its zone spread.
     package mutating func heal(_ queue: QueueRecord) -> [NodeID]? {
         let before = queue.members
         let working = before.count { live.contains($0) && !topology.isReplicaLost(ofQueue: queue.id, on: $0) }
@@ -27,10 +27,10 @@ package struct HealingPlanner {
         var members = before
         for gone in before where lost.contains(gone) {
             let others = members.filter { $0 != gone }
-            let crowd = placer.neighbors(of: gone, in: others)
+            let inSameZone = placer.neighbors(of: gone, in: others)
             // A node that has just joined may not have recorded its zone yet.
-            let located = hosts.filter { topology.zone(of: $0) != nil || topology.zone(of: gone) == nil }
-            let candidates = located.filter { !others.contains($0) && placer.neighbors(of: $0, in: others) <= crowd }
+            let zoned = hosts.filter { topology.zone(of: $0) != nil || topology.zone(of: gone) == nil }
+            let candidates = zoned.filter { !others.contains($0) && placer.neighbors(of: $0, in: others) <= inSameZone }
             if let successor = placer.addReplica(to: others, among: candidates) { members = others + [successor] }
         }
         return members == before ? nil : members.sorted()

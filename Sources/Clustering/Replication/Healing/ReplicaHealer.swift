@@ -14,10 +14,11 @@ protocol ReplicaHealerHost: ShardContext {
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
 
-/// On the metadata leader, moves the replicas of nodes that have been away for too long to other nodes.
+/// On the metadata leader, moves replicas off nodes that have been unreachable for too long.
 ///
-/// It only changes the queues' records, as an operator would. Each queue's leader then adds the new replica, and
-/// removes the old one once the new one votes. Every node times the absences, so that a new leader need not start over.
+/// The healer only changes the queues' member lists in the metadata, as an operator would. Each queue's leader then
+/// adds the new replica, and removes the old one once the new one votes. Every node times the absences, so that a new
+/// metadata leader need not start over.
 package final class ReplicaHealer {
     /// One round over all queues.
     private struct Pass {
@@ -38,7 +39,7 @@ package final class ReplicaHealer {
     private static let busyInterval = Interval.milliseconds(50)
     /// The pause between two passes for the same lost nodes.
     private static let passInterval = Interval.seconds(5)
-    /// The most queues that one tick looks at.
+    /// The maximum number of queues that one tick examines.
     private static let stepLimit = 1_024
     /// A move no longer counts towards the concurrency after this time, because its new node's disk may be full.
     private static let moveTimeout = Interval.seconds(1_800)
@@ -65,9 +66,9 @@ package final class ReplicaHealer {
             return
         }
         defer { nextDeadline = shard.now + (pass == nil ? Self.idleInterval : Self.busyInterval) }
-        // Only this node's link to a peer may be down.
+        // Use the cluster-wide state, because a peer may be cut off from this node only.
         let absent = shard.clusterMembers.filter { shard.states[$0] == .down }
-        // A node whose replicas have been rebuilt says nothing about the network any more.
+        // A node whose replicas have all been rebuilt no longer counts as evidence of a partition.
         let healed = absences.nodes(awayFor: delay, now: shard.now).filter { shard.topology.replicaCount(on: $0) == 0 }
         let total = shard.planted(.healsDuringPartition) ? .max : shard.clusterMembers.count
         let away = absences.observe(away: absent, of: total, ignoring: healed, now: shard.now)
@@ -150,7 +151,7 @@ package final class ReplicaHealer {
         }
     }
 
-    /// A queue's leader skips a node without a registered data directory, and would only remove the old replica.
+    /// Requires a registered data directory. Otherwise the queue's leader would remove the old replica but add none.
     private func canHoldReplicas(_ node: NodeID) -> Bool {
         node == shard.node || shard.states[node] == .serving && shard.peers[node]?.store == shard.clusterStore(of: node)
     }
@@ -164,7 +165,7 @@ package final class ReplicaHealer {
         _ = shard.propose(.ifUnchanged(.queueMembers(queue.id, revision: revision), change), now: shard.now)
     }
 
-    /// The wrong choice of a planted bug; nil without one.
+    /// Returns the wrong member list that a planted bug chooses; nil if none is active.
     private func plantedMembers(of queue: QueueRecord, lost: [NodeID], live: [NodeID]) -> [NodeID]? {
         guard shard.planted(.healsByShrinking) || shard.planted(.healsWithoutZones) else { return nil }
         let kept = queue.members.filter { !lost.contains($0) }

@@ -10,12 +10,14 @@ protocol CopyVerifierHost: ShardContext {
 }
 
 /// Keeps a node whose data directory may be an old backup out of replication, until all peers have confirmed that the
-/// data is current. Any peer may be the only witness of later writes, because a copy lacks the groups joined since.
+/// data is current. All peers are needed: the copy lacks the groups that the node joined later, so any peer may be the
+/// only one that saw later writes.
 ///
-/// A restored volume snapshot leaves no trace. Unless every start is verified, the node only gives voters some seconds
-/// that accept connections without answering, and only while no peer is at work.
+/// A restored volume snapshot cannot be recognized as a copy. After an ordinary restart, the node therefore waits a few
+/// seconds for *silent* voters, which accept connections but do not answer. It stops waiting once any peer is already
+/// replicating. With `cluster.verify_every_start`, every start is treated as a copy.
 package final class CopyVerifier {
-    /// Members dial at least every half second.
+    /// Long enough for every member to connect, because members redial at least every half second.
     private static let listeningTime = Interval.milliseconds(700)
     private static let silentVoterDelay = Interval.seconds(5)
 
@@ -26,14 +28,14 @@ package final class CopyVerifier {
     private var confirmed: Set<NodeID> = []
     /// The members according to the latest metadata log that a peer has reported, if that is ahead of the copy's.
     private var roster: StartHistoryMessage.Roster?
-    /// The nodes that run on a copy or on a new directory, and so may have forgotten an admission.
-    private var forgetful: Set<NodeID> = []
-    /// Where the peers' logs ended at this start. A peer may have confirmed entries with this node's forgotten writes
-    /// before it had recorded them, so the start histories alone prove nothing.
+    /// The nodes that run on a copied or new data directory, and so may not know that a later node was admitted.
+    private var copiedOrNewNodes: Set<NodeID> = []
+    /// The end of each peer's logs, as first reported to this process. The start histories alone are not enough: a peer
+    /// may have committed entries with this node's lost writes before it recorded this node's log position.
     private var reports: [NodeID: (store: StoreID?, epoch: EpochRange, ends: [GroupID: LogEnd])] = [:]
-    /// The confirmed peers that have yet to report.
-    private var owingReports: Set<NodeID> = []
-    /// The second review ends the time in which members that no configuration names can connect.
+    /// The peers that have confirmed the directory but have not reported the ends of their logs yet.
+    private var awaitedReporters: Set<NodeID> = []
+    /// The number of timer runs. Members that no configuration lists have until the second run to connect.
     private var reviews = 0
     private(set) var nextDeadline = Instant.distantFuture
 
@@ -41,7 +43,7 @@ package final class CopyVerifier {
 
     private var isPending: Bool { shard.trust.awaitsVerification }
 
-    /// Decides whom this start waits for.
+    /// Decides which peers this node must hear from before it replicates.
     ///
     /// - Parameters:
     ///   - isCopy: whether the files were copied; see `DirectoryStamp`.
@@ -55,7 +57,7 @@ package final class CopyVerifier {
         if !metadata.peers.isEmpty { shard.trustKeeper.report(.restarted) }
     }
 
-    /// Ends the wait for silent voters, unless one that has not confirmed yet accepts connections.
+    /// Ends the wait for silent voters, unless an unconfirmed voter accepts connections and the wait has not expired.
     package func review(isListening: (NodeID) -> Bool, now: Instant) {
         guard shard.trust.state == .listening, let metadata = shard.replicas[.topology] else { return }
         shard.now = now
@@ -67,7 +69,7 @@ package final class CopyVerifier {
     /// Isolates the node. It rejoins, and emits `ShardEvent.copyVerified`, once no peer is `missing`.
     package func begin() {
         shard.trustKeeper.report(.mayBeCopy)
-        (confirmed, forgetful) = ([], [shard.node])
+        (confirmed, copiedOrNewNodes) = ([], [shard.node])
         nextDeadline = shard.now
         confirm(by: shard.node)
     }
@@ -78,17 +80,18 @@ package final class CopyVerifier {
         // A configured or connected node that the copy has never heard of may have been admitted since.
         let unknown = shard.peerNodes.filter { shard.clusterStore(of: $0) == nil && !shard.topology.isForgotten($0) }
         let lost = metadata.descriptor.members.filter { shard.lossRecovery.isLost($0.store) }.map(\.node)
-        let needed = (roster?.nodes ?? metadata.peers) + (hasWitnesses ? [] : unknown)
-        return Set(needed).subtracting(confirmed.subtracting(owingReports)).subtracting(lost).sorted()
+        let needed = (roster?.nodes ?? metadata.peers) + (hasIntactVoters ? [] : unknown)
+        return Set(needed).subtracting(confirmed.subtracting(awaitedReporters)).subtracting(lost).sorted()
     }
 
-    /// Whether every majority of the voters has a node that would remember an admission.
-    private var hasWitnesses: Bool {
+    /// Whether every majority of the voters includes a node with its original data, which knows all admitted nodes.
+    private var hasIntactVoters: Bool {
         let voters = shard.replicas[.topology]?.descriptor.members.filter { $0.role == .voter } ?? []
-        return voters.count(where: { forgetful.contains($0.node) }) <= voters.count / 2
+        return voters.count(where: { copiedOrNewNodes.contains($0.node) }) <= voters.count / 2
     }
 
-    /// - Parameter isAtWork: whether entries were appended with the peer since its start.
+    /// Records that a peer has found no sign of a rollback in this node's data directory.
+    /// - Parameter isReplicating: whether entries were appended with the peer since its start.
     func confirm(
         by peer: NodeID, naming named: StartHistoryMessage.Roster? = nil, isForgetful: Bool = false,
         isAtWork: Bool = true
@@ -96,20 +99,20 @@ package final class CopyVerifier {
         confirmed.insert(peer)
         review(isListening: { _ in !isAtWork }, now: shard.now)
         guard isPending else { return }
-        if isForgetful { forgetful.insert(peer) }
+        if isForgetful { copiedOrNewNodes.insert(peer) }
         let canReport = shard.peers.hasAdmitted(peer) && shard.linkedPeer(peer, knows: .returningStores)
         if shard.configuration.verifiesEveryStart, canReport, reports[peer] == nil {
-            owingReports.insert(peer)
+            awaitedReporters.insert(peer)
             shard.lossRecovery.askForLogEnds()
         } else {
-            owingReports.remove(peer)
+            awaitedReporters.remove(peer)
         }
         if let named, let own = shard.replicas[.topology], roster?.end ?? LogEnd(of: own) < named.end { roster = named }
         finish()
     }
 
-    /// Counts a peer that was rolled back itself, and can be replaced only with this node's vote. Two copies of files
-    /// are left to an operator.
+    /// Accepts the confirmation of a peer that is itself rolled back, because replacing that peer needs this node's
+    /// vote. If this directory is a file-level copy, an operator must decide instead.
     func confirm(byRolledBack peer: NodeID) {
         if !isCopy { confirm(by: peer, isForgetful: true, isAtWork: false) }
     }
@@ -117,17 +120,17 @@ package final class CopyVerifier {
     package func note(_ ends: [GroupID: LogEnd], from peer: NodeID) {
         guard shard.configuration.verifiesEveryStart, reports[peer] == nil else { return }
         reports[peer] = (shard.peers[peer]?.store, shard.epoch.range, ends.filter(\.value.mayLead))
-        if owingReports.remove(peer) != nil { finish() }
+        if awaitedReporters.remove(peer) != nil { finish() }
     }
 
-    /// Whether no reported log is ahead of this one. A report no longer counts after a forced recovery, or once its
-    /// directory has been replaced, because no candidate could match it then.
+    /// Whether no peer has reported a log that is ahead of `end`. A report no longer counts after a forced recovery, or
+    /// once its directory has been replaced, because no candidate could catch up with it then.
     package func allowsLeader(of group: GroupID, endingAt end: LogEnd) -> Bool {
         reports.allSatisfy { peer, report in
             guard let reported = report.ends[group], reported > end, report.epoch == shard.epoch.range,
                 let store = report.store
             else { return true }
-            // The metadata cannot record the replacement without a leader.
+            // The metadata group needs a leader to record a replacement, so use the peer's connection instead.
             return group == .topology ? store != shard.peers[peer]?.store : shard.topology.isReplaced(store, of: peer)
         }
     }
@@ -136,11 +139,11 @@ package final class CopyVerifier {
         guard nextDeadline <= shard.now else { return }
         reviews += 1
         nextDeadline = isPending ? shard.now + Self.listeningTime : .distantFuture
-        if isPending && !owingReports.isEmpty { shard.lossRecovery.askForLogEnds() }
+        if isPending && !awaitedReporters.isEmpty { shard.lossRecovery.askForLogEnds() }
         finish()
     }
 
     private func finish() {
-        if missing.isEmpty, hasWitnesses || reviews > 1 { shard.trustKeeper.report(.copyVerified) }
+        if missing.isEmpty, hasIntactVoters || reviews > 1 { shard.trustKeeper.report(.copyVerified) }
     }
 }

@@ -1,15 +1,15 @@
-/// Whether this node may rely on its own data directory. The detectors only report evidence, and every decision to
-/// vote, lead or serve asks this value; see <doc:NodeStates>.
+/// Whether this node may rely on its own data directory. The rollback checks only report evidence to this state
+/// machine. Every decision to vote, lead or serve is derived from its state; see <doc:NodeStates>.
 package struct DirectoryTrust: Hashable, Sendable {
     package enum State: CaseIterable, Sendable {
         case trusted
-        /// After a restart, voters that accept connections get some seconds to object.
+        /// The node has restarted, and waits a few seconds for reachable voters to report a rollback.
         case listening
-        /// The files may be an old copy, so all peers have to confirm them.
+        /// The files may be an old copy, so all peers must confirm that they are current.
         case unverified
-        /// An operator has ordered a forced recovery, whose epoch has not been founded yet.
+        /// An operator has ordered a forced recovery, and the new epoch has not started yet.
         case recovering
-        /// Both of the last two.
+        /// Both `unverified` and `recovering`.
         case recoveringCopy
         /// A peer has refused the directory as rolled back. The node still follows the leaders that accept it.
         case refused
@@ -39,7 +39,7 @@ package struct DirectoryTrust: Hashable, Sendable {
             case (.recoveringCopy, .copyVerified): .recovering
             case (.recoveringCopy, .epochEntered): .unverified
 
-            // A recovered directory is expected to lack writes. Its peers judge it again in the new epoch.
+            // A force-recovered directory is expected to lack writes. Its peers check it again in the new epoch.
             case (.recovering, _), (.recoveringCopy, _): state
             case (.trusted, .refusedByPeer), (.listening, .refusedByPeer): .refused
             case (.unverified, .refusedByPeer), (_, .contradictedByPeer): .rolledBack
@@ -53,7 +53,7 @@ package struct DirectoryTrust: Hashable, Sendable {
     package var mayVote: Bool { state != .refused && state != .rolledBack }
     package var awaitsEpoch: Bool { state == .recovering || state == .recoveringCopy }
     package var awaitsVerification: Bool { state == .unverified || state == .recoveringCopy }
-    /// Whether peers must not take the directory as a witness of the cluster's past.
+    /// Whether the directory may be outdated, so that peers must not use it to verify their own data.
     package var mayBeOutdated: Bool { !mayReplicate && state != .listening }
 
     /// - Parameter isSoleReplica: whether the group is a queue without other replicas. The metadata never counts,

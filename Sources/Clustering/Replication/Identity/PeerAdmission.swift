@@ -17,14 +17,14 @@ protocol PeerAdmissionHost: ShardContext {
 
 /// Decides which processes may connect to this node, and what this node does when it is refused itself.
 package final class PeerAdmission {
-    /// What the process around the shard has to do.
+    /// An action that the node's process must perform.
     package enum Action: Hashable, Sendable {
-        /// Restart on an empty data directory, and keep the old contents.
+        /// Move the data directory's contents to a subdirectory, and restart empty.
         case setAside(reason: String)
         /// Restart with a start number above the one that the peers have seen.
         case restart(above: Incarnation)
         case exit(reason: String)
-        /// Close the peer link, so that the next handshake or comparison judges the peer again.
+        /// Close the peer link, so that the peer is checked again when it reconnects.
         case resetLink(NodeID, StoreID)
         case logError(String)
     }
@@ -52,7 +52,7 @@ package final class PeerAdmission {
     /// - Parameters:
     ///   - found: where the peer's log ended at its start; nil during a forced recovery, and for an older release.
     ///   - heard: the log positions that heartbeats have reported for the peer's data directory.
-    ///   - isRewound: whether the heartbeats of this process have reported a decreasing position.
+    ///   - isRolledBack: whether the heartbeats of this process have reported a decreasing position.
     package func refusal(
         of peer: PeerIdentity, found: StoreMark?, level: FeatureLevel, heard: [ProcessFrame], isRolledBack: Bool
     ) -> PeerRefusal? {
@@ -153,7 +153,7 @@ package final class PeerAdmission {
         }
     }
 
-    /// Returns what an event of any shard requires of the process.
+    /// Returns the action that an event of any shard requires; nil if it requires none.
     package static func action(for event: ShardEvent) -> Action? {
         switch event {
         case .foreignStore(let node, let store), .wentBack(let node, let store), .leftOutOfEpoch(let node, let store):

@@ -130,8 +130,8 @@ package final class RollbackDetector {
             && !shard.topology.groups.contains { remoteQueue($0, needs: peer) }
     }
 
-    /// Judges by the metadata whether a queue without a local replica lacks a majority without `peer`. The peer obeys
-    /// the first node that calls it replaceable, and that node may share no queue with it.
+    /// Estimates from the metadata whether a queue without a local replica lacks a majority without `peer`. The peer
+    /// discards its data as soon as any node reports it replaceable, even a node that shares no queue with it.
     private func remoteQueue(_ queue: QueueRecord, needs peer: NodeID) -> Bool {
         let nodes = queue.replicas.map(\.node)
         guard nodes.count > 2, nodes.contains(peer), !nodes.contains(shard.node) else { return false }

@@ -4,9 +4,9 @@ package import Primitives
 /// One start of a node on a data directory.
 package struct StoreStart: Hashable, Sendable {
     package var incarnation: Incarnation
-    /// A random ID for this start of the node. The start counter is not unique, because restoring a backup rewinds it.
+    /// A random ID for this start of the node. The start counter is not unique, because a restore rolls it back.
     package var nonce: UInt32
-    /// What the node found on disk at startup: the number of its previous run, and the position where its log ended.
+    /// The state of the disk at startup: the number of the previous run, and the position where the log ended.
     package var found: StoreMark
     /// The highest log position that the node is known to have synced during this run.
     package var frame: UInt64
@@ -36,9 +36,9 @@ package struct StoreStart: Hashable, Sendable {
 /// incarnation, u32 nonce, u32 previous incarnation, varint found log frame, varint highest frame and u8 flags.
 package struct StartHistories: Hashable, Sendable {
     package static let startLimit = 32
-    /// Room for the directories of 31 nodes, and for twice as many replaced ones.
+    /// The maximum number of data directories: enough for 31 nodes, and for twice as many replaced directories.
     package static let storeLimit = 96
-    /// The limit of releases without `ClusterFeature.largeClusters`. They reject lists with two more directories.
+    /// The limit in releases without `ClusterFeature.largeClusters`. They reject lists that exceed it by more than one.
     package static let smallStoreLimit = 24
 
     /// The recent node starts on each data directory, ordered by start counter. No list is empty.
@@ -68,7 +68,7 @@ package struct StartHistories: Hashable, Sendable {
     /// The histories of the directories that have a pending start.
     var unsettled: StartHistories { selecting { _, known in known.contains { !$0.isFollowed } } }
 
-    /// Drops the directories with the lowest start counters. Those `inUse` go last, however long their nodes have run.
+    /// Drops the directories with the lowest start counters. Directories that are `inUse` are dropped last.
     package func limited(to limit: Int, keeping inUse: @autoclosure () -> Set<StoreID>) -> StartHistories {
         guard starts.count > limit else { return self }
         let kept = inUse()
@@ -80,7 +80,7 @@ package struct StartHistories: Hashable, Sendable {
         return result
     }
 
-    /// Returns the whole history of each directory about which a peer that knows `shared` has something to learn.
+    /// Returns the whole start history of each directory that differs from `shared`, the version that a peer has.
     ///
     /// - Parameters:
     ///   - required: the directories to include in any case.

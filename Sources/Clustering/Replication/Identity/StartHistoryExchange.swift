@@ -40,12 +40,12 @@ package final class StartHistoryExchange {
     /// The lists of past node starts from peers, if they include a start that no Raft entry has followed yet. They are
     /// merged into this node's list before it appends its next entry.
     private var offered: [NodeID: StartHistories] = [:]
-    /// In a large cluster, the history of each directory as it last crossed the open link to each peer.
+    /// In a large cluster, the start histories as last sent to or received from each peer over its current link.
     private var shared: [NodeID: StartHistories] = [:]
     /// Where the log ended at startup, which peers check for a rollback; nil if an operator has recovered it.
     package private(set) var found: StoreMark?
     private var hadQueues = false
-    /// Whether a stored or received list was too long for an older release, which proves that the cluster has none.
+    /// Whether a stored or received list was too long for an older release, which proves that no node runs one.
     private var hasSeenLongList = false
     /// Whether the list of past node starts was found on disk, which implies that all nodes support that format.
     private(set) var isRecorded = false
@@ -109,7 +109,7 @@ package final class StartHistoryExchange {
         shard.idle.broadcast(.campaignsAllowed)
     }
 
-    /// Names the members, because the peer may run on a copy that was made before some were admitted or removed.
+    /// Lists the members for a peer, whose data may be a copy from before some of them were admitted or removed.
     private func roster(for peer: NodeID) -> StartHistoryMessage.Roster? {
         guard shard.linkedPeer(peer, knows: .largeClusters), let metadata = shard.replicas[.topology] else {
             return nil
@@ -134,7 +134,6 @@ package final class StartHistoryExchange {
 
     // MARK: Durable log positions
 
-    /// Records that this node's log is durable up to `frame`.
     package func noteDurable(frame: UInt64) { noteFrame(frame, of: shard.identity) }
 
     /// Records how far a peer has synced its log, as reported in its heartbeat.
@@ -284,9 +283,9 @@ package final class StartHistoryExchange {
         for peer in shard.peerNodes where shard.peers[peer]?.historyCheck != .unchecked { send(to: peer) }
     }
 
-    /// Returns what to send to a peer. Lists are compared directory by directory, so a peer that has merged one list
-    /// needs only the directories that have changed since. The sender's own directory carries its pending start.
-    private func takeNews(for peer: NodeID) -> StartHistories {
+    /// Returns the start histories to send to a peer. Lists are compared per directory, so a peer that has merged one
+    /// list needs only the directories that have changed since. This node's own is always sent, for its pending start.
+    private func takeUpdate(for peer: NodeID) -> StartHistories {
         guard shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.largeClusters.level else {
             return known.limited(to: StartHistories.smallStoreLimit + 1, keeping: storesInUse)
         }
@@ -300,9 +299,9 @@ package final class StartHistoryExchange {
         for node in shard.balancer.nodesAlsoReached(by: peer) {
             if let other = shard.peers.process(on: node) { heard[other.store] = other.incarnation }
         }
-        let news = known.changes(since: base, including: [shard.store, receiver.store], heard: heard)
-        shared[peer]?.overwrite(with: news)
-        return news
+        let update = known.changes(since: base, including: [shard.store, receiver.store], heard: heard)
+        shared[peer]?.overwrite(with: update)
+        return update
     }
 
     private func ownMessage(with histories: StartHistories) -> StartHistoryMessage {
@@ -313,7 +312,7 @@ package final class StartHistoryExchange {
     }
 
     private func send(to peer: NodeID) {
-        var message = ownMessage(with: takeNews(for: peer))
+        var message = ownMessage(with: takeUpdate(for: peer))
         message.roster = roster(for: peer)
         message.suspectsReceiver = shard.peers.process(on: peer).map(shard.rollbacks.suspects) ?? false
         if shard.peers[peer]?.historyCheck == .diverged {
@@ -338,7 +337,7 @@ package final class StartHistoryExchange {
         if message.epoch.admits(shard.store, in: ownMessage(with: known)) { enter(message.epoch) }
         let epoch = shard.epoch
         let isInEpoch = message.epoch == epoch || epoch.admits(process.store, in: message)
-        // A node that the last recovery has left out has seen no write since.
+        // A node that missed the last forced recovery has seen no later write, so it cannot contradict this node.
         if !isInEpoch && message.epoch.range.number < epoch.range.number {
             shard.copyVerifier.confirm(by: peer, isForgetful: true, isAtWork: false)
         }

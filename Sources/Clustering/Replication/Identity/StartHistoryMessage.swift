@@ -21,7 +21,7 @@ package struct StartHistoryMessage: Hashable, Sendable {
     package var replacesReceiver = false
     var roster: Roster?
     var epoch = ClusterEpoch.first
-    /// Whether an operator has recovered the sender's data directory, which now waits for the next epoch.
+    /// Whether `warren recover` was run on the sender's data directory, and the sender waits for the next epoch.
     var awaitsEpoch = false
     /// Whether the sender has never stored an entry, so that it may enter any epoch.
     var isEmpty = false

@@ -24,10 +24,9 @@ package struct StoreHighWaterMarks {
 
     package init() {}
 
-    /// Restores the peers' log positions that earlier processes of this node saved.
-    package mutating func restore(_ stores: [StoreID: ProcessFrame]) {
-        isRestored = !stores.isEmpty
-        for (store, last) in stores { marks[store] = DurableMark(incarnation: last.incarnation, frame: last.frame) }
+    package mutating func restore(_ saved: [StoreID: ProcessFrame]) {
+        isRestored = !saved.isEmpty
+        for (store, last) in saved { marks[store] = DurableMark(incarnation: last.incarnation, frame: last.frame) }
     }
 
     /// The peers' log positions to save for this node's next start.
@@ -35,7 +34,7 @@ package struct StoreHighWaterMarks {
         marks.mapValues { ProcessFrame(incarnation: $0.incarnation, frame: max($0.frame, $0.earlier)) }
     }
 
-    /// Forgets what the processes before this one have reported.
+    /// Forgets the log positions that earlier processes on this data directory have reported.
     package mutating func accept(_ identity: PeerIdentity) {
         guard let known = marks[identity.store], known.incarnation <= identity.incarnation else { return }
         let frame = known.incarnation == identity.incarnation ? known.frame : 0
@@ -57,7 +56,6 @@ package struct StoreHighWaterMarks {
         marks[identity.store] = known
     }
 
-    /// Records that a running peer has lost writes that it had acknowledged.
     package mutating func markRolledBack(_ identity: PeerIdentity) { rolledBack[identity.store] = identity.incarnation }
 
     package func isMarkedRolledBack(_ identity: PeerIdentity) -> Bool {

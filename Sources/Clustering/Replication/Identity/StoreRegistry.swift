@@ -61,7 +61,7 @@ package final class StoreRegistry {
     }
 
     /// Returns the data directory that a node runs on; nil if unknown, or permanently excluded from the cluster.
-    private func presentStore(of peer: NodeID) -> StoreID? {
+    private func currentDirectory(of peer: NodeID) -> StoreID? {
         guard peer != shard.node else { return isRetired(shard.store, of: shard.node) ? nil : shard.store }
         // A connection can stay open long after the process behind it has ended.
         guard let state = shard.peers[peer], state.isLinked, state.isUp, state.process == state.incarnation,
@@ -81,9 +81,9 @@ package final class StoreRegistry {
 
     // MARK: Replacing directories
 
-    /// Proposes to update the cluster metadata if a node runs on a new data directory. Only the metadata leader does.
+    /// On the metadata leader, proposes to register a node's new data directory. Does nothing on other nodes.
     func checkStore(of peer: NodeID) {
-        guard let replica = shard.replicas[.topology], replica.isServing, let store = presentStore(of: peer),
+        guard let replica = shard.replicas[.topology], replica.isServing, let store = currentDirectory(of: peer),
             let known = shard.clusterStore(of: peer), known != store,
             // A data directory that was started with another node's ID is a misconfiguration, not a replaced disk.
             shard.topology.owner(of: store) ?? peer == peer,
@@ -137,8 +137,8 @@ package final class StoreRegistry {
             checkForeign(peer)
             checkStore(of: peer)
         }
-        let isAnyDoubted = shard.peerNodes.contains { (shard.peers[$0]?.storeDistrustedUntil ?? .zero) > shard.now }
-        let isOver = returning.isEmpty && !isAnyBack && !isAnyDoubted
+        let isAnyDistrusted = shard.peerNodes.contains { (shard.peers[$0]?.storeDistrustedUntil ?? .zero) > shard.now }
+        let isOver = returning.isEmpty && !hasReturnedDirectory && !isAnyDistrusted
         nextReview = isOver ? .distantFuture : shard.now + Self.reviewInterval
         for (store, queues) in returning {
             let left = queues.filter { hasLeft(store, GroupID($0)) }.sorted()
@@ -151,7 +151,7 @@ package final class StoreRegistry {
     }
 
     /// Whether a connected peer has come back with a data directory that the cluster has already replaced.
-    private var isAnyBack: Bool {
+    private var hasReturnedDirectory: Bool {
         shard.peerNodes.contains { peer in
             guard let state = shard.peers[peer], state.isLinked, !state.isForeign, let store = state.store else {
                 return false

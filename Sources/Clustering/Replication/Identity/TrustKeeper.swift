@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-/// Applies the node's `DirectoryTrust` to a shard. Detectors report on the main shard, and workers get a copy.
+/// Enforces the node's `DirectoryTrust` on a shard. Evidence is reported on the main shard; workers get a copy.
 package struct TrustKeeper {
     fileprivate let shard: Shard
 
@@ -16,7 +16,7 @@ package struct TrustKeeper {
 
     func follow(from old: DirectoryTrust) { if old.mayVote { shard.allReplicas.forEach(restrict) } }
 
-    /// Takes a replica's vote until the process ends, if the node has none.
+    /// If the data directory is not trusted to vote, bars the replica from voting until the process exits.
     func restrict(_ replica: Replica) {
         guard !shard.trust.mayVote, !replica.isVolatile else { return }
         replica.raft.forbidVoting()
@@ -30,7 +30,7 @@ package struct TrustKeeper {
         replica.isVolatile || shard.trust.mayLead(isSoleReplica: replica.peers.isEmpty && replica.group != .topology)
     }
 
-    /// Whether this node may help a log that ends like this to lead; nil stands for the replica's own.
+    /// Whether this node may vote for a candidate with this last entry. With nil, whether the replica may campaign.
     func allowsLeader(of replica: Replica, endingAt candidate: LogEnd? = nil) -> Bool {
         shard.copyVerifier.allowsLeader(of: replica.group, endingAt: candidate ?? LogEnd(of: replica))
             && (candidate.map { shard.lossRecovery.allowsVote(replica, for: $0) }

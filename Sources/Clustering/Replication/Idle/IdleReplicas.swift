@@ -3,14 +3,14 @@ import Raft
 
 /// Keeps the cost of a node event independent of the number of idle replicas.
 ///
-/// The replicas in use get an event at once. For the idle ones it is logged. An idle replica gets the events that it
-/// has missed, in order, before any other input, or else when a background pass reaches it. No replica becomes idle in
-/// a shard with at most `ShardConfiguration.sweepLimit` replicas.
+/// A *node event* (`ReplicaEvent`), such as a peer's failure, is delivered to the replicas in use at once, and is
+/// logged for the idle ones. An idle replica receives its missed events in order, before any other input or when the
+/// background pass reaches it. Replicas idle only on shards with more than `ShardConfiguration.sweepLimit`.
 package final class IdleReplicas {
     private struct Logged {
         let event: ReplicaEvent
         let number: UInt64
-        /// The position of the pass at which every replica has had the event.
+        /// The position at which the background pass has delivered the event to every replica.
         let end: (lap: Int, group: GroupID)
     }
 
@@ -19,7 +19,7 @@ package final class IdleReplicas {
     /// Ascending by number. A repeated event replaces its earlier occurrence, so there are only a few for each peer.
     private var log: [Logged] = []
     private var lastNumber: UInt64 = 0
-    /// Where the pass continues. It goes round the groups until the log is empty.
+    /// The next position of the background pass, which cycles through the groups until the event log is empty.
     private var position = (lap: 0, group: GroupID.topology)
     private(set) var nextDeadline = Instant.distantFuture
     private var isRecovering = false
@@ -50,11 +50,11 @@ package final class IdleReplicas {
     /// Logs an event for the idle replicas only.
     func record(_ event: ReplicaEvent) {
         guard !isEmpty else { return }
-        // The elections of the groups in use go first.
+        // Delay the background pass, so that the groups in use hold their elections first.
         if log.isEmpty { nextDeadline = shard.now + shard.configuration.startDelay }
         let groups = shard.replicas.count * shard.configuration.shards
         if case .linkUp(_, isNewProcess: true, _) = event, groups > 4_096 {
-            // A node that has just started replays the declarations of all queues first, and serves only then.
+            // Give a restarted peer time to replay the declarations of all queues. It cannot serve before that.
             nextDeadline = max(nextDeadline, shard.now + .microseconds(40) * UInt64(groups))
         }
         lastNumber += 1
@@ -63,13 +63,13 @@ package final class IdleReplicas {
         reportRecovery()
     }
 
-    /// Whether an idle replica has missed a failure or a return, so that its view of its group cannot be relied on.
+    /// Whether an idle replica has missed a peer's failure or reconnection, so that its view of its group is stale.
     func isOutdated(_ replica: Replica, ignoring peer: NodeID? = nil) -> Bool {
         replica.listed.isIdle
             && log.contains { $0.number > replica.listed.lastEvent && $0.event.outdates(ignoring: peer) }
     }
 
-    /// Whether a group has no reachable leader, and may be waiting for the pass of any of the node's shards.
+    /// Whether a group has no reachable leader, and its election may be waiting for a shard's background pass.
     package func mayDelayElection(of group: GroupID) -> Bool {
         shard.campaigns.isRecoveringIdleGroups && !(shard.leader(of: group).node.map(shard.isUp) ?? false)
     }
@@ -80,13 +80,13 @@ package final class IdleReplicas {
         shard.campaigns.countShard(isRecovering: isRecovering)
     }
 
-    // MARK: Waking and resting
+    // MARK: Waking and idling
 
     /// Brings a replica up to date if it is idle. This runs Raft steps, so it must not be called during one.
     func wake(_ replica: Replica) {
         guard replica.listed.isIdle else { return }
         replay(replica)
-        // The periodic check of the active groups makes it idle again.
+        // Add the replica to the periodic sweep, which makes it idle again later.
         shard.stayActive(replica)
     }
 
@@ -101,13 +101,13 @@ package final class IdleReplicas {
 
     /// Makes a replica idle, unless it is in use.
     func rest(_ replica: Replica) {
-        guard !replica.listed.isIdle, isEnabled, canRest(replica) else { return }
+        guard !replica.listed.isIdle, isEnabled, canBecomeIdle(replica) else { return }
         markIdle(replica, after: lastNumber)
     }
 
-    /// Makes a replica that has just been restored idle, and returns false if it has to look for its leader now.
+    /// Makes a newly restored replica idle. Returns false if the replica must look for its leader now instead.
     func restRestored(_ replica: Replica, among count: Int) -> Bool {
-        guard count > shard.configuration.sweepLimit, canRest(replica) else { return false }
+        guard count > shard.configuration.sweepLimit, canBecomeIdle(replica) else { return false }
         markIdle(replica, after: 0)
         if log.isEmpty { record(.started) }
         return true
@@ -119,15 +119,15 @@ package final class IdleReplicas {
         used.remove(replica.group)
     }
 
-    private func canRest(_ replica: Replica) -> Bool {
+    private func canBecomeIdle(_ replica: Replica) -> Bool {
         guard !replica.listed.isActive, !replica.listed.isQueued, replica.group != .topology,
             let machine = replica.machine, !machine.hasClients, !machine.isUrgent, machine.nextTimeout == nil,
             !replica.hasPending, replica.applied == replica.raft.commit, replica.reads.isEmpty,
             !replica.reception.isActive, replica.damaged.isEmpty, !replica.election.isExpedited
         else { return false }
-        // An entry that the leader may have committed can open a session or set a timer.
+        // Stay awake while entries are unapplied: once committed, they may open a session or set a timer.
         guard replica.knownLeader == nil || replica.applied == replica.raft.lastIndex else { return false }
-        // Only the replicas in use are told that a peer link has drained.
+        // A leader with a congested peer link stays awake, because idle replicas are not told when it drains.
         return !replica.isLeader
             || !shard.peerNodes.contains { peer in
                 shard.peers[peer]?.isBackedUp == true

@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-/// Something that concerns all replicas of a shard. An idle replica gets it late; see `IdleReplicas`.
+/// A node-level event that concerns all replicas of a shard. An idle replica receives it late; see `IdleReplicas`.
 enum ReplicaEvent: Equatable {
     /// This process has restored its replicas.
     case started
@@ -9,23 +9,23 @@ enum ReplicaEvent: Equatable {
     case linkDown(NodeID)
     case nodeUp(NodeID, isNewProcess: Bool)
     case suspected(NodeID)
-    /// A peer's heartbeats show that it leads other groups than this node believes, and it cannot be asked.
+    /// A peer's heartbeats disagree with this node about which groups the peer leads, and the peer link is down.
     case leadershipsDoubted(NodeID)
     case stalled
     /// A peer has to be told of the queues that this node leads and the peer has no replica of.
     case announcementDue(NodeID)
-    /// A peer may get the leaderships back that prefer it.
+    /// Leaderships may now be transferred back to this peer, in the groups whose preferred leader it is.
     case returnDue(NodeID)
     /// Some peer has been connected to more nodes than this node for a while.
     case connectivityDiffers
-    /// This node is no longer drained or isolated.
+    /// This node may campaign again, after draining or after its data directory was verified.
     case campaignsAllowed
-    /// Some node runs on another data directory.
+    /// The metadata has registered a different data directory for some node.
     case storeReplaced
 
     /// Whether a replica that has missed the event may be wrong about its leader or its followers.
     ///
-    /// - Parameter ignored: a peer whose failures and returns do not count.
+    /// - Parameter ignored: a peer whose failures and reconnections do not count.
     func outdates(ignoring ignored: NodeID? = nil) -> Bool {
         switch self {
         case .started, .stalled: true

@@ -19,8 +19,7 @@ protocol CampaignSchedulerHost: ShardContext {
 /// Decides when the replicas without a leader ask for votes.
 ///
 /// If more groups lack a leader than may campaign at once, the shard is in a *mass election*. Groups with clients then
-/// go first, idle groups use only some of the election slots, and no request is repeated while it is waiting for its
-/// answer.
+/// go first, idle groups use only some of the election slots, and no unanswered request is repeated.
 package final class CampaignScheduler {
     /// How long a draining node, or a former leader with a corrupt entry, delays its campaign so that others can win.
     private static let yieldDelay = Interval.seconds(1)
@@ -89,9 +88,9 @@ package final class CampaignScheduler {
         // A replica that is still replaying its log lets the others campaign first. The target of a leadership transfer
         // also waits, because it has just asked for votes.
         let isWaiting = replica.isCatchingUp || replica.raft.role == .candidate
-        let courtesy = isWaiting ? shard.configuration.rankStep * 4 + loadDelay : .zero
+        let extraDelay = isWaiting ? shard.configuration.rankStep * 4 + loadDelay : .zero
         schedule(
-            replica, campaignAfter: courtesy + (rank == 0 ? .zero : shard.configuration.rankStep * rank + jitter()))
+            replica, campaignAfter: extraDelay + (rank == 0 ? .zero : shard.configuration.rankStep * rank + jitter()))
     }
 
     func schedule(_ replica: Replica, campaignAfter delay: Interval) {
@@ -191,7 +190,7 @@ package final class CampaignScheduler {
         else {
             return
         }
-        // `campaignsAllowed` schedules it again once the data directory is trusted.
+        // The `campaignsAllowed` event schedules another campaign once the data directory is trusted.
         guard shard.trustKeeper.mayLead(replica) else { return }
         guard shard.trustKeeper.allowsLeader(of: replica) else {
             return schedule(replica, campaignAfter: shard.configuration.campaignRetry)
@@ -202,9 +201,9 @@ package final class CampaignScheduler {
             replica.election.attempts = 1
             return schedule(replica, campaignAfter: Self.yieldDelay)
         }
-        // Without a majority a campaign is useless. The next node that comes up schedules it again.
+        // A campaign cannot win without a reachable majority. It is rescheduled when the next node comes up.
         guard shard.hearsMajority(replica) else {
-            // The open round can still win after a reconnect. Its duration would then measure the outage, not the load.
+            // Stop timing the round: if it wins after a reconnect, it would measure the outage instead of the load.
             replica.election.roundBegan = nil
             return
         }
@@ -274,11 +273,11 @@ package final class CampaignScheduler {
 
     /// The number of groups that have lost their leader, or have not found it since the start.
     package var leaderlessGroups: Int { leaderless.count }
-    /// Whether some idle replicas have yet to learn of a failure, a return or this node's start.
+    /// Whether some idle replicas have yet to learn of a peer's failure or reconnection, or of this node's start.
     var isRecoveringIdleGroups: Bool { leaderless.recoveringShards > 0 }
     package var mayLackLeaders: Bool { leaderlessGroups > 0 || isRecoveringIdleGroups }
 
-    /// The group has lost its leader, or does not know it yet after a start.
+    /// Records that the group has lost its leader, or has not found it since startup.
     func noteLeaderless(_ replica: Replica) {
         guard !replica.election.isLeaderless else { return }
         replica.election.isLeaderless = true
@@ -311,7 +310,7 @@ package final class CampaignScheduler {
         noteEnd(leaderless.remove(at: shard.now))
     }
 
-    /// Counts a shard that begins or ends telling its idle replicas of a failure, a return or a start.
+    /// Counts a shard that begins or ends delivering a failure, a reconnection or a start to its idle replicas.
     func countShard(isRecovering: Bool) {
         if !shard.isMain { shard.requests.append(.recovering(isRecovering)) }
         noteEnd(leaderless.countShard(isRecovering: isRecovering))

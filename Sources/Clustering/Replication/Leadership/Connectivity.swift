@@ -19,7 +19,7 @@ package struct Connectivity {
     private var differences: [NodeID: (isBetter: Bool, since: Instant)] = [:]
     /// When the leaderships are next checked for a better connected voter.
     var nextReview = Instant.distantFuture
-    /// When the peers are told of a change that they do not know yet.
+    /// When the peers are next sent this node's changed set of reachable nodes.
     var nextReport = Instant.distantFuture
 
     /// How many more nodes a peer reaches than this node does; zero if the peer has not reported.

@@ -5,19 +5,19 @@ package import Primitives
 /// If the peer stepped down unnoticed, the difference is constant. Creating and deleting queues causes a harmless
 /// difference that keeps changing. That is tolerated for longer, because comparing thousands of groups is costly.
 package struct DigestMismatch: Sendable {
-    /// Two nodes' hashes of who leads which group may differ this many times longer if the difference keeps changing.
+    /// A difference that keeps changing is tolerated for this many times the timeout.
     private static let changingFactor: UInt64 = 20
 
     private var difference: UInt64 = 0
-    /// When `difference`, the XOR of the reported and expected hashes of the groups that the peer leads, last changed.
+    /// When `difference`, the XOR of the reported and the expected digest, last changed.
     private var since = Instant.zero
-    /// When the peer's hash of the groups that it leads began to differ from the hash that this node expects.
+    /// When the digests began to differ.
     private var began = Instant.zero
 
     package init() {}
 
-    /// Records the XOR of the reported and the expected hash of the groups that a peer leads. Returns true, and
-    /// restarts the timeout, if they have differed for so long that the groups' leaders should be compared one by one.
+    /// Records the XOR of the reported and the expected digest. Returns true, and restarts the timeout, if the digests
+    /// have differed for so long that the groups' leaders should be compared one by one.
     package mutating func lasts(_ newest: UInt64, timeout: Interval, now: Instant) -> Bool {
         if difference == 0 { began = now }
         if difference != newest { since = now }

@@ -19,7 +19,7 @@ protocol LeaderDirectoryHost: ShardContext {
 /// reveals a leader that has stepped down unnoticed. A leader also announces itself to the nodes without a replica of
 /// its queue, because they forward their clients' commands to it.
 package final class LeaderDirectory {
-    /// How long two nodes' hashes of who leads which group may differ, as in an election, before they compare lists.
+    /// How long the digests may differ, as they do during an election, before the nodes compare their groups.
     private static let mismatchTimeout = Interval.milliseconds(250)
 
     private unowned let shard: any LeaderDirectoryHost
@@ -42,7 +42,7 @@ package final class LeaderDirectory {
         for peer in shard.peerNodes where replica.descriptor.member(peer) == nil { notify(peer, of: [replica]) }
     }
 
-    /// Tells them that it has stepped down. Older releases ignore a denial for a group that they have no replica of.
+    /// Tells the nodes without a replica that this node has stepped down. Older releases ignore the message.
     func withdraw(_ replica: Replica) {
         guard !replica.isVolatile, replica.machine?.servesOtherNodes == true, !shard.planted(.keepsAnnouncements) else {
             return
@@ -52,7 +52,7 @@ package final class LeaderDirectory {
         }
     }
 
-    /// The peer may step down or restart unnoticed. It announces its groups again over the next link.
+    /// Forgets the peer's announcements, because it could now step down unnoticed. It repeats them on reconnecting.
     func peerLinkDown(_ peer: NodeID) {
         for group in announced.filter({ $0.value.node == peer }).keys.sorted() { forgetLeader(of: group) }
     }
@@ -95,7 +95,7 @@ package final class LeaderDirectory {
 
     // MARK: Digests
 
-    /// Returns whether the hashes of who leads which group, which heartbeats carry, have changed since the last call.
+    /// Returns whether the digests for the heartbeats have changed since the last call.
     package func takeDigestChange() -> Bool {
         defer { haveDigestsChanged = false }
         return haveDigestsChanged
@@ -124,9 +124,9 @@ package final class LeaderDirectory {
         guard let peer = shard.peers[node], !peer.isForeign else { return }
         // Comparing leaders group by group visits every replica on both nodes, so wait longer when there are many.
         let size = UInt64(1 + (shard.replicas.count + shard.workers.leaders.replicaCount) / 5_000)
-        // A difference is expected until the pass over the idle replicas has ended, which takes about seven timeouts.
-        let patience: UInt64 = peer.isLinked && shard.campaigns.isRecoveringIdleGroups ? 10 : 1
-        let timeout = Self.mismatchTimeout * max(size * patience, peer.isLinked ? 1 : 8)
+        // The digests differ until the background pass over the idle replicas ends, which takes about seven timeouts.
+        let idleFactor: UInt64 = peer.isLinked && shard.campaigns.isRecoveringIdleGroups ? 10 : 1
+        let timeout = Self.mismatchTimeout * max(size * idleFactor, peer.isLinked ? 1 : 8)
         let difference = digest ^ nodeDigests(for: node).believed
         if shard.peers[node]?.mismatch.lasts(difference, timeout: timeout, now: now) ?? false {
             compareGroups(with: node)
@@ -145,7 +145,7 @@ package final class LeaderDirectory {
         return mix.next()
     }
 
-    /// Records a replica's leader, and updates the hashes with which heartbeats check that nodes agree on the leaders.
+    /// Records a replica's leader, and updates the digests.
     func setLeader(of replica: Replica, from old: NodeID?, to new: NodeID?) {
         if let old { toggleDigest(replica, leader: old, term: replica.election.term) }
         replica.election.leader = new
@@ -169,7 +169,7 @@ package final class LeaderDirectory {
         shard.peers[peer]?.digests.led ^= Self.digest(replica.group, replica.election.term)
     }
 
-    /// Adds a group to the hashes with which this node and a new peer check that they agree on who leads.
+    /// Adds a group to the digests for a new peer.
     func toggleDigest(of replica: Replica, for peer: NodeID) {
         guard replica.knownLeader == peer else { return toggleFollower(replica, peer) }
         haveDigestsChanged = true
@@ -207,7 +207,7 @@ package final class LeaderDirectory {
         }
     }
 
-    /// A peer has denied that it leads these groups in these terms.
+    /// Handles a peer's statement that it does not lead these groups in these terms.
     func receive(denial content: Bytes, from node: NodeID) throws(DecodingFailure) {
         for (group, term) in try Self.decodeLeaderships(content) {
             if let known = announced[group], known.node == node, known.term <= term { forgetLeader(of: group) }

@@ -20,11 +20,11 @@ final class Leadership {
     var awaitsSuccessor = false
     /// Commands to propose: those of this tick, and earlier ones that the in-flight limits held back.
     var pending = PendingCommands()
-    /// Set while the pending commands wait for others; see `Replica.defersPending`.
+    /// Set while the pending commands are deferred to share an entry with later ones; see `Replica.defersPending`.
     var deferredUntil: Instant?
-    /// Set if the last entry was larger than the shard's window.
+    /// Set if the last entry was larger than the shard's `ProposalWindow`.
     var pause: ProposalWindow.Pause?
-    /// The uncommitted entries that the shard's window counts, with their sizes.
+    /// The uncommitted entries that count against the shard's `ProposalWindow`, with their sizes.
     var windowed = Ring<(index: LogIndex, bytes: Int)>()
     /// The entry whose commit latency is being measured.
     var timed: (index: LogIndex, sample: ProposalWindow.Sample)?
@@ -46,13 +46,13 @@ final class Leadership {
 struct FollowerObservations {
     /// Since when each follower has had an unanswered append.
     var heard = NodeMap<Instant>()
-    /// The least time until the next retransmission to a follower that has not answered the last one.
+    /// The retransmission backoff of each follower that has not answered the last retransmission.
     var backoff = NodeMap<Interval>()
     var membership = MemberObservations()
 }
 
 extension Leadership {
-    /// Takes entries out of the shard's window, because they are committed or this replica no longer leads.
+    /// Removes entries from the `ProposalWindow`, because they are committed or this replica no longer leads.
     func release(from window: inout ProposalWindow, through index: LogIndex = LogIndex(.max)) {
         while let first = windowed.first, first.index <= index {
             window.release(bytes: first.bytes)

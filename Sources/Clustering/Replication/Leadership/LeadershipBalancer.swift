@@ -22,24 +22,24 @@ package final class LeadershipBalancer {
     private static let returnRetry = Interval.seconds(1)
     /// A preferred leader may lag by this many entries and still take over. It receives them during the transfer.
     private static let lagLimit: UInt64 = 64
-    /// The same for the bytes of committed entries. Clients wait until it has stored them.
+    /// The maximum bytes of committed entries that a preferred leader may lack. Clients wait while it stores them.
     private static let lagBytesLimit = 2 * ShardConfiguration.spareBytesLimit
     private static let reviewInterval = Interval.milliseconds(500)
     /// A node is not ready once a partial partition has cut it off from a queue's leader for this long.
     private static let partitionTimeout = Interval.seconds(5)
-    /// A partition affects many queues alike, so only this many replicas are searched for idle ones that it affects.
+    /// The number of replicas that are sampled for the effects of a partition, which affects most queues alike.
     private static let partitionSample = 4_096
 
     private unowned let shard: any LeadershipBalancerHost
     private var returns = PreferredLeaderTransfers()
-    /// For each node that has frozen or been cut off, when it may get its leaderships back.
+    /// For each node that was paused or partitioned, the earliest time at which it gets its leaderships back.
     private var settlesAt = NodeMap<Instant>()
     private var claims = LeadershipClaims()
     private var connectivity = Connectivity()
     /// The leaderships that a draining node has yet to hand over.
     private var undrained = Ring<GroupID>()
-    /// The groups among which a draining node has yet to look for idle leaderships.
-    private var unsearched: ArraySlice<GroupID> = []
+    /// The groups that a draining node has yet to scan for leaderships of idle replicas.
+    private var unscanned: ArraySlice<GroupID> = []
     /// The transfers whose elections are under way.
     private var transfers = ActiveCampaigns()
     /// Whether the node is being drained: it hands its leaderships over, and leads only if no other node can.
@@ -49,7 +49,7 @@ package final class LeadershipBalancer {
 
     var nextDeadline: Instant {
         let next = min(min(returns.next, claims.next), min(connectivity.nextReview, connectivity.nextReport))
-        guard !undrained.isEmpty || !unsearched.isEmpty else { return next }
+        guard !undrained.isEmpty || !unscanned.isEmpty else { return next }
         return min(next, max(transfers.nextFreeSlot(below: shard.configuration.shardCampaignLimit), shard.now))
     }
 
@@ -93,16 +93,15 @@ package final class LeadershipBalancer {
         replica.raft.progress(of: follower)?.mayLead ?? false
     }
 
-    /// Returns the voter that could take over best: caught up if possible, then well connected, then with the longest
-    /// log.
+    /// Returns the best voter to take over. Prefers caught-up voters, then better connectivity, then the longest log.
     ///
     /// - Parameter target: the group's future members, if only they may be chosen.
     func bestSuccessor(of replica: Replica, among target: GroupDescriptor? = nil) -> NodeID? {
         let candidates = shard.reachableVoters(of: replica).filter { voter in
             mayLead(voter, replica) && target.map { $0.member(voter) != nil } ?? true
         }
-        let whole = candidates.filter { shard.membership.hasCaughtUp($0, replica) }
-        return (whole.isEmpty ? candidates : whole).max {
+        let caughtUp = candidates.filter { shard.membership.hasCaughtUp($0, replica) }
+        return (caughtUp.isEmpty ? candidates : caughtUp).max {
             (connectivity.advantage(of: $0), replica.match(of: $0), $1)
                 < (connectivity.advantage(of: $1), replica.match(of: $1), $0)
         }
@@ -126,8 +125,8 @@ package final class LeadershipBalancer {
         shard.enqueue(replica)
     }
 
-    /// Hands a group over when the followers have stored everything and only the leader's disk holds it up. Nodes with
-    /// equally slow disks keep their leaderships.
+    /// Transfers a leadership if the followers have stored all entries and only the leader's disk is stalled. If all
+    /// disks are equally slow, the leadership stays.
     func handOverIfDiskLags(_ replica: Replica) {
         guard replica.isServing, replica.leadership?.transferEndsAt == nil, !replica.raft.hasUncommitted,
             replica.raft.durableIndex < replica.raft.commit,
@@ -146,13 +145,13 @@ package final class LeadershipBalancer {
         shard.workers.enqueue(.handOver)
         claims.isSuspended = true
         guard undrained.isEmpty else { return }
-        if unsearched.isEmpty && !shard.idle.isEmpty { unsearched = shard.groups[...] }
+        if unscanned.isEmpty && !shard.idle.isEmpty { unscanned = shard.groups[...] }
         let led = shard.idle.inUse.filter(\.isLeader)
         for replica in led.filter(\.hasClients) + led.filter({ !$0.hasClients }) { undrained.append(replica.group) }
         continueDraining()
     }
 
-    /// Each transfer is an election, so only a limited number run at a time.
+    /// Starts further transfers. Each is an election, so only a limited number run at a time.
     private func continueDraining() {
         transfers.expire(now: shard.now)
         while !undrained.isEmpty, transfers.count < shard.configuration.shardCampaignLimit {
@@ -162,11 +161,11 @@ package final class LeadershipBalancer {
             drain(replica)
         }
         var visits = 0
-        while !unsearched.isEmpty, visits < shard.configuration.sweepLimit,
+        while !unscanned.isEmpty, visits < shard.configuration.sweepLimit,
             transfers.count < shard.configuration.shardCampaignLimit
         {
             visits += 1
-            guard let group = unsearched.popFirst(), let replica = shard.replicas[group] else { continue }
+            guard let group = unscanned.popFirst(), let replica = shard.replicas[group] else { continue }
             if replica.isLeader && !shard.reachableVoters(of: replica).isEmpty { drain(replica) }
         }
     }
@@ -191,7 +190,7 @@ package final class LeadershipBalancer {
         guard isDraining else { return }
         isDraining = false
         undrained = Ring()
-        unsearched = []
+        unscanned = []
         shard.workers.enqueue(.revive)
         shard.idle.broadcast(.campaignsAllowed)
     }
@@ -199,7 +198,7 @@ package final class LeadershipBalancer {
     /// The number of groups with other members that this node leads.
     package var ledGroups: Int { shard.workers.sum { $0.allReplicas.count { $0.isLeader && !$0.isAlone } } }
 
-    /// Whether a draining node has leaderships left. Many replicas are not counted: the digests tell.
+    /// Whether a draining node has leaderships left. With many replicas, it checks the digests instead of counting.
     package var hasUndrained: Bool {
         guard shard.workers.fromAll(\.idle.isEnabled).contains(true) else { return ledGroups > 0 }
         return shard.peerNodes.contains { shard.leaders.digest(for: $0) != 0 }
@@ -264,7 +263,8 @@ package final class LeadershipBalancer {
         returns.expect(peer, at: shard.now + shard.configuration.leaderReturnDelay)
     }
 
-    /// A node is up. If it is a process that was suspected, its machine or network is likely to fail again soon.
+    /// Schedules the return of a peer's leaderships. A peer that was suspected without restarting waits longer, because
+    /// its machine or network is likely to fail again soon.
     func nodeUp(_ peer: NodeID, isSameProcess: Bool) {
         scheduleReturn(of: peer)
         guard isSameProcess else {
@@ -309,7 +309,7 @@ package final class LeadershipBalancer {
 
     /// Queues the transfer of a group that prefers `peer`, or tries again later if that node is not ready.
     func queueReturn(of replica: Replica, to peer: NodeID) {
-        // The group's configuration follows the metadata, and is much cheaper to read for every idle replica.
+        // Check the Raft configuration first: it mirrors the metadata, and is much cheaper to read for every replica.
         guard replica.descriptor.preferredLeader == peer, isPreferred(peer, by: replica) else { return }
         guard isDue(replica, for: peer) else { return returns.retry(peer, at: shard.now + Self.returnRetry) }
         returns.add([replica.group], now: shard.now)

@@ -20,7 +20,7 @@ struct LeadershipClaims {
 
     /// Forgets the groups that this node no longer needs to take over, and schedules the next request for the rest.
     ///
-    /// - Returns: whether all groups were checked. Of more than `limit`, one that is still misplaced is enough.
+    /// - Returns: whether all groups were checked. With more than `limit` groups, it stops at the first misplaced one.
     mutating func renew(until time: Instant, limit: Int, keeping isMisplaced: (GroupID) -> Bool) -> Bool {
         let checksAll = groups.count <= limit || !groups.contains(where: isMisplaced)
         if checksAll { groups = groups.filter(isMisplaced) }

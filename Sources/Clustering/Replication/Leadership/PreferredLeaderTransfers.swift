@@ -2,7 +2,7 @@ package import Primitives
 
 /// Schedules leadership transfers to preferred leaders, in batches.
 package struct PreferredLeaderTransfers {
-    private static let atOnce = 16
+    private static let batchSize = 16
 
     /// Nodes that have returned, ordered by when their transfers may start.
     private var nodes = DeadlineQueue<NodeID>()
@@ -31,7 +31,7 @@ package struct PreferredLeaderTransfers {
 
     var hasGroups: Bool { !groups.isEmpty }
     /// Whether more than one batch of transfers is queued. Another scan for groups to transfer would add them twice.
-    var isBusy: Bool { groups.count > PreferredLeaderTransfers.atOnce }
+    var isBusy: Bool { groups.count > PreferredLeaderTransfers.batchSize }
 
     package mutating func add(_ due: [GroupID], now: Instant) {
         for group in due { groups.append(group) }
@@ -43,7 +43,7 @@ package struct PreferredLeaderTransfers {
     /// - Parameter underWay: the unfinished transfers. They shrink the batch, so that a slow target sets the pace.
     package mutating func takeGroups(due now: Instant, pause: Interval, underWay: Int = 0) -> [GroupID] {
         guard nextGroups <= now else { return [] }
-        let due = (0..<max(0, PreferredLeaderTransfers.atOnce - underWay)).compactMap { _ in groups.popFirst() }
+        let due = (0..<max(0, PreferredLeaderTransfers.batchSize - underWay)).compactMap { _ in groups.popFirst() }
         nextGroups = groups.isEmpty ? .distantFuture : now + pause
         return due
     }

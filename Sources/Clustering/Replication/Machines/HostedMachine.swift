@@ -28,7 +28,7 @@ package protocol HostedMachine: AnyObject {
     /// Calls `done`, possibly at once, when the state machine's own files durably hold everything that it has applied
     /// so far. A snapshot waits for that, because it releases the entries. There is one such call at a time.
     func persist(then done: @escaping () -> Void)
-    /// The group has no clients and no work. The machine may free memory, but must behave as before.
+    /// Called when the group has no clients and no work. The machine may free memory, but must not change behavior.
     func releaseMemory()
     /// The replica is about to be removed from this node. Its handle must not be used afterwards.
     func willBeRemoved()
@@ -47,7 +47,7 @@ package protocol HostedMachine: AnyObject {
     func peerChanged(_ peer: NodeID, _ change: PeerChange)
     /// Whether the commands may wait a few milliseconds to share an entry. The shard asks again in each later tick.
     func mayDefer(_ proposal: Proposal) -> Bool
-    /// Sends what the tick has produced, and returns whether output is left for the next tick.
+    /// Sends the tick's output, and returns whether output is left for the next tick.
     func flush() -> Bool
 
     // MARK: Timers and reads

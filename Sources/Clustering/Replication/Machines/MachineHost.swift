@@ -26,7 +26,7 @@ package final class MachineHost {
 
     package var hasDiskAlarm: Bool { shard.logBudget.hasDiskAlarm }
 
-    /// Asks the node log to give up a prepared segment for a while, so that a copy can free more space.
+    /// Asks the node log to free a preallocated segment temporarily, so that a stream has space to compact its files.
     package func borrowSegment() { shard.output.events.append(.segmentWanted) }
 
     // MARK: Metadata
@@ -53,8 +53,8 @@ package final class MachineHost {
     /// Returns the leader to which a request for the group should be redirected, as far as this node has been told.
     package func leaderHint(for group: GroupID) -> (node: NodeID?, term: Term) {
         if let replica = shard.replicas[group] { return (replica.knownLeader, replica.raft.term) }
-        let distant = shard.leaders.announcedLeader(of: group)
-        return (distant?.node, distant?.term ?? .zero)
+        let announced = shard.leaders.announcedLeader(of: group)
+        return (announced?.node, announced?.term ?? .zero)
     }
 
     package func expediteElection(of group: GroupID) { shard.campaigns.expedite(group) }
@@ -64,7 +64,6 @@ package final class MachineHost {
     /// The other members of a group; empty if this shard has no replica of it.
     package func peers(in group: GroupID) -> [NodeID] { shard.replicas[group]?.peers ?? [] }
 
-    /// Writes a line about a group to the server log.
     package func report(_ text: String, about group: GroupID, isFault: Bool) {
         shard.output.events.append(.machineReport(group, text, isFault: isFault))
     }
@@ -76,10 +75,10 @@ package final class MachineHost {
     /// Whether the failure detector considers a node up; true for this node.
     package func isUp(_ other: NodeID) -> Bool { shard.isUp(other) }
 
-    /// The level that another node supports; nil until it has been linked.
+    /// The feature level that another node supports; nil until it has connected.
     package func featureLevel(of other: NodeID) -> FeatureLevel? { shard.peers[other]?.featureLevel }
 
-    /// Whether a peer link has more data than it can take.
+    /// Whether a peer link is congested.
     package func isBackedUp(_ peer: NodeID) -> Bool { shard.peers[peer]?.isBackedUp ?? false }
 
     package var ownIncarnation: Incarnation { shard.incarnation }

@@ -44,8 +44,8 @@ package final class ReplicaHandle {
 
     // MARK: Leading
 
-    /// Gives an idle leader the node events that it has missed, which may end its leadership. This must precede a
-    /// client's message. Other replicas are left to `MachineHost.expediteElection`, which skips the start delay.
+    /// Delivers the missed node events to an idle leader, which may make it step down. Call this before handling a
+    /// client's message. An idle follower is woken by `MachineHost.expediteElection`, which skips the start delay.
     package func wake() {
         if replica.listed.isIdle && replica.isLeader { shard.idle.wake(replica) }
     }
@@ -53,10 +53,10 @@ package final class ReplicaHandle {
     /// Queues commands for the next entry. They are dropped if this replica does not lead or loses the leadership.
     package func propose(_ proposal: Proposal) { shard.submit(proposal, to: replica) }
 
-    /// Visits the command headers that this leader will apply next, in order, until `visit` returns false. It also ends
-    /// at an entry that is not in memory or has no commands.
+    /// Visits the command headers that this leader will apply next, in order. Stops when `visit` returns false, or at
+    /// an entry that is not in memory or has no commands.
     ///
-    /// - Returns: whether it has reached the end.
+    /// - Returns: whether all unapplied commands were visited.
     package func scanUnapplied(_ visit: (Bytes) -> Bool) -> Bool {
         var index = replica.applied.next
         while index <= replica.raft.lastIndex {

@@ -53,8 +53,8 @@ extension Shard {
         }
     }
 
-    /// The shortest time between two timeouts of a machine, so that deadlines in quick succession share one entry.
-    private static let leastTimeout = Interval.milliseconds(5)
+    /// The minimum time between two timeouts of a state machine, so that nearby deadlines share one entry.
+    private static let minimumTimeout = Interval.milliseconds(5)
 
     /// Sets the timer of a serving leader to the next timeout of its state machine.
     func awaitTimeout(_ replica: Replica) {
@@ -64,7 +64,7 @@ extension Shard {
             let present = clock.time(of: replica, now: now).milliseconds
             let rest = Interval(
                 nanoseconds: min(due.milliseconds - min(present, due.milliseconds), 1 << 40) * 1_000_000)
-            deadline = now + max(rest, Shard.leastTimeout)
+            deadline = now + max(rest, Shard.minimumTimeout)
         }
         deadline = min(deadline, machine.checkIn(now: now))
         guard deadline < replica.listed.timeoutAt else { return }

@@ -3,8 +3,8 @@ import Topology
 
 /// Takes a snapshot of the metadata soon after a node has joined or changed its address.
 ///
-/// A restarted node applies its log only once there is a leader, and its configuration may list only the founders.
-/// Without the addresses in the snapshot, voters that joined later could not find each other to elect that leader.
+/// A restarted node applies its log only once there is a leader, and its configuration file may list only the initial
+/// members. Without the addresses in the snapshot, voters that joined later could not reach each other to vote.
 final class AddressSnapshots {
     /// Lets one snapshot cover the nodes that join together.
     private static let delay = Interval.seconds(2)
@@ -29,7 +29,7 @@ final class AddressSnapshots {
             replica.locations.base < index
         else { return }
         shard.snapshotTaker.takeNow(replica)
-        // The snapshot may be impossible now, or be abandoned.
+        // Check again later, because the snapshot may not have started, or may be abandoned.
         nextDeadline = shard.now + Self.delay
     }
 }

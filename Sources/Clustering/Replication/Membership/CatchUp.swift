@@ -16,7 +16,7 @@ package struct CatchUp: Sendable {
     private var goal: LogIndex
     private var roundBegan: Instant
     private var progress: LogIndex
-    private var grewAt: Instant
+    private var lastProgressAt: Instant
     /// Whether the leader has proposed the current membership again, in case the learner's disk has lost it.
     var isReminded = false
 
@@ -27,7 +27,7 @@ package struct CatchUp: Sendable {
         progress = counted
         goal = commit
         roundBegan = now
-        grewAt = now
+        lastProgressAt = now
     }
 
     /// Updates the learner's progress, and returns whether it can be promoted to voter.
@@ -40,7 +40,7 @@ package struct CatchUp: Sendable {
         let reached = isNear(received, commit: commit) ? counted : max(counted, received)
         if reached > progress {
             progress = reached
-            grewAt = now
+            lastProgressAt = now
         }
         // A learner close to the commit index has caught up, unless its log is still empty.
         if isNear(counted, commit: commit) { return true }
@@ -56,5 +56,5 @@ package struct CatchUp: Sendable {
         index > .zero && index.rawValue + CatchUp.distance >= commit.rawValue
     }
 
-    package func isStuck(now: Instant) -> Bool { now - grewAt >= CatchUp.timeout }
+    package func isStuck(now: Instant) -> Bool { now - lastProgressAt >= CatchUp.timeout }
 }

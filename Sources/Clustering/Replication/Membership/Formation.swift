@@ -2,7 +2,7 @@ package import Primitives
 
 /// What a node tells its peers about its data directory, inside the peer link's handshake.
 package struct StoreReport: Hashable, Sendable {
-    /// The cluster's founding members according to this data directory; empty if it has never been part of a cluster.
+    /// The cluster's initial members according to this data directory; empty if it has never been part of a cluster.
     package var members: [GroupDescriptor.Member]
 
     package init(members: [GroupDescriptor.Member]) { self.members = members }
@@ -24,26 +24,24 @@ package struct StoreReport: Hashable, Sendable {
 
 /// Decides whether a node with an empty data directory bootstraps a cluster, joins one or waits.
 ///
-/// The founders are the configured nodes with the lowest IDs, as many as the cluster has voters. Only the first of them
-/// bootstraps a cluster, and only when all founders and more than half of the other nodes report empty directories.
-/// Founders that have all lost their disks therefore cannot start a second cluster, provided that their configuration
-/// lists the other nodes.
+/// The *initial members* are the configured nodes with the lowest IDs, as many as the cluster has voters. Only the
+/// first of them bootstraps a cluster, and only when all initial members and more than half of the other nodes report
+/// empty directories. Initial members that have all lost their disks therefore cannot start a second cluster, provided
+/// that their configuration lists the other nodes.
 ///
-/// Reports can become stale, so two nodes that each acted on them could choose different founding directories. The
-/// other nodes learn the founders from any peer that knows them. A report is valid only as long as the peer link on
-/// which it arrived.
+/// Only one node decides, because two nodes that acted on stale reports could choose different data directories. The
+/// others learn the initial members from any peer. A report is valid only as long as the peer link on which it arrived.
 ///
-/// If a peer already knows a cluster, this node is a founder that started late, a new node, or a node that lost its
-/// disk. In the last two cases it waits to be added, so it never bootstraps a second cluster or votes with an empty
-/// log.
+/// If a peer already knows a cluster, this node is a late initial member, a new node, or a node that lost its disk. In
+/// the last two cases it waits to be added, so it never bootstraps a second cluster or votes with an empty log.
 package struct Formation: Sendable {
     package enum Decision: Hashable, Sendable {
         /// Too few nodes have reported yet, or another node has the lowest ID and must bootstrap the cluster.
         case wait
-        /// Create the metadata group with these founders, which include this data directory.
+        /// Create the metadata group with these initial members, which include this data directory.
         case found([GroupDescriptor.Member])
-        /// The cluster was founded without this data directory. Create the local metadata replica with these founding
-        /// members, and wait for the leader to add this node.
+        /// The cluster was bootstrapped without this data directory. Create the local metadata replica with these
+        /// initial members, and wait for the leader to add this node.
         case join([GroupDescriptor.Member])
     }
 
@@ -67,7 +65,7 @@ package struct Formation: Sendable {
 
     /// How long to wait for existing members to connect before bootstrapping. It spans several reconnect attempts.
     static let joinersTimeout = Interval.seconds(2)
-    /// Spans one reconnect attempt, and delays the first start of every cluster.
+    /// The wait if all configured nodes have reported. It spans one reconnect attempt, and delays every bootstrap.
     private static let redialTimeout = Interval.milliseconds(700)
 
     /// How long after its start the node may act on `Decision.found`. A cluster can have grown beyond the configured
@@ -79,13 +77,13 @@ package struct Formation: Sendable {
 
     private var founders: ArraySlice<NodeID> { configured.prefix(VoterPlanner.voterCount(ofNodes: configured.count)) }
 
-    /// The number of nodes, other than founders, without which the cluster may be bootstrapped.
-    private var dispensable: Int { max(0, configured.count - founders.count - 1) / 2 }
+    /// How many nodes may be absent when the cluster is bootstrapped. No initial member may be.
+    private var absenceLimit: Int { max(0, configured.count - founders.count - 1) / 2 }
 
-    /// Whom the node waits for and why, for the operator.
+    /// A log message that says which nodes this node is waiting for, and why.
     package var waitingFor: String {
         let absent = missing.map { "\($0.rawValue)" }.joined(separator: ", ")
-        let needed = dispensable == 0 ? "all configured nodes" : "the first \(founders.count) nodes and most others"
+        let needed = absenceLimit == 0 ? "all configured nodes" : "the first \(founders.count) nodes and most others"
         guard let first = configured.first, first != node else {
             return "this node bootstraps the cluster once \(needed) are connected; not connected: \(absent)"
         }
@@ -103,13 +101,13 @@ package struct Formation: Sendable {
     }
 
     package var decision: Decision {
-        // Any peer can name the cluster's founding members, even one that is missing from this node's configuration.
+        // Any peer can report the cluster's initial members, even one that is missing from this node's configuration.
         for peer in reports.keys.sorted() {
             guard let (_, report) = reports[peer], !report.isEmpty else { continue }
-            let isFounder = report.members.contains { $0.node == node && $0.store == store }
-            return isFounder ? .found(report.members) : .join(report.members)
+            let isInitialMember = report.members.contains { $0.node == node && $0.store == store }
+            return isInitialMember ? .found(report.members) : .join(report.members)
         }
-        guard missing.count <= dispensable, node == configured.first else { return .wait }
+        guard missing.count <= absenceLimit, node == configured.first else { return .wait }
         var members = [GroupDescriptor.Member(node: node, store: store)]
         for peer in founders where peer != node {
             guard let (peerStore, _) = reports[peer] else { return .wait }

@@ -32,7 +32,6 @@ package struct GroupDescriptor: Hashable, Sendable {
         func isSame(as other: Member) -> Bool { node == other.node && store == other.store && since == other.since }
     }
 
-    /// The maximum number of voters in a group.
     package static let voterLimit = RaftLimits.voters
     /// The maximum number of members in a group. All nodes of a cluster are members of the metadata group.
     package static let nodeLimit = TopologyLimit.nodes
@@ -83,6 +82,14 @@ package struct GroupDescriptor: Hashable, Sendable {
 }
 
 extension GroupDescriptor {
+    private enum Version {
+        static let votersOnly: UInt8 = 1
+        static let withRoles: UInt8 = 2
+        static let volatile: UInt8 = 3
+        static let withRevisions: UInt8 = 4
+        static let kindPrefix: UInt8 = 5
+    }
+
     /// Encodes the descriptor in one of these versions:
     /// - 1, if all members are voters: u8 version, u16 preferred leader, u8 count, then for each member the u16 node
     ///   and the store ID (u64 high, u64 low).
@@ -96,10 +103,11 @@ extension GroupDescriptor {
         let hasRoles = isRevised || members.contains { $0.role != .voter }
         var writer = ByteWriter(capacity: 16 + members.count * 27)
         if kind != .queue {
-            writer.write(UInt8(5))
+            writer.write(Version.kindPrefix)
             writer.write(kind.rawValue)
         }
-        writer.write(UInt8(isVolatile ? 3 : isRevised ? 4 : hasRoles ? 2 : 1))
+        let durableVersion = isRevised ? Version.withRevisions : hasRoles ? Version.withRoles : Version.votersOnly
+        writer.write(isVolatile ? Version.volatile : durableVersion)
         writer.write(preferredLeader.rawValue)
         if isRevised { writer.write(revision) }
         writer.write(UInt8(members.count))
@@ -123,24 +131,26 @@ extension GroupDescriptor {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         var version = try reader.read(UInt8.self)
         var kind = GroupKind.queue
-        if version == 5 {
+        if version == Version.kindPrefix {
             kind = GroupKind(try reader.read())
             guard kind != .queue, kind != .metadata else { throw .invalid("group kind") }
             version = try reader.read()
         }
-        guard (1...4).contains(version) else { throw .invalid("descriptor version") }
+        guard (1...Version.withRevisions).contains(version) else { throw .invalid("descriptor version") }
+        let isRevised = version == Version.withRevisions
+        let isVolatile = version == Version.volatile
         let preferred = NodeID(try reader.read(UInt16.self))
-        let revision = version == 4 ? try reader.read(UInt64.self) : 0
-        guard revision <= CounterBound.stored, version != 4 || revision > 0 else { throw .invalid("revision") }
+        let revision = isRevised ? try reader.read(UInt64.self) : 0
+        guard revision <= CounterBound.stored, !isRevised || revision > 0 else { throw .invalid("revision") }
         let count = Int(try reader.read(UInt8.self))
         guard (1...GroupDescriptor.nodeLimit).contains(count) else { throw .invalid("member count") }
         var members: [Member] = []
         for _ in 0..<count {
             let node = NodeID(try reader.read(UInt16.self))
             let store = try reader.readStore()
-            let role = try version == 2 || version == 4 ? Role(rawValue: reader.read()) : Role.voter
+            let role = try version == Version.withRoles || isRevised ? Role(rawValue: reader.read()) : Role.voter
             guard let role, !members.contains(where: { $0.node == node }) else { throw .invalid("member") }
-            let since = try version == 4 ? reader.read(UInt64.self) : 0
+            let since = try isRevised ? reader.read(UInt64.self) : 0
             guard since <= CounterBound.stored else { throw .invalid("member") }
             members.append(Member(node: node, store: store, since: since, role: role))
         }
@@ -148,9 +158,9 @@ extension GroupDescriptor {
         guard (1...RaftLimits.voters).contains(voters), count - voters <= RaftLimits.learners else {
             throw .invalid("voter count")
         }
-        guard version != 3 || count == 1 else { throw .invalid("volatile group") }
+        guard !isVolatile || count == 1 else { throw .invalid("volatile group") }
         self.init(
-            members: members, preferredLeader: preferred, revision: revision, isVolatile: version == 3, kind: kind)
+            members: members, preferredLeader: preferred, revision: revision, isVolatile: isVolatile, kind: kind)
     }
 }
 

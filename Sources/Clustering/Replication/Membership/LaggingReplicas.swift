@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Replicas that may lack what was committed while this node was down.
+/// The replicas that may lack entries which were committed while this node was down.
 package struct LaggingReplicas {
     package private(set) var groups: Set<GroupID> = []
     /// The index at which each replica counts as caught up: the first commit index that it heard from its leader.

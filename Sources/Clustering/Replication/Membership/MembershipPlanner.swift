@@ -45,7 +45,7 @@ package struct MembershipPlanner {
             return step(current.members + [learner])
         }
         if let learner = others.first(where: { $0.role == .learner && hasCaughtUp($0.node) }) {
-            // A full group has to make room first.
+            // A group with the maximum number of voters must remove one before it promotes another.
             guard !current.isFull else { return stepWithoutLeavingVoter(among: others) }
             var voter = learner
             voter.role = .voter

@@ -43,7 +43,7 @@ struct MemberObservations {
     mutating func memberRestarted(_ node: NodeID) { catchUps[node] = nil }
 }
 
-/// A process whose replica is a member of a group and reports that it may not vote.
+/// A member's process that reports that it may not vote.
 private struct VotelessMember {
     /// How long a member may be barred from voting before the leader resends the member list, in case it was lost.
     static let timeout = Interval.seconds(5)
@@ -94,7 +94,7 @@ final class MembershipReconciler {
             queue.membershipRevision >= replica.descriptor.revision
                 || shard.topology.hasAssigned(replica.descriptor.revision)
         else { return nil }
-        // After a start, the metadata may not have reached a member's data directory yet, and name its predecessor.
+        // Just after a start, the replayed metadata may still list a member's previous data directory.
         let isKnown = { (member: GroupDescriptor.Member) in
             let stores = self.shard.topology.stores(of: member.node)
             return stores.isEmpty || stores.contains { $0.store == member.store }
@@ -141,11 +141,12 @@ final class MembershipReconciler {
             && report(on: replica, target) == nil
     }
 
-    /// The command that records a finished change. A new replica whose node has no data directory is not copied yet.
+    /// Returns the command that records a finished change. The change stays open while a new replica's node has no data
+    /// directory, but the leaving members are released.
     private func report(on replica: Replica, _ target: GroupDescriptor) -> TopologyCommand? {
         guard let change = shard.topology.queue(group: replica.group)?.membership, !change.isSettled else { return nil }
-        let lacksOne = change.replicas.contains { $0.isJoining && !$0.isLeaving && target.member($0.node) == nil }
-        guard lacksOne else { return .queueMembersSettled(replica.group.rawValue, revision: target.revision) }
+        let lacksJoiner = change.replicas.contains { $0.isJoining && !$0.isLeaving && target.member($0.node) == nil }
+        guard lacksJoiner else { return .queueMembersSettled(replica.group.rawValue, revision: target.revision) }
         return change.leaving.isEmpty ? nil : .releaseLeavingMembers(replica.group.rawValue, revision: target.revision)
     }
 
@@ -192,8 +193,8 @@ final class MembershipReconciler {
         }
     }
 
-    /// Lets waiting groups go first when the new members make no progress, for example because their disk is full. The
-    /// members are still sent what they lack.
+    /// Gives up this group's slot to a waiting group if the new members make no progress, for example because their
+    /// disk is full. Replication to those members continues.
     private func yieldIfStuck(_ replica: Replica) {
         guard !waiting.isEmpty, !replica.listed.awaitsReconciliation, !shard.snapshotSender.isSending(replica) else {
             return
@@ -318,7 +319,7 @@ final class MembershipReconciler {
         return replica.raft.configurationIndex > before
     }
 
-    /// A member has reported that it may not vote.
+    /// Records that a member has reported that it may not vote.
     func noteVoteless(_ member: NodeID, _ replica: Replica) {
         guard replica.isLeader, !replica.isVolatile, shard.isMember(member, of: replica),
             let process = shard.peers[member]?.process

@@ -28,7 +28,7 @@ package final class ReplicaReadiness {
     /// Replicas that have yet to become voters, or permanent learners of the metadata group.
     private var nonVoters: Set<GroupID> = []
     private var late = LaggingReplicas()
-    /// Whether a shard with many replicas has been found ready. A replica that gets clients later does not undo that.
+    /// Set once the replicas with clients have caught up, on a shard with many replicas. Later clients do not reset it.
     private var hasCaughtUpWithClients = false
     /// When the node returned without its data; nil once the rejoin is complete.
     private var rejoiningSince: Instant?
@@ -152,9 +152,9 @@ package final class ReplicaReadiness {
 
     /// Why clients should use another node; nil if the node is ready.
     ///
-    /// Operators rely on nil when they restart nodes or replace disks one at a time: it means that every replica from a
-    /// lost data directory is complete again, and that the others have what was committed while the node was down.
-    /// With thousands of replicas that holds only for those with clients; `lateReplicas` counts the idle ones too.
+    /// Operators rely on nil when they restart nodes or replace disks one at a time. It means that every replica from a
+    /// lost data directory is complete again, and that the other replicas have all entries committed while the node was
+    /// down. With thousands of replicas, only those with clients are considered; `lateReplicas` also counts idle ones.
     /// Except during a rejoin, the cost does not depend on the number of queues.
     package var serviceObstacle: ServiceObstacle? {
         if let reason = shard.trustKeeper.obstacle { return reason }
@@ -176,8 +176,8 @@ package final class ReplicaReadiness {
         return metadata.hasJoined ? nil : .notTakenIn
     }
 
-    /// Whether the groups' majorities can count on this node's data directory. A wiped or restored one runs for a while
-    /// before the metadata shows that.
+    /// Whether this node's data directory counts towards the groups' majorities. Unlike the metadata, this reflects a
+    /// wiped or restored directory at once.
     package var isReliable: Bool {
         shard.isMetadataCurrent && !isRejoining && shard.clusterStore(of: shard.node) == shard.store
             && shard.trustKeeper.obstacle == nil && votelessReplicas == 0 && rejoinProgress == nil
@@ -197,11 +197,9 @@ package final class ReplicaReadiness {
     package var groupsThatNeedThisNode: [GroupID] { groupsThatNeedThisNode(apart: [:]) }
 
     /// Returns the groups that would lose their majority if this node stopped, ascending. Another voter counts only if
-    /// it is serving on its known data directory. A group with an uncommitted membership change needs every
-    /// member.
+    /// it is serving on its known data directory. A group with an uncommitted membership change needs every member.
     ///
-    /// - Parameter apart: the nodes that each node has no peer link to, in both directions. The next leader has to
-    ///   reach a majority.
+    /// - Parameter apart: for each node, the nodes that it has no peer link to. The next leader must reach a majority.
     package func groupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
         shard.workers.fromAll { $0.readiness.groupsThatNeedThisNode(among: $0.groups[...], apart: apart) }.joined()
             .sorted()

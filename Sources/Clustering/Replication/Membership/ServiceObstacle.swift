@@ -46,7 +46,7 @@ package struct RejoinProgress: Hashable, Sendable {
     package var whole: Int
     /// The queues whose only replica was in the lost data directory, ascending. No peer can restore them.
     package var orphans: [GroupID]
-    /// The queues with two replicas, ascending. The other one is no majority, and cannot restore this one.
+    /// The queues with two replicas, ascending. The surviving replica is not a majority, so it cannot restore this one.
     package var pairs: [GroupID]
 
     package init(queues: Int, whole: Int, orphans: [GroupID] = [], pairs: [GroupID] = []) {

@@ -5,8 +5,7 @@ import Topology
 
 // The configurations in a group's log, and which nodes are their members.
 extension Shard {
-    /// Whether a node last connected with the data directory that the group's configuration names; false if it never
-    /// did.
+    /// Whether a node's last connection used the data directory in the group's configuration; false if it had none.
     func isMember(_ node: NodeID, of replica: Replica) -> Bool {
         guard let member = replica.descriptor.member(node), let store = peers[node]?.store else { return false }
         return member.store == store || planted(.acceptsAnyStore)

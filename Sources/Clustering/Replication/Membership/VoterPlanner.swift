@@ -1,14 +1,13 @@
 package import Primitives
 
-/// Chooses the next step towards a metadata group in which three or five nodes, spread over the zones, vote and all
-/// others are learners.
+/// Plans the metadata group's membership: three or five voters, spread over the zones, and all other nodes as learners.
 ///
 /// A step changes either the learners or one voter. A successor is promoted before its predecessor is demoted, and no
 /// step leads to voters without a live quorum.
 package struct VoterPlanner {
     package typealias Member = GroupDescriptor.Member
 
-    /// What the leader has observed of a member.
+    /// A member's health, as observed by the leader.
     package enum Health: Hashable, Sendable, CaseIterable {
         /// Reachable and caught up for at least the replacement delay.
         case steady
@@ -23,7 +22,7 @@ package struct VoterPlanner {
 
     package enum Step: Hashable, Sendable {
         case configure(GroupDescriptor)
-        /// The leader is the next to lose its vote, so one of these members must take over.
+        /// The leader is the next voter to be demoted, so it must transfer its leadership to one of these members.
         case handOver(among: GroupDescriptor)
     }
 
@@ -72,7 +71,7 @@ package struct VoterPlanner {
         let wanted = choose(count)
         let unwanted = voters.filter { !wanted.contains($0) }
         let leaving = unwanted.min { departureRank($0) < departureRank($1) }
-        // While a voter is interrupted, a working one is worth more than the right number or spread.
+        // Do not demote a working voter for a better count or zone spread while a chosen voter is unavailable.
         if voters.count >= count, let leaving, isLive(leaving), belongs(leaving), !wanted.allSatisfy(isLive) {
             return nil
         }
@@ -101,19 +100,19 @@ package struct VoterPlanner {
         return chosen
     }
 
-    /// The lowest rank is chosen. A voter wins every tie with a learner, so a vote moves only for a gain.
+    /// The lowest rank is chosen. A voter wins a tie with a learner, so roles change only for an improvement.
     private func rank(_ member: Member, after chosen: [Member]) -> (Int, Int, Int, NodeID) {
-        let neighbours = chosen.count { zones[$0.node] == zones[member.node] }
-        guard member.role == .voter else { return (health[member.node] == .steady ? 0 : 1, neighbours, 3, member.node) }
+        let inZone = chosen.count { zones[$0.node] == zones[member.node] }
+        guard member.role == .voter else { return (health[member.node] == .steady ? 0 : 1, inZone, 3, member.node) }
         let preference = member.node == leader ? 0 : isLive(member) ? 1 : 2
-        return (health[member.node] == .absent ? 2 : 0, neighbours, preference, member.node)
+        return (health[member.node] == .absent ? 2 : 0, inZone, preference, member.node)
     }
 
-    /// The lowest rank loses its vote first.
+    /// The voter with the lowest rank is demoted first.
     private func departureRank(_ member: Member) -> (Int, Int, Int, NodeID) {
-        let neighbours = voters.count { zones[$0.node] == zones[member.node] }
+        let inZone = voters.count { zones[$0.node] == zones[member.node] }
         let usefulness = !isLive(member) ? 0 : belongs(member) ? 2 : 1
-        return (usefulness, member.node == leader ? 1 : 0, -neighbours, member.node)
+        return (usefulness, member.node == leader ? 1 : 0, -inZone, member.node)
     }
 
     private func belongs(_ member: Member) -> Bool { nodes.contains { $0.isSame(as: member) } }
@@ -134,7 +133,7 @@ package struct VoterPlanner {
 }
 
 extension GroupDescriptor {
-    /// Whether this is a configuration of `VoterPlanner`, in which learners are permanent. The metadata group has no
-    /// other use for the revision.
+    /// Whether `VoterPlanner` made this configuration, so that its learners are permanent. In the metadata group, a
+    /// nonzero revision means only that.
     func hasChosenVoters(in group: GroupID) -> Bool { group == .topology && revision > 0 }
 }

@@ -2,17 +2,16 @@ import Primitives
 import Raft
 import Topology
 
-/// On the metadata leader of a cluster in which not all nodes vote, watches the members and takes the steps of
-/// `VoterPlanner`.
+/// On the metadata leader of a cluster in which not all nodes vote, monitors the members and runs `VoterPlanner`.
 final class VoterReconciler {
     private static let reviewInterval = Interval.milliseconds(250)
-    /// How long a quorum must have followed the voters before they change again. It exceeds a metadata lease, because
-    /// the majorities of configurations that are two steps apart need not overlap.
+    /// How long the voters must be stable, with a live quorum, before they change again. This exceeds a metadata lease,
+    /// because the majorities of configurations that are two steps apart need not overlap.
     private static let settlingTime = Interval.seconds(3)
 
     private unowned let shard: any MembershipReconcilerHost
     private(set) var nextDeadline = Instant.distantFuture
-    /// The leadership in which the following observations were made.
+    /// The term in which `observations` and `settledSince` were recorded.
     private var term = Term.zero
     private var observations: [NodeID: (isLive: Bool, since: Instant)] = [:]
     /// Since when the voters have been committed and have had a live quorum.
@@ -20,14 +19,14 @@ final class VoterReconciler {
 
     init(_ shard: any MembershipReconcilerHost) { self.shard = shard }
 
-    /// Schedules a review and returns true if this type decides the group's members.
+    /// Returns whether this reconciler manages the group's members, and if so schedules a review.
     func takesOver(_ replica: Replica) -> Bool {
         guard isResponsible(for: replica) else { return false }
         nextDeadline = min(nextDeadline, shard.now)
         return true
     }
 
-    /// A cluster in which all nodes vote stays like that until a node joins it.
+    /// A cluster in which all nodes vote keeps that configuration until another node joins.
     private func isResponsible(for replica: Replica) -> Bool {
         guard replica.group == .topology, replica.isServing, shard.topology.isEnabled(.largeClusters) else {
             return false

@@ -43,8 +43,8 @@ struct MetadataEffects {
         shard.metadataProposer.forwardDue()
     }
 
-    /// While the node catches up, takes this tick's last version back and returns its results, so that the next entry
-    /// changes the records in place. Workers need every version, because they create and remove replicas by them.
+    /// During replay, removes this tick's last metadata version from the output and returns its results. The next entry
+    /// can then mutate the records without copying them. Not done with workers, which need every version.
     private func withdrawReplayedVersion() -> [TopologyApplied] {
         guard shard.configuration.shards == 1, !shard.isMetadataCurrent,
             case .applied(let version)? = shard.output.topologySteps.last

@@ -46,7 +46,7 @@ final class MetadataProposer {
         return id
     }
 
-    /// The local metadata has applied one of this process's requests.
+    /// Records that the local metadata has applied one of this process's requests.
     func requestApplied(_ counter: UInt64) { requests.applied(counter) }
 
     /// Answers the pending requests that a metadata snapshot has already applied, and resends the others.

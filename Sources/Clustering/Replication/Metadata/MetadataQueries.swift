@@ -13,8 +13,8 @@ protocol MetadataQueriesHost: ShardContext {
 
 /// Finds out how current the nodes' replicas of the metadata are.
 ///
-/// Before a node reports that something does not exist, it has to know that its replica is not merely behind. After it
-/// has confirmed a change, the change should be visible on the other nodes.
+/// Before a node reports that an object does not exist, it must know that its replica is not merely behind. After a
+/// node has confirmed a change to a client, the change should be visible on the other nodes.
 package final class MetadataQueries {
     private struct MetadataQuery {
         /// The index that the replicas must apply; nil until the leader has reported it.
@@ -54,8 +54,8 @@ package final class MetadataQueries {
         return open(MetadataQuery(index: nil, behind: [], deadline: now + timeout)) { askLeader($0) }
     }
 
-    /// Asks whether all nodes that may serve have applied the metadata as far as this node has. A slow node is awaited
-    /// every time, because it keeps confirming the messages that it routes.
+    /// Asks whether all serving nodes have applied the metadata as far as this node has. A slow node is never skipped,
+    /// because it keeps confirming the messages that it routes with its stale metadata.
     ///
     /// - Returns: the query's ID in `ShardOutput.metadataAnswers`. The answer is false after a timeout.
     package func awaitFollowers(now: Instant) -> UInt64 {
@@ -72,7 +72,7 @@ package final class MetadataQueries {
     }
 
     /// Whether every peer has reported `index` to `awaitFollowers`. A process whose start is not in the local metadata
-    /// yet applies `index` before it serves clients. One that seems to have ended may be running behind a firewall.
+    /// is exempt: it applies `index` before it serves clients. One that seems dead is not, as a firewall may hide it.
     package func isAppliedByRunningPeers(_ index: LogIndex) -> Bool {
         shard.peerNodes.allSatisfy { peer in
             if reported[peer, default: .zero] >= index { return true }
@@ -127,7 +127,7 @@ package final class MetadataQueries {
         let (number, index) = try Self.decodeQuery(content)
         guard let replica = shard.replicas[.topology] else { return }
         if index > .zero {
-            // A node that is stuck keeps being asked. The oldest requests have timed out long ago.
+            // Bound the list while this node's metadata is stuck. The oldest requests have long since timed out.
             if waitingRequests.count >= Self.waitingLimit { waitingRequests.removeFirst(Self.waitingLimit / 2) }
             waitingRequests.append(MetadataSyncRequest(requester: requester, requestID: number, index: index))
             releaseRequests()
@@ -175,7 +175,7 @@ package final class MetadataQueries {
     /// Reviews the queries without waiting for the next retry, because a node is down or the leader has changed.
     func review() { if !queries.isEmpty { nextDeadline = shard.now } }
 
-    /// The local replica has applied more of the metadata.
+    /// Answers the requests and queries that waited for the local replica to apply more entries.
     func metadataAdvanced() {
         if !waitingRequests.isEmpty { releaseRequests() }
         guard !queries.isEmpty else { return }

@@ -37,7 +37,7 @@ extension Shard {
     package var admissionObstacle: String? {
         let count = clusterMembers.count
         guard count < TopologyLimit.nodes else { return "a cluster has at most \(TopologyLimit.nodes) nodes" }
-        // A node that joined just before the feature level is raised would become a voter for good.
+        // Postpone the join: a node that joined just before the feature level is raised would stay a voter forever.
         if count >= 3, !topology.isEnabled(.largeClusters), obstacle(to: .largeClusters) == nil {
             return "all nodes must be connected once, so that the cluster can enable its features"
         }

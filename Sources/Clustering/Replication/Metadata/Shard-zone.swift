@@ -11,7 +11,7 @@ extension Shard {
             && !topology.isForgotten(node)
     }
 
-    /// Whether more zones are probably about to be recorded: this node has one, and a live node has none on record.
+    /// Whether more zones are likely to be recorded soon: this node has a zone, and some live node has none recorded.
     package var expectsZones: Bool {
         configuration.zone != nil && obstacle(to: .zones) == nil && liveNodes.contains { topology.zone(of: $0) == nil }
     }

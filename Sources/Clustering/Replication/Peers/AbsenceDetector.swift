@@ -10,12 +10,12 @@ protocol AbsenceDetectorHost: ShardContext {
 /// Decides when an unreachable node counts as gone. Its non-replicated queues are then deleted, and its clients'
 /// resources are released.
 ///
-/// The other nodes are asked first, because only this node's link to it may be down. A node that has shut down or
-/// closed its connections is gone as soon as nobody receives its heartbeats. Its clients thus find their resources free
-/// when they reconnect.
+/// The other nodes are asked first, because the node may be cut off from this node only. A node that has shut down or
+/// closed its connections is gone as soon as no node receives its heartbeats. Its clients thus find their resources
+/// free when they reconnect.
 ///
-/// A silent node may only be paused, so its queues stay for `sessionExpiry`. But its clients may also have lost it and
-/// reconnected elsewhere, so a queue that a client declares again is deleted after `Takeover.delay`.
+/// A silent node may only be paused, so its queues are kept for `sessionExpiry`. But its clients may have reconnected
+/// to another node, so a queue that a client declares again is deleted after `Takeover.delay`.
 package final class AbsenceDetector {
     /// A request to the other nodes to report whether they receive an absent node's heartbeats.
     private struct Probe {
@@ -129,14 +129,14 @@ package final class AbsenceDetector {
         watch(peer)
     }
 
-    /// A node can serve while only voters hear it, so their answers always get the full time.
+    /// Whether most nodes and all voters have answered. Voters are essential: a node can serve while only they hear it.
     private func hasMostAnswers(_ probe: Probe) -> Bool {
         guard shard.peers.areMany, probe.answers > shard.peerNodes.count / 2 else { return false }
         let members = shard.replicas[.topology]?.descriptor.members ?? []
         return !members.contains { $0.role == .voter && probe.open.contains($0.node) }
     }
 
-    /// On the metadata's leader, returns the incarnation of a peer that has node-local queues or spools.
+    /// On the metadata leader, returns the incarnation of a peer that has node-local queues or spools (hinted handoff).
     private func incarnationWithQueues(_ peer: NodeID) -> Incarnation? {
         guard shard.replicas[.topology]?.isServing ?? false, shard.topology.hasTransientState(of: peer) else {
             return nil

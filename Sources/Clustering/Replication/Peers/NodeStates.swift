@@ -18,7 +18,7 @@ package struct NodeStates {
         return hasStarted || shard.planted(.countsWaitingNodes) ? .serving : .starting
     }
 
-    /// Whether a peer has just come up, and is busy replaying its logs. One that is stuck does not count.
+    /// Whether a peer came up in the last five seconds and is still replaying its logs.
     package func hasJustStarted(_ peer: NodeID) -> Bool {
         shard.isUp(peer) && self[peer] != .serving && shard.topologyLeader != nil
             && shard.now - (shard.peers[peer]?.upSince ?? .zero) < .seconds(5)

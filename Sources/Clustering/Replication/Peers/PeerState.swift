@@ -1,7 +1,7 @@
 import Primitives
 import Topology
 
-/// What the shard knows of another node.
+/// A shard's state for one other node.
 struct PeerState {
     /// Whether a process whose heartbeats have stopped is known to have ended.
     enum End {

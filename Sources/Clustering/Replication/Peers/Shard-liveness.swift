@@ -14,7 +14,7 @@ extension Shard {
 
     package var failureTimeout: Interval { configuration.failureTimeout }
 
-    /// Whether the release of a connected peer knows a feature, so that it can be sent the feature's messages.
+    /// Whether a peer is connected and its release supports a feature, so that it can be sent the feature's messages.
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool {
         isLinked(peer) && peers[peer]?.featureLevel ?? .first >= feature.level
     }
@@ -85,7 +85,7 @@ extension Shard {
         stores.checkStore(of: node)
     }
 
-    /// A node's heartbeats have stopped. Its groups that are in use elect at once, those with recent traffic first.
+    /// Handles a node whose heartbeats have stopped. Its non-idle groups elect at once, most recently active first.
     ///
     /// - Parameter hasEnded: the node has closed its connections or announced its shutdown.
     package func nodeSuspected(_ node: NodeID, hasEnded: Bool = false, now: Instant) {
@@ -132,15 +132,15 @@ extension Shard {
         for replica in idle.inUse where replica.isLeader {
             if replica.peers.contains(peer) { step(replica) { $0.setPaused(peer, isBackedUp, into: &$1) } }
             if !isBackedUp { enqueue(replica) }
-            // The backpressure may be all that has kept the replica from becoming idle.
+            // Let the sweep check whether the replica can become idle now that the backpressure has ended.
             if !isBackedUp && idle.isEnabled && !replica.hasClients { stayActive(replica) }
         }
     }
 
     /// Steps down in all groups with other voters if this node was paused long enough to have been replaced.
     ///
-    /// After a shorter pause, as under a CPU quota, the peers have often not suspected it. If they have, their new
-    /// terms depose it.
+    /// After a shorter pause, as under a CPU quota, the peers have often not suspected this node. If they have elected
+    /// other leaders, their higher terms make this node step down.
     package func nodeStalled(for time: Interval, now: Instant) {
         self.now = now
         guard time >= configuration.failureTimeout * 2 else { return }

@@ -20,13 +20,13 @@ extension Shard {
         return workers.isEmpty ? budget : workers.commandBudget(to: leader).map { min($0, budget) }
     }
 
-    /// Returns a node's data directory according to the local metadata, or else the founding configuration.
+    /// Returns a node's data directory according to the local metadata, or else the cluster's initial configuration.
     package func clusterStore(of node: NodeID) -> StoreID? {
         if let store = topology.store(of: node) { return store }
         return topology.isForgotten(node) ? nil : founders.first { $0.node == node }?.store
     }
 
-    /// The cluster's nodes according to the founding configuration and the local metadata, sorted.
+    /// The cluster's nodes according to its initial configuration and the local metadata, sorted.
     package var clusterMembers: [NodeID] {
         let founding = founders.map(\.node).filter { !topology.isForgotten($0) }
         return Set(founding + topology.members).sorted()

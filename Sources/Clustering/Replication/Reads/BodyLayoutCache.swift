@@ -1,10 +1,10 @@
 package import LogStore
 package import Primitives
 
-/// The body layouts of the entries that a shard's groups deliver from out of log order, under one memory limit.
+/// Caches where each message body lies within an entry, for entries whose messages are delivered out of log order.
 ///
-/// Eviction is random. Such deliveries pass over a backlog again and again, so evicting the least recently used layout
-/// would make every lookup miss as soon as the backlog outgrew the cache.
+/// All groups of a shard share one memory limit. Eviction is random: such deliveries scan a backlog repeatedly, so LRU
+/// eviction would make every lookup miss as soon as the backlog outgrew the cache.
 package struct BodyLayoutCache {
     package struct Key: Hashable {
         private let group: GroupID

@@ -6,7 +6,7 @@ protocol CatchUpSchedulerHost: ShardContext {
     var entryLoader: EntryLoader { get }
 }
 
-/// Gives the groups their turns to send stored data to peers that are catching up, within each peer's `CatchUpWindow`.
+/// Lets the groups take turns sending stored data to peers that are catching up, within each peer's `CatchUpWindow`.
 final class CatchUpScheduler {
     private unowned let shard: any CatchUpSchedulerHost
     private var windows = NodeMap<CatchUpWindow>()
@@ -56,9 +56,9 @@ final class CatchUpScheduler {
             if let (through, bytes) = shard.snapshotSender.sendRequestedPart(replica, to: peer) {
                 window.add(group, through: through, bytes: bytes, now: shard.now)
             }
-            if let order = leadership.waitingAppends[peer]?.first,
+            if let outgoing = leadership.waitingAppends[peer]?.first,
                 let (through, bytes) = shard.entryLoader.read(
-                    replica, from: order.append.prevIndex.next, for: .follower(peer))
+                    replica, from: outgoing.append.prevIndex.next, for: .follower(peer))
             {
                 window.add(group, through: through, bytes: bytes, now: shard.now)
             }

@@ -25,7 +25,6 @@ final class CatchUpWindow {
 
     var hasWaiting: Bool { !waiting.isEmpty }
 
-    /// Queues a group for its turn. An urgent group goes first.
     func enqueue(_ group: GroupID, isUrgent: Bool) {
         guard waitingGroups.insert(group).inserted else { return }
         if isUrgent { waiting.prepend(group) } else { waiting.append(group) }

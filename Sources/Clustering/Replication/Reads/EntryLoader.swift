@@ -23,7 +23,6 @@ package final class EntryLoader {
         var done: (_ id: UInt64, [BodyRange: BodyRun]) -> Void
     }
 
-    /// A failed read is repeated after this time.
     private static let retryDelay = Interval.seconds(1)
 
     private unowned let shard: any EntryLoaderHost
@@ -44,7 +43,7 @@ package final class EntryLoader {
     var nextDeadline: Instant { min(retries.next, min(budget.nextExpiry, layouts.expiry)) }
     var readingBytes: Int { budget.readingBytes }
 
-    /// With many readers each reads less, so that they do not evict one another's buffers.
+    /// The size of one read. It shrinks as readers are added, so that they do not evict one another's buffers.
     private var readSize: Int {
         let readers = budget.bufferCount + reads.count + bodyReads.count + 1
         return max(1, min(shard.configuration.readAhead, halfLimit / readers))
@@ -166,13 +165,13 @@ extension EntryLoader {
             buffer.bodies = bodies
             replica.readBuffers[key.purpose] = buffer
             budget.bufferFilled(key, read: id, bytes: buffer.byteCount, now: shard.now)
-            // Reading the whole entry finds it where compaction has moved it, or starts its repair.
+            // After a failure, read the whole entry. That finds it if compaction moved it, or starts its repair.
             if bodies.isEmpty { read(replica, from: wanted[0].index, for: .delivery) }
         }
         if let id { replica.readBuffers[key.purpose, default: ReadBackBuffer()].reading = id }
     }
 
-    /// Returns the read's ID; nil, without a call of `done`, unless the first body is only on disk.
+    /// Returns the read's ID. Returns nil, and never calls `done`, if the first body is cached or not on disk.
     func readBodies(
         _ wanted: [BodyRange], of replica: Replica, byteLimit: Int, parser: @escaping BodyLayout.Parser,
         done: @escaping (_ id: UInt64, [BodyRange: BodyRun]) -> Void

@@ -77,7 +77,6 @@ final class LinearizableReads {
         if !readable.isEmpty { shard.enqueue(replica) }
     }
 
-    /// Answers the reads whose index is applied.
     func answerApplied(_ replica: Replica) {
         guard !replica.reads.waiting.isEmpty else { return }
         replica.reads.waiting.removeAll { read in

@@ -4,16 +4,16 @@ package import Topology
 
 /// The time from one forced recovery to the next. Nodes of different epochs do not replicate to each other.
 ///
-/// Encoding: u16 number, u64 ID, u8 count, and for each founder the u16 node, its data directory, u32 incarnation, u32
-/// nonce, and the u16 epoch and u32 incarnation of its last recovery, or zeros. Then a u8 that is 1 if `past` follows.
+/// Encoding: u16 number, u64 ID, u8 count, and per initial member the u16 node, its data directory, u32 incarnation,
+/// u32 nonce, and the u16 epoch and u32 incarnation of its last recovery, or zeros. Then u8 1 if `past` follows, or 0.
 package struct ClusterEpoch: Hashable, Sendable {
-    /// A run of a node that took part in the recovery.
+    /// A node's process that took part in the forced recovery.
     struct Founder: Hashable, Sendable {
         var node: NodeID
         var store: StoreID
         var incarnation: Incarnation
         var nonce: UInt32
-        /// It carries over to later epochs, because the directory's replicas may not have caught up yet.
+        /// Carried over to later epochs, because the directory's replicas may not have caught up yet.
         var recovery: Recovery?
     }
 
@@ -26,11 +26,11 @@ package struct ClusterEpoch: Hashable, Sendable {
     package static let first = ClusterEpoch(range: EpochRange(number: 0), id: 0, founders: [])
 
     package let range: EpochRange
-    /// A random number that tells two recoveries from the same copy apart.
+    /// A random number that distinguishes two recoveries from the same backup.
     let id: UInt64
     let founders: [Founder]
-    /// The earlier starts of the recovered directories, with which an absent node must agree. Only the first recovery
-    /// admits absent nodes, because entering an epoch discards the evidence against them.
+    /// The start histories of the recovered directories, which a node that missed the recovery must match to join
+    /// later. Only the first recovery admits such nodes, because entering an epoch discards the starts to compare.
     var past: StartHistories?
 
     var isFirst: Bool { range.number == 0 }
@@ -47,7 +47,7 @@ package struct ClusterEpoch: Hashable, Sendable {
     /// Whether a directory may enter this epoch: it is empty, is in the state in which it took part in the recovery, or
     /// was absent and has seen no write that the recovered directories lack.
     ///
-    /// - Parameter state: what its node sends, or would send, to a peer.
+    /// - Parameter state: the message that the directory's node sends, or would send, to a peer.
     func admits(_ store: StoreID, in state: StartHistoryMessage) -> Bool {
         guard state.epoch.range.number < range.number else { return false }
         guard !state.isEmpty else { return true }
@@ -55,7 +55,7 @@ package struct ClusterEpoch: Hashable, Sendable {
             guard let past, state.epoch.isFirst, !state.awaitsEpoch else { return false }
             return state.histories.followed.merged(with: past) != nil
         }
-        // A crash may have erased the record of that start, but not its number.
+        // A crash may have erased the record of that start. The next start still found its number on disk.
         return state.histories[store].contains { start in
             start.incarnation == founder.incarnation && start.nonce == founder.nonce
                 || start.found.incarnation == founder.incarnation

@@ -15,18 +15,18 @@ protocol EpochFounderHost: ShardContext {
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
 }
 
-/// Founds the next epoch after `warren recover`; see the page "Lost disks".
+/// Starts the next epoch after `warren recover`; see the page "Lost disks". It runs on the main shard.
 ///
-/// A recovered node replicates nothing until it is in a new epoch. The one with the lowest number founds it, once all
-/// nodes that are not lost have sent their start histories. It runs on the main shard.
+/// A recovered node replicates nothing until it is in a new epoch. The recovered node with the lowest ID starts the
+/// epoch, once all nodes that are not lost have sent their start histories.
 package final class EpochFounder {
     private static let reviewInterval = Interval.milliseconds(20)
-    /// How long absent nodes get before a majority with an intact voter goes on without them.
+    /// How long to wait for absent nodes before a majority that includes an intact voter continues without them.
     private static let absenceDelay = Interval.seconds(3)
 
     private unowned let shard: any EpochFounderHost
     private var reports: [NodeID: StartHistoryMessage] = [:]
-    /// The nodes that have run during this wait. One that is down again may only be restarting, so it is awaited.
+    /// The nodes that were seen running during this wait. They are awaited even if down, as they may be restarting.
     private var seen: Set<NodeID> = []
     private var lastArrival = Instant.zero
     private(set) var nextDeadline = Instant.distantFuture
@@ -58,8 +58,8 @@ package final class EpochFounder {
         let (founders, missing) = (founders(of: metadata, for: range, own), missingNodes(of: metadata))
         let voters = founders.filter { metadata.raft.configuration.voters.contains($0.node) }
         seen.formUnion(missing.filter { shard.states[$0] != .down || shard.isLinked($0) })
-        let mayGoOn = voters.contains(where: isIntact) && seen.isDisjoint(with: missing)
-        guard missing.isEmpty || mayGoOn && shard.now - lastArrival >= Self.absenceDelay else {
+        let mayProceed = voters.contains(where: isIntact) && seen.isDisjoint(with: missing)
+        guard missing.isEmpty || mayProceed && shard.now - lastArrival >= Self.absenceDelay else {
             shard.lossRecovery.report(awaited: missing)
             return nil
         }
@@ -76,7 +76,7 @@ package final class EpochFounder {
         return ClusterEpoch(range: range, id: shard.random.next(), founders: founders, past: past)
     }
 
-    /// The applied metadata counts too, because a node briefly leaves the group when its directory is replaced.
+    /// The locally known members. Includes the metadata's nodes, which briefly leave the group when a disk is replaced.
     func ownMembers(of metadata: Replica) -> [NodeID] {
         Set(metadata.descriptor.members.map(\.node) + shard.clusterMembers).sorted()
     }
@@ -88,7 +88,7 @@ package final class EpochFounder {
             ?? ownMembers(of: metadata)
     }
 
-    /// Whether nothing suggests that a peer has forgotten writes.
+    /// Whether a peer shows no sign of having lost writes.
     private func isIntact(_ founder: ClusterEpoch.Founder) -> Bool {
         guard let report = reports[founder.node], let process = shard.peers.process(on: founder.node) else {
             return false
@@ -96,8 +96,8 @@ package final class EpochFounder {
         return founder.recovery == nil && !report.isEmpty && !report.isUnverified && !shard.rollbacks.suspects(process)
     }
 
-    /// Returns this node and the peers whose data is from the same history. Two peers can both agree with an old copy,
-    /// although they have diverged from each other since.
+    /// Returns this node and the peers whose start histories all agree. Comparing each peer with this node is not
+    /// enough: two peers can both agree with an old copy although they have since diverged from each other.
     private func founders(of metadata: Replica, for range: EpochRange, _ own: StartHistories) -> [ClusterEpoch.Founder]
     {
         var common = own.followed

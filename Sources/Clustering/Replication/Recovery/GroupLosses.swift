@@ -81,8 +81,8 @@ package struct GroupLosses: Sendable {
         let unnamed = lost.filter { node in !metadata.losses.contains { $0.node == node } }.sorted()
         metadata.losses += unnamed.map { GroupDescriptor.Member(node: $0, store: .anyStore(of: $0), role: .learner) }
         let unverifiedEnd = max(metadata.unverified.through, recovered.strayThrough)
-        let isWhole = restored.mayVote && restored.mayLead && unverifiedEnd <= restored.snapshotIndex
-        quorumState = isWhole ? .needsRecovery : .isDamaged
+        let isIntact = restored.mayVote && restored.mayLead && unverifiedEnd <= restored.snapshotIndex
+        quorumState = isIntact ? .needsRecovery : .isDamaged
         self.metadata = metadata
     }
 }
@@ -105,7 +105,8 @@ extension GroupDescriptor {
     }
 
     /// For a group with permanent learners, returns the members on lost nodes that `earlier` does not list. Returns
-    /// none if the group keeps its quorum and is not being recovered. Their role says that they are not demoted singly.
+    /// none if the group keeps its quorum and is not being recovered. All are returned as voters, because
+    /// `after(_:in:on:)` assigns the roles in such a group.
     fileprivate func lostMembers(on lost: Set<NodeID>, after earlier: [Member]) -> [Member] {
         let isRecovering = members.contains { member in earlier.contains { $0.store == member.store } }
         guard isRecovering || lacksQuorum(without: { lost.contains($0.node) }) else { return [] }

@@ -20,7 +20,7 @@ protocol LossRecoveryHost: ShardContext {
 /// A recovered replica may have an outdated member list, or may have forgotten what it acknowledged. It could then help
 /// to elect a leader that truncates another survivor's entries, so it first asks all survivors where their logs end.
 package final class LossRecovery {
-    /// How often a report is renewed while an election waits. Its replica may have been removed since.
+    /// How often peers are asked again for their log ends while an election waits, as they may have removed a replica.
     private static let reportInterval = Interval.seconds(2)
 
     private unowned let shard: any LossRecoveryHost
@@ -32,7 +32,7 @@ package final class LossRecovery {
     /// The nodes named in the last "waiting for surviving nodes" log message, kept to avoid repeating the message.
     private var awaited: [NodeID] = []
     private var epoch: ClusterEpoch { shard.epoch }
-    /// The epoch for which this directory was last recovered. It takes no part in the terms of earlier ones.
+    /// The epoch for which this directory was last recovered. The node must not take part in terms of earlier epochs.
     private var recovered = EpochRange(number: 0)
     var termFloor: Term { recovered.termFloor }
     /// Where the local metadata log ended when this process started.
@@ -168,8 +168,8 @@ package final class LossRecovery {
         logEnds.values.allSatisfy { ends in ends[group].map { !$0.mayLead || $0 <= end } ?? true }
     }
 
-    /// Whether a quorum of the previous configuration has survived without the last one. Those nodes need no recovery,
-    /// and would elect a second leader.
+    /// Whether a quorum of the previous configuration has survived and has not received the newest one. Those nodes
+    /// need no recovery, and would elect a second leader.
     private func canFormerVotersElect(_ replica: Replica) -> Bool {
         guard let previous = replica.configurations.dropLast().last else { return false }
         let voters = replica.descriptor(at: previous.index).members.filter { $0.role == .voter }
@@ -177,8 +177,8 @@ package final class LossRecovery {
         return ends.count { $0.mayLead && $0.index < replica.raft.configurationIndex } > voters.count / 2
     }
 
-    /// Whether this node is the one survivor that may elect itself. No votes are cast, so the lowest ID breaks a tie,
-    /// and entries that this process has received from the winner do not count.
+    /// Whether this node is the one survivor that may elect itself. No votes are cast, so the lowest ID breaks a tie.
+    /// The log's end at startup is compared, because later entries may have come from the winner.
     private var hasBestMetadataLog: Bool {
         guard let own = initialMetadataEnd else { return false }
         return logEnds.allSatisfy { peer, ends in

@@ -3,7 +3,7 @@ import PeerLink
 package import Primitives
 import Topology
 
-/// What `warren recover` writes into the log of a stopped node.
+/// The forced recovery that `warren recover` writes into the log of a stopped node.
 package enum RecoveryOrder: Sendable {
     case olderCopy
     /// `foundsEpoch` is false while a survivor may run a release without epochs.
@@ -28,7 +28,7 @@ package enum RecoveryOrder: Sendable {
     private func record(_ metadata: ReplicaMetadata, in store: RecoveredStore) -> LogRecord {
         var metadata = metadata
         metadata.awaitsEpoch = true
-        // Writing the order counts as a start, or its frame would hide a forgotten one.
+        // Record this write as a start. Otherwise its log frame could mask the loss of an earlier start.
         if let last = metadata.histories?[store.storeID].last, last.incarnation < store.incarnation {
             let found = StoreMark(incarnation: store.previousIncarnation, frame: store.lastFrame)
             metadata.histories?.add(

@@ -37,7 +37,6 @@ package struct RepairTotals: Hashable, Sendable {
 /// A damaged entry is fetched from another member by index and term, which identify its content. Any other record is
 /// written again from memory.
 package final class EntryRepair {
-    /// The maximum number of entries in one repair request.
     private static let requestLimit = 64
     /// No more entries are added to a reply once it reaches this size.
     private static let replyBytes = 1 << 20
@@ -72,8 +71,8 @@ package final class EntryRepair {
         // A request for index 0, which no log has, makes the leader offer a snapshot.
         if replica.machine == nil { replica.damaged.insert(.zero, nil) }
         guard !replica.damaged.isEmpty else { return }
-        let isWhole = recovered.usableEntries.count == recovered.entries.count
-        replica.damaged.barLeading = recovered.mayVote && isWhole
+        let isIntact = recovered.usableEntries.count == recovered.entries.count
+        replica.damaged.barLeading = recovered.mayVote && isIntact
         totals.found += recovered.damaged.count + recovered.missing.count
         let index = replica.damaged.first(1)[0].index
         shard.output.events.append(.entryDamaged(replica.group, index, at: replica.locations[index]))
@@ -256,7 +255,6 @@ package final class EntryRepair {
         shard.entryLoader.request(locations, of: group, for: .repair(of: node))
     }
 
-    /// Sends the entries that were read for another member.
     func requestedEntriesRead(_ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID) {
         guard case .success(let entries) = result else { return }
         let size = entries.reduce(64) { $0 + $1.bytes.count }
@@ -270,7 +268,7 @@ package final class EntryRepair {
     /// Lets a replica with damaged entries lead temporarily when its group finds no other leader.
     ///
     /// Such a replica cannot serve clients, so it normally does not campaign. That can deadlock. If its log is the
-    /// longest, nobody else can be elected. If the others have compacted the entries, its repair needs a leader's
+    /// longest, no other replica can be elected. If the others have compacted the entries, its repair needs a leader's
     /// snapshot. So it leads, sends a follower the rest of its log, and transfers the leadership. This is as safe as
     /// any election, because the index and term of every damaged entry are known.
     func considerLeadingDamaged(_ replica: Replica) {

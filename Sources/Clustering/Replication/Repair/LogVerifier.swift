@@ -63,9 +63,9 @@ final class LogVerifier {
     func resolveIfPossible(_ replica: Replica) {
         guard replica.unverified != .none, !replica.reception.isActive else { return }
         if replica.raft.commit < replica.unverified.through {
-            let isOutlived = replica.raft.term(at: replica.raft.commit) ?? .zero > replica.verification.term
-            let isGoneOver = replica.unverified.lostThrough == .zero && replica.raft.isAllVerified
-            guard replica.verification.isWaiting, knowsMembers(replica), isOutlived || isGoneOver else { return }
+            let hasLaterCommit = replica.raft.term(at: replica.raft.commit) ?? .zero > replica.verification.term
+            let isAllMatched = replica.unverified.lostThrough == .zero && replica.raft.isAllVerified
+            guard replica.verification.isWaiting, knowsMembers(replica), hasLaterCommit || isAllMatched else { return }
             // Truncate stale entries on disk beyond the log's end, or the next startup would take them as part of it.
             shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
         }

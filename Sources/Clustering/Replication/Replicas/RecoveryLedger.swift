@@ -1,7 +1,7 @@
 package import LogStore
 package import Primitives
 
-/// Statistics on what recovery read for one group and on its replay, in 64 bytes.
+/// Statistics on one group's log recovery and replay. The value takes 64 bytes.
 package struct GroupRecovery: Hashable, Sendable {
     package let group: GroupID
     /// The last index that the recovered snapshot covers; zero without a snapshot.
@@ -12,15 +12,12 @@ package struct GroupRecovery: Hashable, Sendable {
     package let entryBytes: UInt64
     /// The number of log entries found, including those kept below the snapshot index.
     package let entries: UInt32
-    /// The size of the snapshot on disk.
     package let snapshotBytes: UInt32
     /// Entries that the snapshot refers to and that were not found.
     package let missing: UInt32
-    /// Entries whose bytes are damaged.
     package let damaged: UInt32
     /// Entries repaired from other members since startup.
     package fileprivate(set) var repaired: UInt32 = 0
-    /// Entries applied during the replay.
     package fileprivate(set) var replayed: UInt32 = 0
     /// The time until the log replay finished; `UInt32.max` while it is running.
     private var caughtUpMilliseconds = UInt32.max
@@ -52,13 +49,12 @@ package struct GroupRecovery: Hashable, Sendable {
 
 /// The recovery statistics of the groups found at startup.
 package struct RecoveryLedger: Sendable {
-    /// The recovery statistics, sorted by group.
     package private(set) var groups: [GroupRecovery]
     private let start: Instant
 
     /// - Parameters:
-    ///   - found: what the node log held, ascending by group.
-    ///   - start: the moment from which `GroupRecovery.caughtUpAfter` counts.
+    ///   - found: the groups recovered from the node log, ascending by ID.
+    ///   - start: the time from which `GroupRecovery.caughtUpAfter` counts.
     package init(_ found: [RecoveredGroup], start: Instant) {
         groups = found.map { GroupRecovery($0) }
         self.start = start

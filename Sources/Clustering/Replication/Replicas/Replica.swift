@@ -13,7 +13,6 @@ final class Replica {
     let losses: [GroupDescriptor.Member]
     var isVolatile: Bool { founding.isVolatile }
     private(set) var descriptor: GroupDescriptor
-    /// The log index of the current Raft configuration.
     private(set) var configurationIndex = LogIndex.zero
     /// The other members, in order.
     private(set) var peers: [NodeID]
@@ -27,7 +26,6 @@ final class Replica {
 
     var tail: EntryTail
     var locations: EntryLocations
-    /// Index of the last entry applied to the state machine.
     var applied = LogIndex.zero
     var isApplyPaused = false
     /// The group's clock. It follows the entries' timestamps, so that a new leader's timestamps never go backwards.
@@ -139,8 +137,8 @@ final class Replica {
     }
     var isReconciling: Bool { leadership?.reconciliation.isRunning ?? false }
 
-    /// Whether a follower has been sent entries that it has not reported as durable. An idle group sends nothing more
-    /// that would make it repeat a lost report.
+    /// Whether a follower has been sent entries that it has not acknowledged as durable. If that acknowledgement was
+    /// lost, an idle group sends nothing that would make the follower repeat it.
     func owesSync(_ peer: NodeID) -> Bool {
         raft.progress(of: peer).map { !$0.isPaused && !$0.isProbing && $0.match.next < $0.next } ?? false
     }
@@ -181,7 +179,7 @@ final class Replica {
         }
     #endif
 
-    /// Frees what only speeds up further work. The replica behaves as before.
+    /// Frees spare buffer capacity. This does not change the replica's behavior.
     func releaseMemory() {
         tail.releaseBuffer()
         locations.releaseSpareCapacity()
@@ -228,7 +226,7 @@ struct WorkListFlags {
     var awaitsReconciliation = false
     /// Whether node events reach the replica late; see `IdleReplicas`.
     var isIdle = false
-    /// While the replica is idle: the number of the last event that it has had.
+    /// While the replica is idle: the number of the last event that was delivered to it.
     var lastEvent: UInt64 = 0
     /// When the state machine's next timeout is due.
     var timeoutAt = Instant.distantFuture

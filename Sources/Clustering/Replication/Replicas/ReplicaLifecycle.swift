@@ -79,7 +79,7 @@ package final class ReplicaLifecycle {
     }
 
     /// - Parameters:
-    ///   - recovered: what the node log held; nil for a group that is new here.
+    ///   - recovered: the state recovered from the node log; nil for a group that is new here.
     ///   - losses: the members of a new group that are already known to be lost.
     private func makeReplica(
         _ group: GroupID, _ founding: GroupDescriptor, _ stateType: any GroupState.Type, _ restored: RestoredLog,
@@ -99,13 +99,13 @@ package final class ReplicaLifecycle {
             }
         }
         let metadata = recovered.flatMap { $0.configuration == nil ? nil : ReplicaMetadata(storedIn: $0) }
-        let noted = metadata?.unverified ?? .none
+        let stored = metadata?.unverified ?? .none
         // If the disk lost acknowledged entries, the replica may not vote until its commit index has passed them.
         var unverified = UnverifiedLogRange(
-            transferredThrough: noted.transferredThrough,
-            lostThrough: max(noted.lostThrough, recovered?.lostThrough ?? .zero))
+            transferredThrough: stored.transferredThrough,
+            lostThrough: max(stored.lostThrough, recovered?.lostThrough ?? .zero))
         // Entries after a gap in the log mean that records were lost, unless a snapshot transfer wrote those entries.
-        if let recovered, noted.transferredThrough == .zero {
+        if let recovered, stored.transferredThrough == .zero {
             unverified.lostThrough = max(unverified.lostThrough, recovered.strayThrough)
         }
         // A log range may still be marked as untrusted although a snapshot has replaced it, if the node crashed in
@@ -129,7 +129,7 @@ package final class ReplicaLifecycle {
             snapshotThreshold: threshold + Int(shard.random.next(below: UInt64(max(threshold, 1)))), now: shard.now)
         if let state { shard.put(state, at: restored.snapshotIndex, into: replica) }
         // Record on disk now which entries and members were lost, before log compaction removes the evidence.
-        if noted != unverified || !losses.isEmpty { replica.needsMetadataWrite = true }
+        if stored != unverified || !losses.isEmpty { replica.needsMetadataWrite = true }
         // Erase stored configurations that are not in the log. Once a snapshot passed them, they would look committed.
         if let metadata, metadata.installation != nil || metadata.configurations != configurations {
             replica.needsMetadataWrite = true
@@ -183,7 +183,7 @@ package final class ReplicaLifecycle {
         // non-durable group is exempt, because it never survives a restart.
         let isNew = mayVote || founding.isVolatile
         let restored = known.map { RestoredLog($0) } ?? RestoredLog(mayVote: isNew, mayLead: isNew)
-        // Some founding members may have been lost before the local metadata learned of this group.
+        // Some initial members may have been lost before the local metadata learned of this group.
         let lost = Set(founding.members.filter { shard.lossRecovery.isLost($0.store, of: $0.node) }.map(\.node))
         let losses = known?.configuration == nil ? founding.losses(of: lost) ?? [] : []
         let replica = makeReplica(group, founding, stateType, restored, known, losses: losses)
@@ -230,7 +230,7 @@ package final class ReplicaLifecycle {
                 members: [GroupDescriptor.Member(node: shard.node, store: shard.store)], preferredLeader: shard.node,
                 isVolatile: true)
         case .quorum(let nodes, let preferred):
-            // If the metadata has no data directory for a node, use the one with which it founded the cluster.
+            // If the metadata has no data directory for a node, use the one from the cluster's initial members.
             let members = nodes.compactMap { node -> GroupDescriptor.Member? in
                 let known = shard.topology.store(of: node, at: record.group)
                 guard let store = known ?? shard.founders.first(where: { $0.node == node })?.store, !store.isAwaited
@@ -255,8 +255,8 @@ package final class ReplicaLifecycle {
         shard.barriers.forget(record.group)
         shard.removeReplica(record.group, at: index)
         // Redirect this node's clients to the leader that another node has announced.
-        if let distant = shard.leaders.announcedLeader(of: record.group) {
-            shard.output.leaderChanges.append((record.group, distant.node, distant.term))
+        if let announced = shard.leaders.announcedLeader(of: record.group) {
+            shard.output.leaderChanges.append((record.group, announced.node, announced.term))
         }
     }
 

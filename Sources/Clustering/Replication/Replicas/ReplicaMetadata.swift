@@ -41,7 +41,7 @@ package struct ReplicaMetadata: Hashable, Sendable {
     /// If it is, this membership replaces all configurations up to the snapshot's index.
     package struct Installation: Hashable, Sendable {
         package var snapshot: LogIndex
-        /// The index of the configuration entry; zero for the founding members.
+        /// The index of the configuration entry; zero for the initial members.
         package var index: LogIndex
         package var descriptor: GroupDescriptor
 
@@ -63,7 +63,7 @@ package struct ReplicaMetadata: Hashable, Sendable {
     /// The list of each node's past starts, used to detect a data directory that was restored from a backup.
     package var histories: StartHistories?
     package var epoch = ClusterEpoch.first
-    /// Whether `warren recover` has ordered a recovery, for which no epoch has been founded yet.
+    /// Whether `warren recover` has ordered a forced recovery whose epoch has not started yet.
     package var awaitsEpoch = false
 
     package init(_ unverified: UnverifiedLogRange) { self.unverified = unverified }
@@ -94,9 +94,26 @@ package struct ReplicaMetadata: Hashable, Sendable {
 }
 
 extension ReplicaMetadata {
+    /// The first layout version that has each field.
+    private enum Version {
+        static let withConfigurations: UInt8 = 2
+        static let withLostRange: UInt8 = 3
+        static let withLosses: UInt8 = 4
+        static let withStartHistories: UInt8 = 5
+        static let withEpoch: UInt8 = 6
+        static let newest = withEpoch
+    }
+
+    /// The lowest version that can hold this value, so that earlier releases can read the record if possible.
+    private var lowestVersion: UInt8 {
+        if awaitsEpoch || !epoch.isFirst { return Version.withEpoch }
+        if histories != nil { return Version.withStartHistories }
+        return losses.isEmpty ? Version.withLostRange : Version.withLosses
+    }
+
     package func encoded() -> Bytes {
         var writer = ByteWriter(capacity: 32)
-        let version: UInt8 = awaitsEpoch || !epoch.isFirst ? 6 : histories != nil ? 5 : losses.isEmpty ? 3 : 4
+        let version = lowestVersion
         writer.write(version)
         writer.write(unverified.transferredThrough.rawValue)
         writer.writeVarint(UInt64(configurations.count))
@@ -112,15 +129,15 @@ extension ReplicaMetadata {
             writer.writeLengthPrefixed(installation.descriptor.encoded())
         }
         writer.write(unverified.lostThrough.rawValue)
-        guard version > 3 else { return writer.take() }
+        guard version >= Version.withLosses else { return writer.take() }
         writer.write(UInt8(losses.count))
         for member in losses {
             writer.write(member.node.rawValue)
             writer.write(store: member.store)
             writer.write(member.role.rawValue)
         }
-        if version > 4 { (histories ?? StartHistories()).encode(into: &writer) }
-        guard version > 5 else { return writer.take() }
+        if version >= Version.withStartHistories { (histories ?? StartHistories()).encode(into: &writer) }
+        guard version >= Version.withEpoch else { return writer.take() }
         writer.write(UInt8(awaitsEpoch ? 1 : 0))
         epoch.encode(into: &writer)
         return writer.take()
@@ -131,15 +148,15 @@ extension ReplicaMetadata {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             let version = try reader.read(UInt8.self)
-            guard (1...6).contains(version) else { throw .invalid("replica note version") }
+            guard (1...Version.newest).contains(version) else { throw .invalid("replica note version") }
             var metadata = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(try reader.read())))
-            if version > 1 { try metadata.decodeMembers(&reader) }
+            if version >= Version.withConfigurations { try metadata.decodeMembers(&reader) }
             metadata.unverified.lostThrough =
-                version > 2 ? LogIndex(try reader.read()) : metadata.unverified.transferredThrough
-            if version > 3 { try metadata.decodeLosses(&reader) }
-            if version == 4 && metadata.losses.isEmpty { throw .invalid("loss count") }
-            if version > 4 { metadata.histories = try StartHistories(decoding: &reader) }
-            if version > 5 {
+                version >= Version.withLostRange ? LogIndex(try reader.read()) : metadata.unverified.transferredThrough
+            if version >= Version.withLosses { try metadata.decodeLosses(&reader) }
+            if version == Version.withLosses && metadata.losses.isEmpty { throw .invalid("loss count") }
+            if version >= Version.withStartHistories { metadata.histories = try StartHistories(decoding: &reader) }
+            if version >= Version.withEpoch {
                 metadata.awaitsEpoch = try reader.read(UInt8.self) == 1
                 metadata.epoch = try ClusterEpoch(decoding: &reader)
             }

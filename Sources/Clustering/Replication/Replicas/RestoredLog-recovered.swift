@@ -13,14 +13,14 @@ extension RestoredLog {
         }
         // A term is persisted before its entries. If it is missing, records were lost, possibly including a vote.
         let lastTerm = entries.last?.term ?? recovered.snapshot?.term ?? .zero
-        let isWhole = entries.count == recovered.entries.count && lastTerm <= recovered.term
+        let isIntact = entries.count == recovered.entries.count && lastTerm <= recovered.term
         self.init(
             hardState: HardState(
                 term: max(recovered.term, lastTerm), vote: lastTerm <= recovered.term ? recovered.vote : nil),
             termRuns: runs, lastIndex: entries.last?.index ?? recovered.snapshot?.index ?? .zero,
             snapshotIndex: recovered.snapshot?.index ?? .zero, snapshotTerm: recovered.snapshot?.term ?? .zero,
-            mayVote: (recovered.mayVote || recovered.lostThrough > .zero) && isWhole,
-            mayLead: recovered.mayLead && isWhole)
+            mayVote: (recovered.mayVote || recovered.lostThrough > .zero) && isIntact,
+            mayLead: recovered.mayLead && isIntact)
         mayHaveCampaigned = true
     }
 }
@@ -36,10 +36,10 @@ extension RecoveredGroup {
     package var usableEntries: [EntryLocation] {
         guard entries.first?.index == (snapshot?.index ?? .zero).next else { return [] }
         var last = snapshot?.term ?? .zero
-        let fall = entries.firstIndex { entry in
+        let termDecrease = entries.firstIndex { entry in
             defer { last = entry.term }
             return entry.term < last
         }
-        return fall.map { Array(entries[..<$0]) } ?? entries
+        return termDecrease.map { Array(entries[..<$0]) } ?? entries
     }
 }

@@ -1,11 +1,11 @@
-/// Lets the replicas of groups with the same members share one list of them.
+/// Interns member lists, so that the replicas of groups with the same members share one array.
 struct SharedMemberLists {
-    /// More than the ways to place two further replicas in the largest cluster.
+    /// Exceeds the number of three-node member lists that include this node, even in the largest cluster.
     private static let limit = 512
 
     private var lists: Set<[GroupDescriptor.Member]> = []
 
-    /// Returns an equal descriptor.
+    /// Returns an equal descriptor whose member list is interned.
     mutating func share(_ descriptor: GroupDescriptor) -> GroupDescriptor {
         if lists.count >= SharedMemberLists.limit { lists = [] }
         var shared = descriptor

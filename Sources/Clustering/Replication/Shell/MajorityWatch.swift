@@ -15,7 +15,6 @@ package struct MajorityWatch {
 
     package init() {}
 
-    /// Restarts the timeout.
     mutating func postpone() { since = nil }
 
     /// Returns the change to report to the operator, if any, given the current number of leaderless groups.

@@ -21,9 +21,7 @@ package struct NodeConfiguration: Sendable {
     /// Whether the process exists only to run this node.
     package var ownsProcess = false
     package var shard = ShardConfiguration()
-    /// The node log's segment and write-pacing settings.
     package var log = LogConfiguration()
-    /// Background verification of the node log's cold segments.
     package var scrub = ScrubConfiguration()
     package var liveness = LivenessConfiguration()
 

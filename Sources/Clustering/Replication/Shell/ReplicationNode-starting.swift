@@ -40,7 +40,6 @@ package struct StoreOpening: Sendable {
     package let startedAt: WallTime
     package let duration: Interval
     package let incarnation: Incarnation
-    /// What log recovery read, and the damage that it found.
     package let report: RecoveryReport
 
     package init(startedAt: WallTime, duration: Interval, incarnation: Incarnation, report: RecoveryReport) {
@@ -54,7 +53,7 @@ package struct StoreOpening: Sendable {
 /// The state recovered from the data directory, to be passed to the node's event loop.
 package final class OpenedStore: Sendable {
     let configuration: NodeConfiguration
-    /// Nil once the node has taken them. They grow with the queues, and this object can live as long as the process.
+    /// The log and its recovered state. Nil once the node has taken them, so that they can be freed.
     private let contents: Mutex<(NodeLog<FileDisk>, RecoveredStore)?>
     let opening: StoreOpening
     let directory: DirectoryFacts
@@ -72,27 +71,27 @@ package final class OpenedStore: Sendable {
         let recovered: RecoveredStore
         do throws(LogStoreFailure) {
             let disk: FileDisk
-            var order: NextStart
+            var nextStart: NextStart
             do throws(DiskFailure) {
                 disk = try FileDisk(path: configuration.directory)
-                order = try NextStart(on: disk)
+                nextStart = try NextStart(on: disk)
                 // A node that starts afresh forgets its peers' log positions, or it might wrongly report a rollback.
-                if order.setAside != nil { try KnownStores.remove(from: disk) }
+                if nextStart.setAside != nil { try KnownStores.remove(from: disk) }
             } catch {
                 throw .disk(error)
             }
-            if let name = order.setAside {
-                try order.setAside(on: disk)
+            if let name = nextStart.setAside {
+                try nextStart.setAside(on: disk)
                 logger.warning(
                     "the contents of this data directory were set aside; the node copies all data from the other nodes",
                     metadata: ["directory": "\(configuration.directory)/\(name)"])
             }
             var randomness = SystemRandomNumberGenerator()
-            if order.acceptsOlderCopy { try OpenedStore.orderRecovery(on: disk) }
+            if nextStart.acceptsOlderCopy { try OpenedStore.orderRecovery(on: disk) }
             (log, recovered) = try NodeLog.open(
                 disk: disk, configuration: configuration.log,
                 firstIncarnation: max(
-                    OpenedStore.firstIncarnation(startedAt), order.leastIncarnation ?? Incarnation(1)),
+                    OpenedStore.firstIncarnation(startedAt), nextStart.leastIncarnation ?? Incarnation(1)),
                 randomness: &randomness
             ) { progress in
                 guard Instant.now >= nextLine else { return }
@@ -101,8 +100,8 @@ package final class OpenedStore: Sendable {
             }
             do throws(DiskFailure) { try NextStart().write(to: disk) } catch { throw .disk(error) }
             // Check whether the data directory was copied, as from a backup. One that was just emptied counts as new.
-            let isCopy = order.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
-            directory = DirectoryFacts(on: disk, isCopy: isCopy, isTrusted: order.isTrusted)
+            let isCopy = nextStart.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
+            directory = DirectoryFacts(on: disk, isCopy: isCopy, isTrusted: nextStart.isTrusted)
             // Rewrite the file `stamp`, whose inode reveals a copied directory. On a full disk the old one stays valid.
             if !isCopy { try? DirectoryStamp.renew(on: disk) }
         } catch {
@@ -115,14 +114,14 @@ package final class OpenedStore: Sendable {
             "data directory opened", metadata: OpenedStore.metadata(opening, directory: configuration.directory))
     }
 
-    /// Takes the contents of a store that has no node yet, for another configuration of the same directory.
+    /// Takes over the contents of an opened directory that no node uses yet, with a different configuration.
     package init(_ other: OpenedStore, configuration: NodeConfiguration) {
         self.configuration = configuration
         (opening, directory) = (other.opening, other.directory)
         contents = Mutex(other.takeContents())
     }
 
-    /// The node that founded a cluster of one on this directory; nil if none did.
+    /// The node that bootstrapped a single-node cluster on this directory; nil if none did.
     package var loneFounder: NodeID? {
         contents.withLock { contents in
             guard let (_, store) = contents,
@@ -139,7 +138,7 @@ package final class OpenedStore: Sendable {
         do {
             try NodeLog.amend(disk: disk, randomness: &randomness, RecoveryOrder.olderCopy.records)
         } catch {
-            // The data may have been set aside since.
+            // Ignore an empty directory: its contents may have been set aside since the recovery was ordered.
             guard case .identityMissing = error else { throw error }
         }
     }

@@ -16,7 +16,6 @@ package final class ReplicationNode {
     package let shard: Shard
     /// Set once, by the initializer.
     package private(set) var driver: NodeDriver!
-    /// What opening the data directory found, and how long it took.
     package let opening: StoreOpening
     /// The event loop on which all methods must be called.
     package let eventLoop: any EventLoop
@@ -31,9 +30,9 @@ package final class ReplicationNode {
     var peerLinks: PeerLinks?
     /// Whether the data directory has been used, but lacks the record of the cluster that it belongs to.
     let isLost: Bool
-    /// Called with the reason if the node cannot go on, for example because its disk has failed. The process must end.
+    /// Called with the reason if the node cannot continue, for example because its disk failed. The process must exit.
     package var onFailure: (String) -> Void = { _ in }
-    /// Called with the reason if the process has to be restarted. The data directory tells the next start what to do.
+    /// Called with the reason if the process must restart. Instructions for the next start are in the data directory.
     package var onRestart: (String) -> Void = { _ in }
 
     /// When this instance was created, which is after log recovery.
@@ -147,7 +146,7 @@ package final class ReplicationNode {
     }
 
     private func watchMajorities() {
-        // Idle groups that wait for their turn are available: they elect on first use.
+        // Do not report idle groups that wait for the background pass: they elect a leader on first use.
         if shard.campaigns.isRecoveringIdleGroups && shard.topologyLeader != nil { return majorities.postpone() }
         switch majorities.check(leaderless: shard.campaigns.leaderlessGroups, at: .now) {
         case .lost(let count)?:
@@ -164,13 +163,13 @@ package final class ReplicationNode {
 
     // MARK: Restarting
 
-    /// Lets `leave` write instructions for the next start, then has the process restarted.
-    private func restart(_ reason: String, _ leave: (inout NextStart, FileDisk) throws(DiskFailure) -> Void) {
+    /// Calls `prepare` to write instructions for the next start, then requests a restart of the process.
+    private func restart(_ reason: String, _ prepare: (inout NextStart, FileDisk) throws(DiskFailure) -> Void) {
         guard !isRestarting else { return }
         isRestarting = true
         do throws(DiskFailure) {
-            var order = try NextStart(on: disk)
-            try leave(&order, disk)
+            var nextStart = try NextStart(on: disk)
+            try prepare(&nextStart, disk)
             onRestart(reason)
         } catch {
             onFailure("\(reason); \(configuration.directory) cannot be written: \(error)")
@@ -212,7 +211,7 @@ extension ReplicationNode: NodeShell {
     package func setDiskAlarm(_ isRaised: Bool) { io.writer.setDiskAlarm(isRaised) }
     package func lendSegment() { io.writer.lendSegment() }
 
-    /// If the write fails on a copied directory, the peers have to check it again at the next start.
+    /// Renews the stamp. If that fails on a copied directory, the peers must verify it again at the next start.
     package func renewStamp() {
         io.snapshotThread.submit { [disk, logger] _ in
             do throws(DiskFailure) {
@@ -238,17 +237,17 @@ extension ReplicationNode: NodeShell {
         case .setAside(let reason):
             // The old contents are kept, since they may include data that no other node has.
             let outcome = "the directory's contents are set aside, and the node copies all data from the other nodes"
-            restart("\(reason): \(outcome)") { order, disk throws(DiskFailure) in
-                _ = try order.scheduleSetAside(on: disk)
+            restart("\(reason): \(outcome)") { nextStart, disk throws(DiskFailure) in
+                _ = try nextStart.scheduleSetAside(on: disk)
             }
         case .staleIncarnation(let known):
             // Start numbers derive from the clock. Either it was behind when this data directory was created, or the
             // node has run on another directory since it last used this one.
             restart("the peers have seen a later start of this node, so its clock is or was behind") {
-                order, disk throws(DiskFailure) in
+                nextStart, disk throws(DiskFailure) in
                 var randomness = SystemRandomNumberGenerator()
-                order.leastIncarnation = known.overtaken(using: &randomness)
-                try order.write(to: disk)
+                nextStart.leastIncarnation = known.overtaken(using: &randomness)
+                try nextStart.write(to: disk)
             }
         case .refused(let reason): onFailure(reason)
         case .newerMetadata:
@@ -264,7 +263,7 @@ extension ReplicationNode: NodeShell {
     }
 }
 
-/// A loop-confined reference that a closure carries back to its loop.
+/// Carries a reference that is confined to an event loop through a `Sendable` closure that runs on that loop.
 struct UncheckedReference<Value: AnyObject>: @unchecked Sendable {
     let value: Value
 

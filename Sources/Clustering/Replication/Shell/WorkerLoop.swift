@@ -34,7 +34,7 @@ final class WorkerLoop: @unchecked Sendable {
     /// A fairness lock, taken first, so that a busy worker cannot retake its lock while the main loop waits for it.
     private let turnstile = NIOLock()
     // Only the main event loop accesses the next two properties.
-    private var isVisited = false
+    private var isInsideWithShard = false
     private var pauses = 0
 
     // Only the worker's event loop accesses the remaining properties.
@@ -170,11 +170,11 @@ extension WorkerLoop: WorkerPort {
     }
 
     func withShard<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
-        if isVisited { return try body(worker.shard) }
+        if isInsideWithShard { return try body(worker.shard) }
         pause()
-        isVisited = true
+        isInsideWithShard = true
         defer {
-            isVisited = false
+            isInsideWithShard = false
             resume()
         }
         return try lock.withLock {

@@ -4,7 +4,7 @@ protocol LogBudgetHost: ShardContext {
     var snapshotTaker: SnapshotTaker { get }
 }
 
-/// When the space that a snapshot of a replica would free has to be estimated again.
+/// Determines when a replica's reclaimable log space is estimated again.
 struct LogEstimate {
     /// The replica's applied index when its reclaimable log space was last estimated.
     fileprivate var index = LogIndex.zero
@@ -16,13 +16,13 @@ struct LogEstimate {
 /// Finding out which entries a replica still needs is slow. After a change, its whole log is therefore assumed to be
 /// obsolete. The true amount is measured only when the total of these estimates exceeds the budget.
 package final class LogBudget {
-    /// What an entry costs besides its bytes: its index data on disk, and its location in memory.
+    /// The bytes that an entry costs beyond its own size: its index data on disk, and its location in memory.
     private static let entryOverhead = 128
     /// A snapshot that frees fewer bytes than this is not worth writing.
-    private static let leastGain = 512
+    private static let minimumGain = 512
     /// During a disk alarm, the limit on obsolete log bytes is divided by this.
     private static let alarmDivisor = 64
-    /// The most replicas that are examined for a snapshot in one pass, unless very many groups are active.
+    /// The maximum number of replicas that are examined for a snapshot in one pass, unless very many groups are active.
     private static let batchSize = 256
     /// The fixed cost of examining a replica for a snapshot, in units of the work for one log entry.
     private static let replicaWork = 1_000
@@ -52,7 +52,7 @@ package final class LogBudget {
         guard shard.now >= replica.snapshots.estimate.notBefore, !replica.snapshots.isWriting else {
             return shard.stayActive(replica)
         }
-        releasable.set(Self.size(of: replica) - Self.leastGain, for: replica.group)
+        releasable.set(Self.size(of: replica) - Self.minimumGain, for: replica.group)
         // The log size includes only durable entries, so estimate again once all applied entries are durable.
         guard replica.applied < replica.locations.end else { return shard.stayActive(replica) }
         replica.snapshots.estimate.index = replica.applied
@@ -64,8 +64,8 @@ package final class LogBudget {
     /// Takes a bounded number of snapshots if the obsolete log entries exceed their limit. Called periodically.
     /// - Parameter activeGroups: with many active groups the calls are rarer, so each may take more snapshots.
     func enforce(activeGroups: Int) {
-        let share = shard.configuration.obsoleteLogLimit / shard.configuration.shards
-        let limit = hasDiskAlarm ? share / Self.alarmDivisor : share
+        let quota = shard.configuration.obsoleteLogLimit / shard.configuration.shards
+        let limit = hasDiskAlarm ? quota / Self.alarmDivisor : quota
         guard isReleasing || releasable.total > limit else { return }
         let target = limit / 4 * 3
         let workLimit = max(Self.batchSize, activeGroups / 8) * Self.replicaWork
@@ -90,7 +90,7 @@ package final class LogBudget {
         }
         let live = state.liveIndices
         let needed = replica.locations.byteCount(in: live + replica.unappliedRange, overhead: Self.entryOverhead)
-        let gain = Self.size(of: replica) - needed - Self.leastGain - state.approximateSnapshotSize
+        let gain = Self.size(of: replica) - needed - Self.minimumGain - state.approximateSnapshotSize
         if 2 * gain >= estimate { return shard.snapshotTaker.take(replica, state, live: live) }
         releasable.set(gain, for: replica.group)
         // Measuring the reclaimable space takes longer in a long log, so wait longer before measuring it again.

@@ -31,7 +31,6 @@ package struct SnapshotName: Hashable, Sendable {
     }
 }
 
-/// The description of a snapshot that a follower needs in order to request its parts.
 package struct SnapshotOffer: Hashable, Sendable {
     package var name: SnapshotName
     package var leaderTerm: Term
@@ -162,9 +161,9 @@ extension SnapshotMessage {
         ranges.reserveCapacity(count)
         var end: UInt64 = 0
         for _ in 0..<count {
-            let (first, isAbove) = end.addingReportingOverflow(try reader.readVarint())
-            let (final, isTooLong) = first.addingReportingOverflow(try reader.readVarint())
-            guard !isAbove, !isTooLong, first > end, final <= last.rawValue else { throw .invalid("live range") }
+            let (first, startWraps) = end.addingReportingOverflow(try reader.readVarint())
+            let (final, endWraps) = first.addingReportingOverflow(try reader.readVarint())
+            guard !startWraps, !endWraps, first > end, final <= last.rawValue else { throw .invalid("live range") }
             ranges.append(LogIndex(first)...LogIndex(final))
             end = final
         }

@@ -72,9 +72,9 @@ final class SnapshotReceiver {
         guard offer.name.index > .zero, offer.name.index.rawValue <= RaftLimits.highestNumber,
             offer.name.term > .zero, offer.name.term <= offer.leaderTerm
         else { return }
-        var isLeaders = false
-        shard.step(replica) { isLeaders = $0.receiveSnapshotOffer(term: offer.leaderTerm, from: node, into: &$1) }
-        guard isLeaders, replica.reception.snapshot?.isOpen ?? true else { return }
+        var isFromLeader = false
+        shard.step(replica) { isFromLeader = $0.receiveSnapshotOffer(term: offer.leaderTerm, from: node, into: &$1) }
+        guard isFromLeader, replica.reception.snapshot?.isOpen ?? true else { return }
         if shard.histories.needsRecord { shard.histories.recordBeforeEntries(isNewTerm: true) }
         guard offer.name.index > replica.raft.commit || replica.isStuck(before: offer.name.index) else {
             shard.step(replica) {
@@ -267,11 +267,11 @@ final class SnapshotReceiver {
             var next = range.lowerBound
             while true {
                 while position < arrived.count, arrived[position].index < next { position += 1 }
-                let came = position < arrived.count ? arrived[position] : nil
+                let fromLeader = position < arrived.count ? arrived[position] : nil
                 let own = replica.locations.first(from: next).flatMap { $0.index <= replica.raft.commit ? $0 : nil }
                 // Prefer the leader's copy of an entry, because the local copy may be damaged. If the damage was found
                 // only after the transfer began, the leader sent no copy, so keep the local one until it is repaired.
-                guard let location = [came, own].compactMap({ $0 }).min(by: { $0.index < $1.index }),
+                guard let location = [fromLeader, own].compactMap({ $0 }).min(by: { $0.index < $1.index }),
                     location.index <= range.upperBound
                 else { break }
                 live.append(location)
@@ -300,12 +300,12 @@ final class SnapshotReceiver {
         if let configuration = incoming.configuration {
             replica.descriptors[configuration.index] = configuration.descriptor
         }
-        let placed = IndexedConfiguration(
+        let indexed = IndexedConfiguration(
             index: incoming.configuration?.index ?? .zero,
             configuration: replica.configuration(of: incoming.configuration?.descriptor ?? replica.founding))
         shard.step(replica) {
             $0.installSnapshot(
-                index: name.index, term: name.term, configuration: placed, leaderTerm: install.leaderTerm,
+                index: name.index, term: name.term, configuration: indexed, leaderTerm: install.leaderTerm,
                 from: install.leader, into: &$1)
         }
         // Schedule a campaign again, because any that fell due during the snapshot's installation was skipped.
@@ -356,7 +356,7 @@ final class SnapshotReceiver {
     private func adoptConfiguration(of incoming: IncomingSnapshot, keepsSuffix: Bool, _ replica: Replica) {
         guard incoming.configuration != nil || !replica.descriptors.isEmpty else { return }
         replica.descriptors = replica.descriptors.filter { keepsSuffix && $0.key > incoming.name.index }
-        if let placed = incoming.configuration { replica.descriptors[placed.index] = placed.descriptor }
+        if let indexed = incoming.configuration { replica.descriptors[indexed.index] = indexed.descriptor }
         shard.configurationChanged(replica)
         shard.writeReplicaMetadata(replica)
     }

@@ -72,9 +72,9 @@ final class SnapshotSender {
 
     /// Returns the configuration at a snapshot's index; nil if it is the group's initial configuration.
     private func offeredConfiguration(of replica: Replica, at index: LogIndex) -> GroupConfiguration? {
-        let placed = replica.raft.configuration(at: index)
-        guard placed.index > .zero, let descriptor = replica.descriptors[placed.index] else { return nil }
-        return GroupConfiguration(index: placed.index, descriptor: descriptor)
+        let indexed = replica.raft.configuration(at: index)
+        guard indexed.index > .zero, let descriptor = replica.descriptors[indexed.index] else { return nil }
+        return GroupConfiguration(index: indexed.index, descriptor: descriptor)
     }
 
     /// Sends the offer to the followers that waited for the state to be encoded.
@@ -155,7 +155,6 @@ final class SnapshotSender {
         return locations
     }
 
-    /// Sends the entries of a snapshot part that were read from disk.
     func partRead(
         _ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID,
         after: LogIndex

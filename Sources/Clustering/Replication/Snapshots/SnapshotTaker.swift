@@ -13,7 +13,7 @@ protocol SnapshotTakerHost: ShardContext {
     func dropUnneeded(_ replica: Replica)
 }
 
-/// When a replica takes its next snapshot, and the one that it is writing.
+/// A replica's state for taking its own snapshots: the policy, and the snapshot that is being written.
 struct OwnSnapshots {
     fileprivate struct Pending {
         var index: LogIndex
@@ -131,7 +131,7 @@ final class SnapshotTaker {
         guard let state, !replica.reception.isActive, index >= replica.locations.base else {
             replica.snapshots.writing = nil
             guard state != nil else { return shard.output.events.append(.snapshotTooLarge(replica.group)) }
-            // The local snapshot gave way to a leader's. That transfer may fail, so consider a local one again later.
+            // A leader's snapshot has displaced the local one. That transfer may fail, so reconsider a local one later.
             replica.snapshots.estimate = LogEstimate()
             return shard.stayActive(replica)
         }

@@ -79,7 +79,6 @@ package struct IncomingSnapshot {
     var through: LogIndex
     /// The durable entries that were received with this snapshot or with an earlier offered one, ascending.
     package private(set) var received: [EntryLocation] = []
-    /// The chunks of the compressed state received so far.
     private var chunks: [Bytes] = []
     private(set) var stateCount = 0
     /// The received entries that are being written: the last index that their batch covers, and the term of each.

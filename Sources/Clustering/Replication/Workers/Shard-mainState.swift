@@ -1,7 +1,7 @@
 import Primitives
 
 extension Shard {
-    /// Updates a worker shard's peers, founding members and permission to campaign from the main shard's state.
+    /// Updates a worker shard's peers, initial members and permission to campaign from the main shard's state.
     func adopt(_ new: MainShardState) {
         let old = mainState
         mainState = new

@@ -33,7 +33,7 @@ enum WorkerInput: Sendable {
     case peerLink(NodeID, number: UInt64?, PeerRoute?)
     case peerLinkUp(PeerIdentity, FeatureLevel)
     case peerLinkDown(NodeID)
-    /// The peer's worker is opening its side of their connection.
+    /// The peer's worker with the same number is opening its direct connection to this worker.
     case connectionWanted(NodeID)
     /// The main connection to a peer, over which the worker's messages are relayed, is backed up or has drained.
     case backedUp(NodeID, Bool)

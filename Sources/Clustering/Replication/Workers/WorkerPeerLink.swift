@@ -32,7 +32,7 @@ struct WorkerPeerLink {
     let number: UInt64
     /// The target of the worker shard's own connection; nil if the main shard relays its messages.
     let route: PeerRoute?
-    /// Whether the worker's own connection has not been needed yet.
+    /// Whether the worker's own connection is still unopened, because it opens on first use.
     var isDormant: Bool
     var marks = PeerLinkMarks()
     /// Whether the connection that carries the worker's messages has more data than it can take.
@@ -52,8 +52,8 @@ struct WorkerPeerLink {
         isDormant = route?.opensOnUse ?? false
     }
 
-    /// Whether a payload only announces leaders. Every node gets those, so they do not count as a use of a connection.
-    /// They carry terms, so later messages may overtake them.
+    /// Whether a payload only announces leaders. All nodes get announcements, so they do not open a dormant connection.
+    /// They are relayed instead, and carry terms so that later messages can safely overtake them.
     static func onlyAnnouncesLeaders(_ payload: Bytes) -> Bool {
         var reader = PeerPayloadReader(payload)
         while let message = try? reader.next() {

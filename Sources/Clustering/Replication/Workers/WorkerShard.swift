@@ -28,7 +28,7 @@ package final class WorkerShard {
     package let shard: Shard
     private var peerLinks = NodeMap<WorkerPeerLink>()
     private var changedRoutes: [(peer: NodeID, route: PeerRoute?)] = []
-    /// The size of `Peers.groupMembers` when the dormant connections were last reviewed; nil if there is a new one.
+    /// The size of `Peers.groupMembers` when the dormant connections were last reviewed; nil after a peer link change.
     private var reviewedMembers: Int?
     private var held = Ring<Held>()
     private var answers: [WorkerRequest] = []
@@ -142,9 +142,7 @@ package final class WorkerShard {
         }
     }
 
-    /// Records that the connection is backed up or has drained.
-    ///
-    /// - Returns: whether the state changed, in which case the worker must be flushed.
+    /// Returns whether the connection's backpressure changed, in which case the worker must be flushed.
     package func setBackedUp(_ route: PeerRoute, _ isBackedUp: Bool, now: Instant) -> Bool {
         let peer = route.peer.node
         guard let link = peerLinks[peer], link.route == route, link.isBackedUp != isBackedUp else { return false }

@@ -12,7 +12,7 @@ package struct WorkerEffects {
     package var drained: [NodeID] = []
 }
 
-/// The main shard's side of its workers: collects their inputs during a tick, and handles their reports.
+/// The main shard's interface to its workers: collects their inputs during a tick, and handles their reports.
 ///
 /// There are no workers to manage on a worker shard, or on a node whose main shard hosts all groups.
 package final class WorkerShards {
@@ -55,7 +55,7 @@ package final class WorkerShards {
         isEmpty = batches.isEmpty
     }
 
-    /// Creates the workers from what the node log held. It must be called right after the main shard was created.
+    /// Creates the workers from the recovered node log. It must be called right after the main shard was created.
     ///
     /// - Parameter port: gives a worker its thread, which must not run before the first batch is posted.
     package func start(_ recovered: RecoveredStore, port: (WorkerShard) -> any WorkerPort) {
