@@ -2,10 +2,10 @@ package import PeerLink
 
 /// Decides which cluster a node belongs to, from rounds of DNS lookups and the answers of other nodes.
 ///
-/// A node promises itself to at most one list of founders, and a cluster starts only when all of its founders have made
-/// that promise. So two clusters never share a founder, whatever DNS says.
+/// The *founders* are a new cluster's initial members. A node stores a *promise* to form a cluster with at most one
+/// list of founders, and a cluster starts only when all of its founders have promised. Two clusters therefore never
+/// share a founder, whatever DNS returns.
 package struct ClusterSearch: Sendable {
-    /// The result of one round.
     package enum Decision: Hashable, Sendable {
         /// Another round is needed, for this reason.
         case wait(String)
@@ -13,14 +13,14 @@ package struct ClusterSearch: Sendable {
         case start(DiscoveryRecord)
     }
 
-    /// What this node answers. The caller must store a changed record before any other node can see it.
+    /// This node's answer to other nodes. The caller must store a changed record before any other node can see it.
     package private(set) var report: DiscoveryReport
     private let size: Int
     private let namedFounders: Set<String>
     /// Once set, this node never proposes a new cluster.
     private var hasSeenCluster = false
-    /// The addresses of the last proposal. Those nodes may have made their promise, so they are asked even after DNS
-    /// has stopped showing them.
+    /// The addresses of the last proposal. Those nodes may have promised, so they are asked even if DNS has dropped
+    /// them.
     private var proposed: [PeerAddress] = []
 
     /// - Parameters:
@@ -90,11 +90,11 @@ package struct ClusterSearch: Sendable {
         return .start(record)
     }
 
-    /// Makes the promise if it is due. Otherwise, returns the reason.
+    /// Promises a list of founders if possible. Otherwise, returns the reason for waiting.
     private mutating func promise(listed: [PeerAddress], _ round: DiscoveryRound) -> String? {
         guard !hasSeenCluster else { return "the cluster exists, but none of its members answers" }
         if let other = round.others.compactMap(\.record).first {
-            // That node has seen all founders propose this list, so DNS no longer matters.
+            // That node has already seen all founders propose this list, so adopt it without consulting DNS.
             guard other.founders.contains(report.name), other.members[report.name] != nil else {
                 return "\(list(other.founders)) are forming the cluster"
             }
@@ -116,7 +116,7 @@ package struct ClusterSearch: Sendable {
         return propose(listed.filter { namedFounders.contains(round.answers[$0]?.name ?? "") }, round)
     }
 
-    /// Proposes these nodes as the founders, and makes the promise if they all agree. Otherwise, returns the reason.
+    /// Proposes these nodes as the founders, and promises if they all agree. Otherwise, returns the reason for waiting.
     private mutating func propose(_ listed: [PeerAddress], _ round: DiscoveryRound) -> String? {
         guard listed.count == size else {
             return "DNS shows \(listed.count) nodes, and a new cluster needs exactly \(size)"

@@ -4,7 +4,7 @@ package struct DiscoveryOptions: Hashable, Sendable {
     package var hostName = ""
     /// `cluster_formation.target_cluster_size_hint`: the number of nodes that form a new cluster.
     package var size = 0
-    /// `cluster_formation.dns.founders`: the names of those nodes. If it is not empty, it replaces `size`.
+    /// `cluster_formation.dns.founders`: the names of the cluster's initial members. If set, it overrides `size`.
     package var founders: Set<String> = []
     /// `cluster_formation.discovery_retry_interval`, in milliseconds.
     package var retryInterval = 1_000
@@ -17,7 +17,7 @@ package struct DiscoveryOptions: Hashable, Sendable {
 
     package init() {}
 
-    /// Whether a text can identify a node in records and messages.
+    /// Whether a string is valid as a node name in records and messages.
     package static func isValid(nodeName: some StringProtocol) -> Bool {
         1...253 ~= nodeName.utf8.count && nodeName.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F }
     }

@@ -2,7 +2,7 @@ package import PeerLink
 
 /// The cluster that a node has committed itself to. The data directory stores it as lines of text.
 package struct DiscoveryRecord: Hashable, Sendable {
-    /// How far the formation of the cluster has come, as far as this node knows.
+    /// The progress of cluster formation, as far as this node knows.
     package enum Stage: String, Sendable {
         /// This node will form a cluster only with these founders.
         case promised
@@ -12,11 +12,9 @@ package struct DiscoveryRecord: Hashable, Sendable {
         case formed
     }
 
-    /// The name of this node.
     package var name: String
-    /// The names of the nodes that form the cluster, sorted. They never change.
+    /// The names of the cluster's initial members, sorted. They never change.
     package var founders: [String]
-    /// How far the formation has come.
     package var stage: Stage
     /// The last known address of each member, including this node.
     package var members: [String: PeerAddress]
@@ -37,14 +35,14 @@ package struct DiscoveryRecord: Hashable, Sendable {
         return UInt16(100 + hash % 65_000)
     }
 
-    /// The stored form.
+    /// The text that is stored on disk.
     package var text: String {
         let lines = ["name \(name)", "founders \(founders.joined(separator: " "))", "stage \(stage.rawValue)"]
         let nodes = members.sorted { $0.key < $1.key }.map { "member \($0.key) \($0.value)" }
         return (lines + nodes + ["end\n"]).joined(separator: "\n")
     }
 
-    /// Reads `text`. Returns nil if it is incomplete.
+    /// Parses the stored text. Returns nil if it is incomplete.
     package init?(text: String) {
         let lines = TextLines(text)
         guard let name = lines["name"]?.first, let founders = lines["founders"], founders.count > 1,

@@ -13,7 +13,7 @@ struct DiscoveryRound {
         others = answers.values.filter { $0.process != own.process }.sorted { $0.name < $1.name }
     }
 
-    /// A name that several processes use.
+    /// A node name that more than one process uses; nil if all names are unique.
     var duplicateName: String? {
         let all = others + [own]
         return all.first { one in all.contains { $0.name == one.name && $0.process != one.process } }?.name
@@ -32,7 +32,7 @@ struct DiscoveryRound {
 }
 
 extension DiscoveryRecord {
-    /// Replaces the address of each member that answers only at another one.
+    /// Updates the address of each member that has answered from a new address and not from its recorded one.
     mutating func updateAddresses(from round: DiscoveryRound) {
         for (name, address) in members {
             let found = round.addresses(of: name, founders: founders)

@@ -2,11 +2,11 @@ package import PeerLink
 
 /// Keeps the members and their addresses in the record of a running node up to date.
 package struct MemberTracker: Sendable {
-    /// What this node answers.
+    /// This node's answer to other nodes' discovery requests.
     package private(set) var report: DiscoveryReport
     private var previousMembers: Set<UInt16> = []
 
-    /// Starts with the result of the search.
+    /// - Parameter report: the final report of `ClusterSearch`.
     package init(_ report: DiscoveryReport) { self.report = report }
 
     /// Returns the sorted names of the nodes that have started as members of another cluster.
@@ -15,7 +15,7 @@ package struct MemberTracker: Sendable {
         return Set(records.filter { $0.founders != report.record?.founders }.map(\.name)).sorted()
     }
 
-    /// Evaluates one round.
+    /// Updates the record from one round of answers.
     ///
     /// - Parameter members: the numbers of the nodes in the cluster's metadata.
     package mutating func update(answers: [PeerAddress: DiscoveryReport], members: Set<UInt16>) {

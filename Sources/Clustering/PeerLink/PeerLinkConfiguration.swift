@@ -1,35 +1,34 @@
 package import Primitives
 
-/// Bounds of the peer links. Every buffer of this module is limited by one of these.
+/// The limits of the peer links. Every buffer of this module is bounded by one of them.
 package struct PeerLinkLimits: Sendable {
-    /// Largest message accepted from or sent to a peer, in bytes; it travels in chunks above
-    /// `PeerFrame.wholeMessage`.
+    /// The largest message to or from a peer, in bytes. Above `PeerFrame.wholeMessage` it is sent in chunks.
     package var messageBytes = 128 << 20
-    /// Bytes waiting for a peer's socket from which `PeerLinks.isBackedUp` is true.
+    /// The unsent bytes for a peer above which `PeerLinks.isBackedUp` is true.
     package var backedUpBytes = 8 << 20
     /// The unsent bytes at which a peer link is reset. Single messages are never dropped.
     package var outboundBytes = 256 << 20
     /// The maximum number of unauthenticated connections. Further ones are closed at once.
     package var unauthenticatedConnections = 64
-    /// Time for a whole handshake.
+    /// The timeout for the whole handshake.
     package var handshakeTimeout = Interval.seconds(2)
-    /// Time for a TCP connect. Short, because a lost SYN is repeated only after a second.
+    /// The timeout for a TCP connect. It is short, because the kernel resends a lost SYN only after a second.
     package var connectTimeout = Interval.milliseconds(500)
     /// The first pause before a failed dial is repeated; it doubles up to `maximumBackoff`.
     package var minimumBackoff = Interval.milliseconds(10)
     /// The longest pause between two dials.
     package var maximumBackoff = Interval.milliseconds(500)
-    /// How long a silent node's connections are kept before they are dialled anew. TCP alone would take seconds to
-    /// notice that a partition has healed, since its retransmissions back off.
+    /// How long a silent node's connections are kept before they are redialled. TCP alone would take seconds to notice
+    /// that a partition has healed, since its retransmissions back off.
     package var silentLinkTimeout = Interval.seconds(1)
 
     package init() {}
 }
 
-/// What a node must know to talk to its peers.
+/// The settings of a node's peer links.
 package struct PeerLinkConfiguration: Sendable {
     package var identity: PeerIdentity
-    /// The cluster this node belongs to; nil until it was bootstrapped, then checked against every peer's.
+    /// This node's cluster, which handshakes compare with the peer's; nil until the cluster is bootstrapped.
     package var cluster: ClusterID?
     /// This node's address for cluster traffic. An IP address or `localhost` is bound exclusively. An IP address is
     /// also the source of outgoing connections of its family, so that one firewall rule separates two nodes. With a
@@ -43,14 +42,14 @@ package struct PeerLinkConfiguration: Sendable {
     package var peers: [PeerEndpoint]
     /// The cluster's secrets. This node authenticates with the first and accepts any, which allows rolling changes.
     package var secrets: [PeerSecret]
-    /// Optional abilities of this version, announced to peers as bits.
+    /// The optional features of this release, announced to peers as bits.
     package var features: UInt64 = 0
     /// The number of worker threads. If two nodes have the same number, their workers connect directly.
     package var workers = 0
     /// The TLS setup of the data connections; nil for plain text.
     package var encryption: PeerEncryption?
-    /// Whether the heartbeat thread takes its own descriptor table, so that peers notice a kill sooner. Only for a node
-    /// that has its process to itself, because the thread holds on to the file locks of the process.
+    /// Whether the heartbeat thread gets its own descriptor table, so that peers notice a kill sooner. Set it only if
+    /// the process runs nothing but this node, because the thread's table keeps the process's file locks held.
     package var hasPrivateDescriptors = false
     package var liveness = LivenessConfiguration()
     package var limits = PeerLinkLimits()

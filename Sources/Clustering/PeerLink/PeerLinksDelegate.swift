@@ -4,7 +4,7 @@ package import Primitives
 package enum PeerLinkDownReason: Hashable, Sendable {
     /// The peer's kernel closed or reset the connection without a close frame, as it does for a killed process.
     case reset(String)
-    /// The peer's process stops.
+    /// The peer is shutting down.
     case stopping
     /// The peer is still running but closed this connection.
     case closedByPeer
@@ -18,7 +18,7 @@ package enum PeerLinkDownReason: Hashable, Sendable {
     case replaced
     /// The peer restarted, and its new process has authenticated.
     case newIncarnation(Incarnation)
-    /// Nothing was heard for `PeerLinkLimits.silentLinkTimeout` after the node was suspected of silence.
+    /// The peer was suspected, and has sent nothing for `PeerLinkLimits.silentLinkTimeout`.
     case silent
     /// The connection delivered nothing although the peer's heartbeats arrived; see `ConnectionWatchdog`.
     case unresponsive
@@ -26,7 +26,7 @@ package enum PeerLinkDownReason: Hashable, Sendable {
     case workerUnreachable
     /// This node closed the peer link or removed the peer.
     case closed
-    /// This node stops.
+    /// This node is shutting down.
     case shutdown
 }
 
@@ -51,8 +51,8 @@ extension PeerLinkDownReason: CustomStringConvertible {
     }
 }
 
-/// What happens on the peer links. All calls come on the event loop of the `PeerLinks` and must not block. They never
-/// come from inside `send` or `flush`.
+/// Receives the events of the peer links. All calls are made on the event loop of the `PeerLinks` and must not block.
+/// None is made from inside `send` or `flush`.
 package protocol PeerLinksDelegate: AnyObject {
     /// Returns why an authenticated peer may not connect, or nil to admit it. Implementations check its data
     /// directory's ID against the membership, and its features against those that the cluster needs.
@@ -60,7 +60,7 @@ package protocol PeerLinksDelegate: AnyObject {
     func refusal(of peer: AuthenticatedPeer) -> PeerRefusal?
 
     /// Returns whether to add an authenticated but unknown node as a peer. If not, it is refused and retries.
-    func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool
+    func admits(_ unknown: AuthenticatedPeer, at address: PeerAddress) -> Bool
 
     /// A peer's delegate has refused to admit this node.
     func notAdmitted(_ refusal: PeerRefusal)
@@ -69,7 +69,7 @@ package protocol PeerLinksDelegate: AnyObject {
     /// accept it. The clock may have been behind when the data directory was created.
     func staleIncarnation(by known: Incarnation)
 
-    /// Messages can be sent to the node from now on. `bootstrap` is what the peer's `PeerLinks.bootstrap` was.
+    /// Messages can now be sent to the node. `bootstrap` is the value of the peer's `PeerLinks.bootstrap`.
     func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes)
 
     /// The peer link has closed, and messages in transit are lost. Called exactly once for each `peerLinkUp`.
@@ -93,7 +93,7 @@ package protocol PeerLinksDelegate: AnyObject {
 
 extension PeerLinksDelegate {
     package func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? { nil }
-    package func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool { false }
+    package func admits(_ unknown: AuthenticatedPeer, at address: PeerAddress) -> Bool { false }
     package func notAdmitted(_ refusal: PeerRefusal) {}
     package func staleIncarnation(by known: Incarnation) {}
     package func receivedAll(from node: NodeID) {}

@@ -6,8 +6,8 @@ import Synchronization
 
 /// Asks other nodes for their state over UDP, and answers their requests.
 ///
-/// A datagram is an HMAC-SHA256 followed by text. An answer repeats the random number of its request, which identifies
-/// the address that was asked and makes a recorded answer useless.
+/// A datagram is an HMAC-SHA256 followed by text. An answer repeats its request's nonce, which identifies the address
+/// that was asked and prevents replay.
 final class DiscoverySocket: Sendable {
     private struct State {
         var report: DiscoveryReport
@@ -48,7 +48,7 @@ final class DiscoverySocket: Sendable {
         Thread.detachNewThread { [self] in receive() }
     }
 
-    /// Sets what this node answers from now on.
+    /// Sets the report with which this node answers requests.
     func publish(_ report: DiscoveryReport) { state.withLock { $0.report = report } }
 
     /// Returns the answers that arrive within half a second.

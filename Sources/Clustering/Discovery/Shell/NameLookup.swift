@@ -7,7 +7,7 @@ enum NameLookup {
     /// An answer with more addresses than this is not used.
     private static let limit = 64
 
-    /// Returns the addresses of the nodes that a name lists.
+    /// Returns the node addresses that DNS lists under the configured host name.
     static func nodes(_ options: DiscoveryOptions) throws(DiscoveryFailure) -> [PeerAddress] {
         guard options.hostName.hasPrefix("_") else {
             return try hosts(options.hostName).map { PeerAddress(host: $0, port: options.port) }
@@ -57,7 +57,6 @@ enum NameLookup {
     }
 }
 
-/// Why discovery, or one of its lookups, has failed.
 struct DiscoveryFailure: Error, CustomStringConvertible {
     let description: String
     /// The addresses that a lookup has found in spite of the failure.

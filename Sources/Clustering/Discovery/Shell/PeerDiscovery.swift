@@ -123,7 +123,7 @@ package final class PeerDiscovery: Sendable {
         socket.publish(report)
     }
 
-    /// Waits at most a second, so that a silent DNS server does not delay a restart. A later round gets a slow answer.
+    /// Waits at most a second, so that a silent DNS server does not delay a restart. A later round uses a late answer.
     private func lookUp() async -> (listed: [PeerAddress], failure: DiscoveryFailure?) {
         let isDue = lookup.withLock { lookup in
             guard !lookup.isRunning && lookup.result == nil else { return false }

@@ -41,7 +41,6 @@ extension PeerAddress: CustomStringConvertible {
     package var description: String { host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]:\(port)" : "\(host):\(port)" }
 }
 
-/// A configured peer.
 package struct PeerEndpoint: Hashable, Sendable {
     package var node: NodeID
     package var address: PeerAddress

@@ -28,7 +28,7 @@ package struct FrameAuthenticator: Sendable {
         var payload = ByteWriter(capacity: frame.payload.count + FrameAuthenticator.overhead)
         payload.write(frame.payload)
         payload.write(lastSent)
-        payload.write(sendingKey.authenticationCode(of: FrameAuthenticator.statement(frame, counter: lastSent)))
+        payload.write(sendingKey.authenticationCode(of: FrameAuthenticator.hmacInput(frame, counter: lastSent)))
         var signed = frame
         signed.payload = payload.take()
         signed.encode(into: &writer)
@@ -46,14 +46,14 @@ package struct FrameAuthenticator: Sendable {
         }
         let code = signed.payload[length + FrameAuthenticator.counterSize..<signed.payload.count]
         guard counter > lastReceived,
-            receivingKey.authenticates(FrameAuthenticator.statement(frame, counter: counter), code: code)
+            receivingKey.authenticates(FrameAuthenticator.hmacInput(frame, counter: counter), code: code)
         else { return nil }
         lastReceived = counter
         return frame
     }
 
     /// Returns the bytes that a frame's HMAC covers.
-    private static func statement(_ frame: PeerFrame, counter: UInt64) -> Bytes {
+    private static func hmacInput(_ frame: PeerFrame, counter: UInt64) -> Bytes {
         var writer = ByteWriter(capacity: frame.payload.count + 2 + counterSize)
         writer.write(frame.kind.rawValue)
         writer.write(UInt8((frame.isContinued ? 1 : 0) | (frame.hasTotal ? 2 : 0)))

@@ -33,7 +33,6 @@ package enum PeerFrameFailure: Error, Hashable, Sendable {
     case unexpected(PeerFrameKind)
     /// A frame whose authentication code is missing or wrong, or whose counter does not rise.
     case notAuthentic
-    /// A payload that does not decode.
     case payload(DecodingFailure)
 }
 
@@ -46,7 +45,7 @@ package struct PeerFrame: Sendable {
     package static let headerSize = 12
     /// The longest payload on an established connection: 4 MiB.
     package static let maximumPayload = 4 << 20
-    /// The longest payload before the peer has proved who it is.
+    /// The longest payload before the peer has authenticated.
     package static let maximumUnauthenticatedPayload = 4 << 10
     /// The maximum payload of the `welcome` frame, which ends the handshake.
     package static let maximumWelcomePayload = 64 << 10
@@ -56,7 +55,7 @@ package struct PeerFrame: Sendable {
     package static let chunkSize = 256 << 10
 
     package var kind: PeerFrameKind
-    /// Whether the message goes on in the next frame.
+    /// Whether the message continues in the next frame.
     package var isContinued: Bool
     /// Whether the payload begins with the length of the whole message.
     package var hasTotal: Bool

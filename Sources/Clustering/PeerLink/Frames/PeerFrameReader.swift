@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Cuts a stream of bytes into frames, however the bytes are split over reads. Each payload is copied once.
+/// Splits a byte stream into frames, regardless of read boundaries. Each payload is copied once.
 package struct PeerFrameReader: ~Copyable, Sendable {
     /// The parsed header of a frame whose payload is still being received.
     private struct Header {
@@ -94,10 +94,9 @@ package struct PeerFrameReader: ~Copyable, Sendable {
 
 /// Reassembles a message from its chunks.
 ///
-/// A message whose length is known gets its memory at once, which the system commits as the chunks come in; nothing is
-/// allocated for a length beyond the limit.
+/// If a message's length is announced, its buffer is allocated at once, and the kernel commits the pages as chunks
+/// arrive. Nothing is allocated for a length beyond the limit.
 package struct PeerMessageAssembler: ~Copyable, Sendable {
-    /// The longest message accepted, in bytes.
     package let limit: Int
     private var parts = ByteWriter()
     /// The message length that the first chunk announced; nil between messages and in protocol version 1.

@@ -8,9 +8,9 @@ package enum PeerLinkBug: Sendable {
 
 /// Keeps a connection whose handshake ends late from replacing a newer connection of the same node.
 ///
-/// A node dials again only after it has given up its previous connection, but the last bytes of that handshake can
+/// A node dials again only after it has abandoned its previous connection, but the last bytes of that handshake can
 /// still arrive afterwards. The local node therefore numbers connections when their handshakes begin. The dialler's own
-/// count of attempts cannot serve, because it goes back when a machine is restored together with its memory.
+/// attempt counter cannot be used, because it is rolled back when a virtual machine is restored with its memory.
 package struct ConnectionOrder: Sendable {
     private var lastNumber: UInt64 = 0
     /// The number of the newest connection established with each node, even if it has closed since.

@@ -34,13 +34,13 @@ package struct HandshakeStep: Sendable {
     package enum Outcome: Sendable {
         /// More frames are needed.
         case pending
-        /// The peer proved who it is; the caller answers with `accept` or `refuse`.
+        /// The peer has authenticated. The caller answers with `accept` or `refuse`.
         case authenticated(AuthenticatedPeer)
         /// The connection is open. `bootstrap` is the application data from the peer's last handshake frame.
         case established(AuthenticatedPeer, bootstrap: Bytes)
-        /// We refused; close once `output` is sent.
+        /// This node has refused the peer. Close the connection once `output` is sent.
         case refused(PeerRefusal)
-        /// The peer refused us; close.
+        /// The peer has refused this node. Close the connection.
         case refusedByPeer(PeerRefusal)
     }
 
@@ -61,23 +61,21 @@ package struct HandshakeStep: Sendable {
 /// ```
 ///
 /// A proof covers both nonces, both identities and the role, so it can be neither replayed nor reflected. The dialler
-/// proves itself first, so an acceptor reveals nothing that depends on the secret to a stranger.
+/// sends its proof first, so an acceptor reveals nothing derived from the secret to an unauthenticated node.
 ///
 /// From protocol 3 on, a proof also covers the TLS certificates of the connection, and each side signs the handshake
 /// frames that follow its proof (``FrameAuthenticator``). A heartbeat connection signs all later frames as well. The
 /// later frames of a data connection have only a checksum, and need TLS against an attacker on the path.
 package struct PeerHandshake: Sendable {
-    /// The protocol versions of this build. In 2 the first chunk of a message tells the length of the whole. In 3
-    /// frames are signed and proofs cover the certificates. In 4 data connections carry pings. The hellos carry these
-    /// ranges and the proofs cover the hellos, so nobody on the path can force an older version.
+    /// The protocol versions of this build. Version 2 adds the message length to a first chunk. Version 3 signs frames
+    /// and makes proofs cover the certificates. Version 4 adds pings on data connections. The proofs cover the version
+    /// ranges in the hellos, which prevents a downgrade attack.
     package static let protocols: ClosedRange<UInt16> = 1...4
     private static let firstSigningVersion: UInt16 = 3
 
     /// The DER encodings of the two certificates of a TLS connection, as one side sees them.
     package struct Certificates: Sendable {
-        /// The certificate that this side presented.
         package var own: Bytes
-        /// The certificate that the other side presented.
         package var peer: Bytes
 
         package init(own: Bytes, peer: Bytes) {
@@ -143,7 +141,7 @@ package struct PeerHandshake: Sendable {
     /// Signs and verifies frames after authentication. A heartbeat connection keeps using it after the handshake.
     package private(set) var authenticator = FrameAuthenticator()
 
-    /// The dialling side; `target` is whom it wants to reach.
+    /// Creates the dialling side of a handshake with `target`.
     package init(dialling target: NodeID, _ parameters: Parameters) {
         role = .dialler
         self.parameters = parameters
@@ -171,7 +169,6 @@ package struct PeerHandshake: Sendable {
         return HandshakeStep(output: makeHello(to: target), outcome: .pending)
     }
 
-    /// Handles a handshake frame from the peer.
     package mutating func receive(_ received: PeerFrame) -> HandshakeStep {
         if received.isContinued { return refuse(PeerRefusal(.malformed, "a handshake frame was split into chunks")) }
         guard let frame = authenticator.verify(received) else {
@@ -287,13 +284,13 @@ package struct PeerHandshake: Sendable {
     private mutating func receiveProof(_ payload: Bytes) throws(PeerRefusal) -> HandshakeStep {
         guard let peer else { preconditionFailure("a proof is awaited only after a hello") }
         let side: Role = role == .dialler ? .acceptor : .dialler
-        let statement = statement(.proof, of: side)
-        guard let secret = parameters.secrets.first(where: { $0.authenticates(statement, code: payload) }) else {
+        let input = hmacInput(.proof, of: side)
+        guard let secret = parameters.secrets.first(where: { $0.authenticates(input, code: payload) }) else {
             let proxy = signsFrames && certificates != nil ? ", or a proxy between them terminates TLS" : ""
             throw PeerRefusal(
                 .secret, "\(peer.identity.node) does not share a secret with \(parameters.identity.node)\(proxy)")
         }
-        if signsFrames { authenticator.receivingKey = secret.derivedKey(for: self.statement(.frameKey, of: side)) }
+        if signsFrames { authenticator.receivingKey = secret.derivedKey(for: hmacInput(.frameKey, of: side)) }
         state = .decision(peer)
         return HandshakeStep(output: Bytes(), outcome: .authenticated(peer))
     }
@@ -312,19 +309,19 @@ package struct PeerHandshake: Sendable {
     /// Writes this side's proof. Every frame that it sends afterwards is signed.
     private mutating func writeProof(into writer: inout ByteWriter) {
         let secret = parameters.secrets[0]
-        let code = secret.authenticationCode(of: statement(.proof, of: role))
+        let code = secret.authenticationCode(of: hmacInput(.proof, of: role))
         PeerFrame(kind: .proof, payload: code).encode(into: &writer)
-        if signsFrames { authenticator.sendingKey = secret.derivedKey(for: statement(.frameKey, of: role)) }
+        if signsFrames { authenticator.sendingKey = secret.derivedKey(for: hmacInput(.frameKey, of: role)) }
     }
 
-    /// What the secret is applied to. The labels differ because a proof is sent in the open and a key never is.
+    /// The domain separation labels for the HMAC. They differ because a proof is sent in the clear and a key never is.
     private enum Purpose: String {
         case proof = "warren peer"
         case frameKey = "warren frame key"
     }
 
     /// Returns the bytes from which the proof or the frame key of `side` is computed.
-    private func statement(_ purpose: Purpose, of side: Role) -> Bytes {
+    private func hmacInput(_ purpose: Purpose, of side: Role) -> Bytes {
         var writer = ByteWriter()
         writer.writeLengthPrefixed(purpose.rawValue + (side == .dialler ? " dialler" : " acceptor"))
         var pairs = [(own: ownHello, peer: peerHello)]

@@ -40,7 +40,6 @@ struct PeerHello: Hashable, Sendable {
     /// The maximum length of a host name in bytes.
     static let hostLimit = 255
 
-    /// The protocol versions that the sender speaks.
     var protocols: ClosedRange<UInt16>
     var kind: PeerConnectionKind
     /// On a main data connection, `PeerLinkConfiguration.layout`. On a worker's connection, that worker's number.

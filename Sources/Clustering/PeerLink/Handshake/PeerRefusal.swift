@@ -7,7 +7,7 @@ package enum PeerRefusalCode: UInt8, Hashable, Sendable {
     case version = 2
     /// The two sides belong to different clusters.
     case cluster = 3
-    /// The dialled node is not the one that was meant.
+    /// The connection has reached a different node than the dialler intended.
     case misdirected = 4
     /// The other side is not configured as a peer here.
     case unknownNode = 5
@@ -20,7 +20,7 @@ package enum PeerRefusalCode: UInt8, Hashable, Sendable {
     /// There are too many unauthenticated connections.
     case busy = 9
     case timeout = 10
-    /// The process is refused for good: its data directory was replaced, or its release is too old for the cluster.
+    /// The process is refused permanently: its data directory was replaced, or its release is too old for the cluster.
     case retired = 11
     /// The node's data directory was rolled back, so it has lost acknowledged writes. Sent only to nodes that report
     /// `AuthenticatedPeer.found`, because older releases cannot decode this code.
@@ -33,7 +33,6 @@ package enum PeerRefusalCode: UInt8, Hashable, Sendable {
 ///
 /// Later versions append fields; a decoder ignores what follows the ones it knows.
 package struct PeerRefusal: Error, Hashable, Sendable {
-    /// The maximum number of bytes of the message that are sent.
     static let maximumText = 512
 
     package var code: PeerRefusalCode

@@ -2,8 +2,8 @@ internal import Primitives
 
 /// Derives a peer's failure timeout from the recent gaps between its heartbeats.
 ///
-/// The threshold is `max(minimum, 4 intervals, mean + 6 standard deviations, 1.5 × the worst gap remembered)`, at most
-/// the maximum. Whole microseconds throughout.
+/// The threshold is `max(minimum, 4 intervals, mean + 6 standard deviations, 1.5 × the longest recent gap)`, capped at
+/// the maximum. All arithmetic uses integer microseconds.
 struct ArrivalWindow: Sendable {
     private static let capacity = 128
     private static let buckets = 6
@@ -36,8 +36,8 @@ struct ArrivalWindow: Sendable {
         worst[bucket] = max(worst[bucket], value)
     }
 
-    /// Records a gap that exceeded the threshold. It may have been a freeze, which tends to recur, so it raises the
-    /// threshold only by half. Lasting jitter does that again, until the threshold is high enough.
+    /// Records a gap that exceeded the threshold. It is recorded as the threshold itself, which raises that by only
+    /// half, so that recurring freezes are still detected. Lasting jitter raises it again and again.
     mutating func recordOutage(now: Instant, configuration: LivenessConfiguration) {
         record(threshold(now: now, configuration: configuration), now: now, configuration: configuration)
     }
@@ -68,7 +68,7 @@ struct ArrivalWindow: Sendable {
         return Swift.min(.microseconds(micros), configuration.maximumSilence)
     }
 
-    /// The whole part of the square root, by Newton's method.
+    /// The integer square root, by Newton's method.
     static func squareRoot(_ value: UInt64) -> UInt64 {
         guard value > 1 else { return value }
         var guess = UInt64(1) << UInt64((64 - value.leadingZeroBitCount + 1) / 2)

@@ -1,13 +1,12 @@
 package import Primitives
 
-/// Detects a data connection that delivers nothing although its peer is healthy, as happens when a firewall has
-/// forgotten the connection.
+/// Detects a data connection that delivers nothing although its peer is healthy, as when a firewall drops its state.
 ///
 /// Both ends send a ping and call `tick` once per `interval`. Silence is counted in ticks, so a stall of the local
 /// event loop does not count against the connection.
 package struct ConnectionWatchdog: Sendable {
     package static let interval = Interval.milliseconds(500)
-    /// Four ticks are two seconds of silence, which TCP needs for three retransmissions in a row.
+    /// Four ticks are two seconds of silence, which gives TCP time for three consecutive retransmissions.
     private static let silentTickLimit = 4
 
     private var lastReceived: UInt64 = 0

@@ -27,7 +27,6 @@ package struct DurableFrameTracker: Sendable {
 
     package init() {}
 
-    /// Records the durable frame that a heartbeat of `process` reported.
     package mutating func heard(frame: UInt64, from process: PeerIdentity) {
         var known = frames[process.store] ?? []
         if let last = known.last, last.incarnation >= process.incarnation {

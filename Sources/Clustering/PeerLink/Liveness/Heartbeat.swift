@@ -1,6 +1,6 @@
 package import Primitives
 
-/// What a node tells each peer every interval, on a connection of its own.
+/// The status that a node sends to each peer every interval, on a dedicated connection.
 ///
 /// Later versions append fields; a decoder ignores what follows the ones it knows.
 package struct Heartbeat: Hashable, Sendable {
@@ -41,7 +41,6 @@ package struct Heartbeat: Hashable, Sendable {
         self.failureTimeout = failureTimeout
     }
 
-    /// Appends the fields, little-endian.
     package func encode(into writer: inout ByteWriter) {
         writer.write(node.rawValue)
         writer.write(incarnation.rawValue)
@@ -57,7 +56,7 @@ package struct Heartbeat: Hashable, Sendable {
         if let failureTimeout { writer.write(failureTimeout.nanoseconds) }
     }
 
-    /// Reads the fields; throws `DecodingFailure` when they are not all there.
+    /// - Throws: `DecodingFailure` if a required field is missing.
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         node = NodeID(try reader.read())
         incarnation = Incarnation(try reader.read())

@@ -4,7 +4,7 @@ package import Primitives
 package struct LivenessConfiguration: Hashable, Sendable {
     /// The time between two heartbeats, and between two ticks of the failure detector.
     package var interval = Interval.milliseconds(25)
-    /// The shortest silence that raises suspicion. The threshold in force adapts to what was observed.
+    /// The lower limit of the adaptive failure timeout.
     package var minimumSilence = Interval.milliseconds(300)
     /// The upper limit of the adaptive failure timeout.
     package var maximumSilence = Interval.seconds(1)
@@ -20,7 +20,7 @@ package struct LivenessConfiguration: Hashable, Sendable {
     /// The default of `cluster.failure_timeout`.
     package static let defaultTimeout = Interval.milliseconds(200)
 
-    /// Frequent heartbeats and a timeout of twelve intervals.
+    /// Uses the property defaults: a 25 ms interval and a 300 ms timeout.
     package init() {}
 
     /// Derives the settings from `timeout`, the shortest silence after which a peer is suspected.
@@ -29,7 +29,7 @@ package struct LivenessConfiguration: Hashable, Sendable {
         maximumSilence = max(maximumSilence, timeout)
         diskStall = max(diskStall, timeout)
         loopStall = max(loopStall, timeout)
-        // Longer timeouts keep the interval, because the peers may be configured with a shorter one.
+        // A longer timeout does not lengthen the interval, because peers may be configured with a shorter timeout.
         interval = Interval(nanoseconds: min(timeout, Self.defaultTimeout).nanoseconds / 4)
     }
 }

@@ -35,7 +35,7 @@ package enum LivenessVerdict: Hashable, Sendable {
     case stalled(Interval)
 }
 
-/// What the detector believes about one node.
+/// The failure detector's current view of one node.
 package enum LivenessStatus: Hashable, Sendable {
     /// The node has not been heard from since the detector started, and its first timeout has not expired.
     case unknown

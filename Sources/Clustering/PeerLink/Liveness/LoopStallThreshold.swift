@@ -2,8 +2,8 @@ import Primitives
 
 /// How long a peer's event loop may be late before the peer is suspected.
 ///
-/// A loop that continues after a stall was busy, not hung. The suspicion has given all nodes more work, which could
-/// stall their loops again. Each such stall therefore doubles the threshold for a while.
+/// A loop that continues after a stall was busy, not hung. The false suspicion causes elections, whose load could stall
+/// the loops again. Each such stall therefore doubles the threshold for a while.
 struct LoopStallThreshold: Sendable {
     private static let factorLimit: UInt64 = 16
 
@@ -14,7 +14,7 @@ struct LoopStallThreshold: Sendable {
         now < raisedUntil ? raised : configuration.loopStall
     }
 
-    /// The loop has continued after a stall of this length.
+    /// Records that the loop has resumed after a stall of this length.
     mutating func stallEnded(after length: Interval, now: Instant, configuration: LivenessConfiguration) {
         raised = min(length, configuration.loopStall * (Self.factorLimit / 2)) * 2
         raisedUntil = now + configuration.memory

@@ -28,15 +28,15 @@ package struct NodeLiveness: Sendable {
     package let configuration: LivenessConfiguration
     /// Sorted by node.
     private var peers: [Peer] = []
-    private var lastTurn: Instant
+    private var lastEventAt: Instant
 
     package init(configuration: LivenessConfiguration, nodes: [NodeID], now: Instant) {
         self.configuration = configuration
-        self.lastTurn = now
+        self.lastEventAt = now
         for node in nodes { add(node, now: now) }
     }
 
-    /// Watches one more node; does nothing when it is watched already.
+    /// Starts to monitor a node, unless it is already monitored.
     package mutating func add(_ node: NodeID, now: Instant) {
         guard index(of: node) == nil else { return }
         let position = peers.firstIndex { $0.node > node } ?? peers.count
@@ -45,7 +45,7 @@ package struct NodeLiveness: Sendable {
 
     package mutating func remove(_ node: NodeID) { peers.removeAll { $0.node == node } }
 
-    /// The nodes watched, ascending.
+    /// The monitored nodes, ascending.
     package var nodes: [NodeID] { peers.map(\.node) }
 
     /// Returns whether `node` is up or suspected; `.unknown` if it is not monitored.
@@ -57,7 +57,7 @@ package struct NodeLiveness: Sendable {
     /// Returns the last heartbeat from the node's newest process.
     package func report(of node: NodeID) -> Heartbeat? { peer(node)?.report }
 
-    /// Time since the last sign of life.
+    /// Returns the time since the node was last heard from.
     package func silence(of node: NodeID, now: Instant) -> Interval { peer(node).map { now - $0.lastHeard } ?? .zero }
 
     /// Whether a node's heartbeats are arriving and report that its event loops keep up.
@@ -74,7 +74,7 @@ package struct NodeLiveness: Sendable {
 
     /// Returns when `tick` is due: after one heartbeat interval, or sooner if a peer's timeout expires first.
     package mutating func nextDeadline(now: Instant) -> Instant {
-        var deadline = lastTurn + configuration.interval
+        var deadline = lastEventAt + configuration.interval
         for index in peers.indices where peers[index].isPresumedAlive {
             let threshold = peers[index].window.threshold(now: now, configuration: configuration)
             deadline = min(deadline, peers[index].lastHeard + threshold)
@@ -84,9 +84,9 @@ package struct NodeLiveness: Sendable {
 
     // MARK: - Evidence
 
-    /// A heartbeat arrived from an authenticated peer. Repeated and reordered ones are ignored.
+    /// Records a heartbeat from an authenticated peer. Duplicate and reordered heartbeats are ignored.
     package mutating func heartbeat(_ heartbeat: Heartbeat, now: Instant, into verdicts: inout [LivenessVerdict]) {
-        turn(now: now, into: &verdicts)
+        detectOwnPause(now: now, into: &verdicts)
         guard let index = index(of: heartbeat.node) else { return }
         guard isCurrent(heartbeat.incarnation, at: index, now: now, into: &verdicts) else { return }
         if let last = peers[index].report, last.sequence >= heartbeat.sequence { return }
@@ -94,14 +94,14 @@ package struct NodeLiveness: Sendable {
         peers[index].report = heartbeat
         peers[index].lastHeartbeat = now
         peers[index].lastHeard = now
-        judge(heartbeat, gap: gap, at: index, now: now, into: &verdicts)
+        updateStatus(heartbeat, gap: gap, at: index, now: now, into: &verdicts)
     }
 
     /// Records an authenticated connection, which proves that this process of `node` is alive.
     package mutating func connected(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
-        turn(now: now, into: &verdicts)
+        detectOwnPause(now: now, into: &verdicts)
         guard let index = index(of: node) else { return }
         guard isCurrent(incarnation, at: index, now: now, into: &verdicts) else { return }
         peers[index].lastHeard = now
@@ -111,7 +111,7 @@ package struct NodeLiveness: Sendable {
     package mutating func linkReset(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
-        turn(now: now, into: &verdicts)
+        detectOwnPause(now: now, into: &verdicts)
         guard let index = index(of: node), peers[index].incarnation == incarnation else { return }
         if case .suspected(.stopping) = peers[index].status { return }
         suspect(index, .linkReset, into: &verdicts)
@@ -123,14 +123,14 @@ package struct NodeLiveness: Sendable {
     package mutating func stopping(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
-        turn(now: now, into: &verdicts)
+        detectOwnPause(now: now, into: &verdicts)
         guard let index = index(of: node), peers[index].incarnation == incarnation else { return }
         suspect(index, .stopping, into: &verdicts)
     }
 
     /// Suspects the peers that have been silent for longer than their timeouts.
     package mutating func tick(now: Instant, into verdicts: inout [LivenessVerdict]) {
-        turn(now: now, into: &verdicts)
+        detectOwnPause(now: now, into: &verdicts)
         for index in peers.indices where peers[index].isPresumedAlive {
             let silence = now - peers[index].lastHeard
             let threshold = peers[index].window.threshold(now: now, configuration: configuration)
@@ -139,18 +139,18 @@ package struct NodeLiveness: Sendable {
         }
     }
 
-    // MARK: - Judgement
+    // MARK: - State changes
 
     /// Detects a pause of this node. It runs before every event, so that peers are not blamed for the silence.
-    private mutating func turn(now: Instant, into verdicts: inout [LivenessVerdict]) {
-        let away = now - lastTurn
-        if now > lastTurn { lastTurn = now }
-        guard away > configuration.interval + configuration.ownDelay else { return }
+    private mutating func detectOwnPause(now: Instant, into verdicts: inout [LivenessVerdict]) {
+        let elapsed = now - lastEventAt
+        if now > lastEventAt { lastEventAt = now }
+        guard elapsed > configuration.interval + configuration.ownDelay else { return }
         for index in peers.indices {
             peers[index].lastHeard = now
             peers[index].lastHeartbeat = nil
         }
-        if away >= configuration.minimumSilence { verdicts.append(.stalled(away)) }
+        if elapsed >= configuration.minimumSilence { verdicts.append(.stalled(elapsed)) }
     }
 
     /// Returns false for an event from an earlier process of the peer. A newer process resets the peer's state.
@@ -177,7 +177,7 @@ package struct NodeLiveness: Sendable {
         verdicts.append(.up(node, incarnation))
     }
 
-    private mutating func judge(
+    private mutating func updateStatus(
         _ heartbeat: Heartbeat, gap: Interval?, at index: Int, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
         let stall = stall(in: heartbeat, at: index, now: now)

@@ -23,7 +23,7 @@ final class HeartbeatConnection {
     var reader = PeerFrameReader(limit: PeerFrame.maximumUnauthenticatedPayload)
     /// When the connect or handshake began or, once the connection is open, when it opened.
     var since: Instant
-    /// The last thing that went wrong, for the log.
+    /// The last error, for the log.
     var lastError: String?
     /// Whether the socket failed without a reset, as on a timeout. That does not prove that the peer has exited.
     private(set) var isUnanswered = false

@@ -26,13 +26,13 @@ package struct HeartbeatSources: Sendable {
     }
 }
 
-/// The node's heartbeats and its listener, on a thread of their own: a busy event loop neither delays a heartbeat nor
-/// blinds the detector.
+/// Runs the node's heartbeats and its peer listener on a dedicated thread. A busy event loop therefore delays neither
+/// heartbeats nor failure detection.
 ///
-/// Each node dials every peer and sends its heartbeats on that connection; it hears the peer's on the one it accepted.
-/// The thread owns the listening socket, reads each accepted connection's preamble, keeps the heartbeat connections and
-/// hands the data connections over. Verdicts collect until `takeVerdicts`; `notify` is called, from any thread, when
-/// the first one is waiting.
+/// Each node dials every peer and sends heartbeats on that connection. It receives the peer's heartbeats on the
+/// connection that it accepted. The thread owns the listening socket and reads each accepted connection's preamble. It
+/// keeps heartbeat connections, and passes data connections to the event loops. Verdicts accumulate until
+/// `takeVerdicts`. `notify` is called, from any thread, when the first one is waiting.
 package final class HeartbeatService: Sendable {
     /// The state that the heartbeat thread shares with other threads, under a lock.
     struct Shared {
@@ -52,7 +52,6 @@ package final class HeartbeatService: Sendable {
         var generation = 0
         /// The addresses to dial for each peer, for both heartbeat and data connections.
         var candidates: [NodeID: DialCandidates]
-        /// Names that are being looked up.
         var lookups: Set<String> = []
         /// The host names whose last DNS lookup failed.
         var unknownNames: Set<String> = []
@@ -136,7 +135,7 @@ package final class HeartbeatService: Sendable {
         wakeUp = WakePipe()
     }
 
-    /// The loop that does the heartbeat thread's work on the shared descriptor table; nil if the thread needs no help.
+    /// The loop that uses the shared descriptor table for the heartbeat thread; nil if the thread has no private one.
     var sharedTableLoop: (any EventLoop)? { configuration.hasPrivateDescriptors ? eventLoops.first : nil }
 
     /// Binds the listener and starts the thread; call once.
@@ -172,7 +171,7 @@ package final class HeartbeatService: Sendable {
 
     // MARK: - Events from the data connections
 
-    /// A data connection with an authenticated peer opened.
+    /// Records that a data connection with an authenticated peer has opened.
     func connected(_ peer: AuthenticatedPeer, _ opening: DialCandidates.Opening) {
         opened(.data, peer, opening)
         withShared { $0.urgentDials.append(peer.identity.node) }
@@ -185,7 +184,6 @@ package final class HeartbeatService: Sendable {
         withShared { $0.liveness.linkReset(node, incarnation, now: now, into: &$0.verdicts) }
     }
 
-    /// Records that a peer announced its shutdown on a data connection.
     package func stopping(_ node: NodeID, _ incarnation: Incarnation) {
         let now = MonotonicClock.now()
         withShared { $0.liveness.stopping(node, incarnation, now: now, into: &$0.verdicts) }
@@ -252,7 +250,7 @@ package final class HeartbeatService: Sendable {
         return withShared { $0.liveness.isResponsive(node, now: now) }
     }
 
-    /// Time since the node's last sign of life.
+    /// Returns the time since the node was last heard from.
     package func silence(of node: NodeID) -> Interval {
         let now = MonotonicClock.now()
         return withShared { $0.liveness.silence(of: node, now: now) }
@@ -261,7 +259,6 @@ package final class HeartbeatService: Sendable {
     /// Sets the cluster ID once the cluster has formed. Later handshakes check it against the peer's.
     package func setCluster(_ cluster: ClusterID?) { withShared { $0.cluster = cluster } }
 
-    /// Begins to dial and to watch a peer.
     package func add(_ peer: PeerEndpoint) {
         guard peer.node != configuration.identity.node else { return }
         let now = MonotonicClock.now()
@@ -275,7 +272,6 @@ package final class HeartbeatService: Sendable {
         wake()
     }
 
-    /// Forgets a peer and closes its connections.
     package func remove(_ node: NodeID) {
         withShared { shared in
             shared.peers.removeAll { $0.node == node }

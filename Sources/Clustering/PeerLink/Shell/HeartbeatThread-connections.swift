@@ -61,8 +61,8 @@ extension HeartbeatThread {
                 let wasConnecting = if case .connecting = connection.phase { true } else { false }
                 connection.lastError = "no answer"
                 lost(connection, isSilent: !wasConnecting, now: now)
-                // The timeout has served as the pause. A founder that returns with an empty disk waits for only one
-                // pause before it bootstraps a new cluster.
+                // Redial at once, because the timeout has replaced the backoff. An initial member that returns with an
+                // empty disk waits only one redial interval before it bootstraps a second cluster.
                 if wasConnecting { peers[index].dialAt = now }
             }
         }
@@ -273,13 +273,13 @@ extension HeartbeatThread {
     private func refusal(of peer: AuthenticatedPeer, _ connection: HeartbeatConnection) -> PeerRefusal? {
         let node = peer.identity.node
         let isPeer = peers.contains { $0.node == node }
-        let judgement = service.withShared { shared in
+        let storedRefusal = service.withShared { shared in
             let refusal = shared.refusal(of: peer.identity)
             // Ask the delegate whether to admit an unknown node, or whether an earlier refusal still applies.
             if !isPeer || refusal != nil { shared.note(stranger: peer) }
             return refusal
         }
-        if let judgement { return judgement }
+        if let storedRefusal { return storedRefusal }
         guard isPeer else {
             return PeerRefusal(.unknownNode, "\(node) is not a peer of \(configuration.identity.node)")
         }
@@ -344,7 +344,7 @@ extension HeartbeatThread {
             service.withShared {
                 $0.liveness.linkReset(peer.identity.node, peer.identity.incarnation, now: now, into: &$0.verdicts)
             }
-            // The elections need not wait for the closing and the logging.
+            // Publish the verdict first, so that elections do not wait for the closing and logging below.
             publish()
         }
         if let target = connection.target, !isSilent { service.withShared { _ = $0.listening.remove(target) } }
@@ -374,7 +374,7 @@ extension HeartbeatThread {
         dialLater(index, lastError, now: now)
     }
 
-    /// Schedules the next dial; logs a reason once.
+    /// Schedules the next dial, and logs the reason unless it repeats the last one.
     private func dialLater(_ index: Int, _ reason: String, now: Instant) {
         peers[index].dialAt = now + peers[index].backoff.pause()
         guard peers[index].lastLoggedError != reason else { return }

@@ -37,8 +37,8 @@ final class HeartbeatThread {
     var randomness = SystemRandomNumberGenerator()
     let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 16 << 10, alignment: 16)
 
-    private var nextBeat: Instant
-    /// One count for all peers: a peer that is removed and added again still ignores the numbers that it has seen.
+    private var nextHeartbeat: Instant
+    /// Shared by all peers. If it restarted for a re-added peer, that peer would drop heartbeats as duplicates.
     private var sequence: UInt64 = 0
     private var generation = -1
     /// The listener is not polled until this time, after `accept` failed for lack of resources.
@@ -65,7 +65,7 @@ final class HeartbeatThread {
         configuration.listen.port = start.port
         self.configuration = configuration
         watches = service.eventLoops.map { LoopWatch($0) }
-        nextBeat = MonotonicClock.now()
+        nextHeartbeat = MonotonicClock.now()
         local = SocketAddressBytes(sourceOf: configuration.listen)
         descriptors = start.service.sharedTableLoop.flatMap {
             PrivateDescriptors(keeping: [start.listener] + start.wakeUp.ends, eventLoop: $0)
@@ -81,7 +81,7 @@ final class HeartbeatThread {
             let now = MonotonicClock.now()
             dialDuePeers(now: now)
             expire(now: now)
-            if now >= nextBeat { beat(now: now) }
+            if now >= nextHeartbeat { sendHeartbeats(now: now) }
             let deadline = service.withShared { shared in
                 shared.liveness.tick(now: now, into: &shared.verdicts)
                 return shared.liveness.nextDeadline(now: now)
@@ -138,10 +138,9 @@ final class HeartbeatThread {
         peers = updated
     }
 
-    /// Sends a heartbeat to every connected peer.
-    private func beat(now: Instant) {
-        nextBeat = nextBeat + configuration.liveness.interval
-        if nextBeat <= now { nextBeat = now + configuration.liveness.interval }
+    private func sendHeartbeats(now: Instant) {
+        nextHeartbeat = nextHeartbeat + configuration.liveness.interval
+        if nextHeartbeat <= now { nextHeartbeat = now + configuration.liveness.interval }
         sequence += 1
         let diskAge = service.sources.diskAge(now)
         let lastFrame = service.sources.frame()
@@ -173,7 +172,7 @@ final class HeartbeatThread {
     // MARK: - Waiting
 
     private func nextDeadline(_ detector: Instant) -> Instant {
-        var deadline = min(nextBeat, detector)
+        var deadline = min(nextHeartbeat, detector)
         for peer in peers {
             if let connection = peer.outbound {
                 if connection.peer == nil { deadline = min(deadline, expiry(of: connection)) }
@@ -194,7 +193,7 @@ final class HeartbeatThread {
         for peer in peers {
             if let connection = peer.outbound { poll(connection) }
             guard let connection = peer.inbound else { continue }
-            // The heartbeats of a node that is up can wait for this thread's next beat, which saves most wake-ups.
+            // If the peer is up, read its heartbeats only when this thread sends its own. That saves most wake-ups.
             if case .up = service.status(of: peer.node) {
                 poll(connection, for: Self.peerClosed)
             } else {
@@ -236,7 +235,7 @@ final class HeartbeatThread {
         SystemSocket.close(listener)
         guard let descriptors else { return service.finished() }
         descriptors.close { [service, listener] in
-            // The listener is in both tables.
+            // The listener is open in both descriptor tables, so close the shared copy too.
             SystemSocket.close(listener)
             service.finished()
         }

@@ -1,7 +1,6 @@
 import Glibc
 package import Primitives
 
-/// The system's monotonic clock.
 package enum MonotonicClock {
     /// Nanoseconds since some moment before the process started; stands still while the machine sleeps.
     package static func now() -> Instant {

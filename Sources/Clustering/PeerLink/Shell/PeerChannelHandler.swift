@@ -1,7 +1,7 @@
 import NIOCore
 import Primitives
 
-/// One data connection: parses frames in place as they arrive, and gathers what is sent until the flush.
+/// Handles one data connection: parses frames in place as they arrive, and buffers outgoing messages until `flush`.
 final class PeerChannelHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -47,9 +47,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private var unflushed = 0
     /// Queues a message that is too large for one frame, and the messages sent after it.
     private var backlog = PeerBacklog()
-    private var chunksOut = 0
+    private var chunksInFlight = 0
     /// The backlog was above the high-water mark, and has not fallen to half of it.
-    private var isHeldUp = false
+    private var isBacklogHigh = false
     /// A message was dropped. No later one may follow on this connection, or the peer would not notice the gap.
     var hasOverflowed = false
     private var bytesSent: UInt64 = 0
@@ -67,7 +67,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         assembler = PeerMessageAssembler(limit: limits.messageBytes)
     }
 
-    /// The authenticated far side of an open connection.
+    /// The authenticated peer; nil unless the connection is open.
     var peer: AuthenticatedPeer? {
         if case .open(let peer) = phase { return peer }
         return nil
@@ -77,7 +77,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     // MARK: - Sending
 
-    /// Bytes that wait for the socket.
+    /// The bytes that have not been written to the socket yet.
     var bufferedBytes: Int {
         guard let context else { return 0 }
         let written = try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)
@@ -87,7 +87,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Whether the unsent bytes exceed the high-water mark.
     var isBackedUp: Bool {
         guard let context else { return false }
-        return !context.channel.isWritable || isHeldUp
+        return !context.channel.isWritable || isBacklogHigh
             || pending.readableBytes > limits.backedUpBytes
     }
 
@@ -104,7 +104,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// the socket drains, and later messages queue up behind it.
     func send(_ payload: Bytes, _ parts: [Bytes], count: Int) {
         if backlog.isEmpty && count <= PeerFrame.wholeMessage {
-            // Growing the buffer would copy all that it has.
+            // Write the buffer out instead of growing it, which would copy its contents.
             if pending.readableBytes >= 32 << 10 && pending.writableBytes < PeerFrame.headerSize + count {
                 writePending()
             }
@@ -113,17 +113,17 @@ final class PeerChannelHandler: ChannelInboundHandler {
             return
         }
         backlog.append(payload, parts, count: count)
-        if backlog.byteCount > limits.backedUpBytes { isHeldUp = true }
+        if backlog.byteCount > limits.backedUpBytes { isBacklogHigh = true }
         feed()
     }
 
     /// Encodes queued messages until the limit of chunks waiting for the socket is reached.
     private func feed() {
-        while chunksOut < PeerChannelHandler.chunkWindow, !backlog.isEmpty {
+        while chunksInFlight < PeerChannelHandler.chunkWindow, !backlog.isEmpty {
             while pending.readableBytes < PeerFrame.chunkSize,
-                let piece = backlog.next(announcesTotal: announcesTotal)
+                let chunk = backlog.next(announcesTotal: announcesTotal)
             {
-                encode(piece.parts, count: piece.count, isContinued: piece.isContinued, total: piece.total)
+                encode(chunk.parts, count: chunk.count, isContinued: chunk.isContinued, total: chunk.total)
             }
             writePending(isChunk: true)
         }
@@ -135,14 +135,14 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     /// Continues sending queued messages after a chunk has been written to the socket.
-    private func chunkLeft() {
-        precondition(chunksOut > 0, "more chunks completed than written")
-        chunksOut -= 1
+    private func chunkWritten() {
+        precondition(chunksInFlight > 0, "more chunks completed than written")
+        chunksInFlight -= 1
         guard case .open(let peer) = phase, let context else { return }
         feed()
         flush()
-        guard isHeldUp, backlog.byteCount <= limits.backedUpBytes / 2 else { return }
-        isHeldUp = false
+        guard isBacklogHigh, backlog.byteCount <= limits.backedUpBytes / 2 else { return }
+        isBacklogHigh = false
         chargeBudget()
         if context.channel.isWritable { owner.peerLinkDrained(peer.identity.node) }
     }
@@ -173,34 +173,34 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Writes the output buffer to the channel without flushing, and returns the buffer for reuse.
     @discardableResult
     private func writePending(isChunk: Bool = false) -> ByteBuffer {
-        let gathered = pending
+        let output = pending
         pending = ByteBuffer()
-        guard let context, gathered.readableBytes > 0 else { return gathered }
-        bytesSent += UInt64(gathered.readableBytes)
+        guard let context, output.readableBytes > 0 else { return output }
+        bytesSent += UInt64(output.readableBytes)
         var promise: EventLoopPromise<Void>?
         if isChunk {
-            precondition(chunksOut < PeerChannelHandler.chunkWindow, "chunk window exceeded")
-            chunksOut += 1
+            precondition(chunksInFlight < PeerChannelHandler.chunkWindow, "chunk window exceeded")
+            chunksInFlight += 1
             let loop = context.eventLoop.assumeIsolated()
             let left = context.eventLoop.makePromise(of: Void.self)
             // The promise can complete inside a write or flush, so defer the next chunk to avoid re-entrancy.
-            left.futureResult.assumeIsolated().whenComplete { _ in loop.execute { self.chunkLeft() } }
+            left.futureResult.assumeIsolated().whenComplete { _ in loop.execute { self.chunkWritten() } }
             promise = left
         }
-        context.write(wrapOutboundOut(gathered), promise: promise)
-        return gathered
+        context.write(wrapOutboundOut(output), promise: promise)
+        return output
     }
 
     /// Writes all buffered messages to the socket with one system call.
     func flush() {
         guard unflushed > 0 else { return }
         unflushed = 0
-        var gathered = writePending()
+        var output = writePending()
         context?.flush()
         // Reuse the output buffer. This needs no allocation if the socket has accepted all of it.
-        if pending.capacity == 0 && gathered.capacity <= 2 * PeerChannelHandler.bufferSize {
-            gathered.clear()
-            pending = gathered
+        if pending.capacity == 0 && output.capacity <= 2 * PeerChannelHandler.bufferSize {
+            output.clear()
+            pending = output
         }
     }
 
@@ -345,7 +345,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         // This event can fire inside a flush, so notify the delegate later to avoid re-entrancy.
-        guard case .open = phase, context.channel.isWritable, !isHeldUp else { return }
+        guard case .open = phase, context.channel.isWritable, !isBacklogHigh else { return }
         context.eventLoop.assumeIsolated().execute {
             if case .open(let peer) = self.phase { self.owner.peerLinkDrained(peer.identity.node) }
         }

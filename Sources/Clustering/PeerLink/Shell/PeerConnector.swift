@@ -3,14 +3,14 @@ import NIOCore
 import NIOPosix
 import Primitives
 
-/// What a `PeerChannelHandler` needs of the object that owns its connection. All calls come on the event loop.
+/// A `PeerChannelHandler`'s interface to the owner of its connection. All calls are made on the event loop.
 protocol PeerConnectionOwner: AnyObject {
     var configuration: PeerLinkConfiguration { get }
     var heartbeats: HeartbeatService { get }
     /// The application data that is sent to the peer at the end of the handshake.
     var bootstrap: Bytes { get }
 
-    /// Returns why an authenticated peer is not let in; nil if it is.
+    /// Returns why an authenticated peer is refused; nil to admit it.
     func refusal(of peer: AuthenticatedPeer, on handler: PeerChannelHandler) -> PeerRefusal?
     /// The peer has refused this node. `handshakeFailed` follows.
     func refused(_ refusal: PeerRefusal)

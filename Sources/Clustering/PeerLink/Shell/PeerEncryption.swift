@@ -2,7 +2,6 @@ package import NIOCore
 
 /// Adds TLS to the data connections. Certificates are verified in addition to the shared secret.
 package struct PeerEncryption: Sendable {
-    /// The encryption of one connection.
     package struct Session {
         package var handler: any ChannelHandler
         /// Returns the certificates that both sides presented. It is called once decrypted bytes have arrived.

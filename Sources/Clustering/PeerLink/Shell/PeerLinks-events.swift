@@ -45,10 +45,10 @@ extension PeerLinks: PeerConnectionOwner {
     }
 
     /// Adds an authenticated but unknown node as a peer, if the delegate agrees.
-    private func considerUnknownPeer(_ stranger: AuthenticatedPeer) {
-        guard !isStopped, index(of: stranger.identity.node) == nil, let address = stranger.listen else { return }
-        if delegate?.admits(stranger, at: address) ?? false {
-            add(PeerEndpoint(node: stranger.identity.node, address: address))
+    private func considerUnknownPeer(_ unknownPeer: AuthenticatedPeer) {
+        guard !isStopped, index(of: unknownPeer.identity.node) == nil, let address = unknownPeer.listen else { return }
+        if delegate?.admits(unknownPeer, at: address) ?? false {
+            add(PeerEndpoint(node: unknownPeer.identity.node, address: address))
         }
     }
 
@@ -88,7 +88,7 @@ extension PeerLinks: PeerConnectionOwner {
         delegate?.peerLinkUp(peer.identity, bootstrap: bootstrap)
     }
 
-    /// The far side ended an open connection, or sent what cannot be understood.
+    /// Handles an open connection that has failed, was closed by the peer, or has delivered invalid frames.
     func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: PeerLinkDownReason) {
         let node = peer.identity.node
         switch reason {
@@ -127,8 +127,8 @@ extension PeerLinks: PeerConnectionOwner {
 
     func deliverVerdicts() {
         if isStopped { return }
-        for stranger in heartbeats.takeUnknownPeers() {
-            if judge(stranger) == nil { considerUnknownPeer(stranger) }
+        for unknownPeer in heartbeats.takeUnknownPeers() {
+            if judge(unknownPeer) == nil { considerUnknownPeer(unknownPeer) }
         }
         if let refusal = heartbeats.takeRefusal() { refused(refusal) }
         let verdicts = heartbeats.takeVerdicts()

@@ -43,9 +43,9 @@ package final class PeerLinks {
         var link: PeerChannelHandler?
         /// When the most recent connection opened.
         var linkedAt = Instant.zero
-        /// The dial under way.
+        /// The outgoing connection that is being opened.
         var attempt: PeerChannelHandler?
-        /// Where the last dial went.
+        /// The address of the last dial.
         var dialled: PeerAddress?
         var backoff: Backoff
         var redial: Scheduled<Void>?
@@ -56,13 +56,12 @@ package final class PeerLinks {
 
     /// The peer link settings. `start` fills in the actual listening port.
     package private(set) var configuration: PeerLinkConfiguration
-    /// The loop that everything is called on.
+    /// The event loop on which all methods must be called.
     package let eventLoop: any EventLoop
-    /// Receives the messages and events of all peer links.
     package weak var delegate: (any PeerLinksDelegate)?
-    /// What each peer is told at the end of the handshake, at most 64 KiB: this node's view of the cluster.
+    /// This node's view of the cluster, which is sent to each peer at the end of the handshake. At most 64 KiB.
     package var bootstrap = Bytes()
-    /// The cluster this node belongs to; set it once it was bootstrapped.
+    /// This node's cluster. Set it once the cluster is bootstrapped.
     package var cluster: ClusterID? {
         didSet { heartbeats.setCluster(cluster) }
     }
@@ -103,7 +102,7 @@ package final class PeerLinks {
         peers.insert(Peer(endpoint: endpoint, backoff: backoff), at: position)
     }
 
-    /// Listens, and begins to dial.
+    /// Starts to listen for peers and to dial them.
     ///
     /// - Parameter workerConnection: is given each accepted connection of a worker, on another thread.
     /// - Returns: the port listened on.
@@ -198,10 +197,8 @@ package final class PeerLinks {
 
     // MARK: - Queries
 
-    /// Whether messages can be sent to `node`.
     package func isLinked(_ node: NodeID) -> Bool { index(of: node).map { peers[$0].link != nil } ?? false }
 
-    /// Returns the configured address of a peer.
     package func endpoint(of node: NodeID) -> PeerEndpoint? { index(of: node).map { peers[$0].endpoint } }
 
     /// Returns the identity of the connected process of `node`; nil while the peer link is down.
@@ -257,7 +254,6 @@ package final class PeerLinks {
         if let index = index(of: endpoint.node) { dial(index) }
     }
 
-    /// Removes a peer and closes its connections.
     package func remove(_ node: NodeID) {
         guard let index = index(of: node) else { return }
         peers[index].redial?.cancel()

@@ -2,10 +2,10 @@ import CPlatform
 import Glibc
 import NIOCore
 
-/// A thread's own descriptor table, and the way from it to the table that all other threads share.
+/// Gives a thread its own file descriptor table, and passes descriptors from it to the process's shared table.
 ///
-/// The last thread of a killed process frees the memory before it closes the shared descriptors. A private table is
-/// closed as soon as its thread exits.
+/// This lets peers notice a kill sooner. The kernel frees a killed process's memory before it closes the shared
+/// descriptors, but it closes a private table as soon as its thread exits.
 struct PrivateDescriptors: Sendable {
     /// A loop that uses the shared table.
     private let eventLoop: any EventLoop
@@ -50,7 +50,7 @@ struct PrivateDescriptors: Sendable {
         }
     }
 
-    /// Ends the sharing, and then runs `completion` with the shared table.
+    /// Closes the socket pair, and then runs `completion` on a thread that uses the shared table.
     func close(completion: @escaping @Sendable () -> Void) {
         eventLoop.execute {
             SystemSocket.close(sending)

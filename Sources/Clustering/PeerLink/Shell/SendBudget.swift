@@ -1,9 +1,9 @@
 import Synchronization
 
-/// The unsent bytes of all data connections of a node, on any thread.
+/// Limits the total unsent bytes of all data connections of a node. Safe on any thread.
 ///
-/// A connection reports its bytes twice a second, and with each message while it is backed up. One that keeps up
-/// therefore takes no lock for its messages.
+/// A connection reports its bytes twice a second, and with each message while it is backed up. A connection that is not
+/// backed up therefore takes no lock per message.
 package final class SendBudget: Sendable {
     private let limit: Int
     private let usage = Mutex((bytes: 0, connections: 0))
@@ -12,7 +12,7 @@ package final class SendBudget: Sendable {
 
     /// Replaces a connection's last report.
     ///
-    /// - Returns: false if the budget is exceeded, and this connection has at least the average share of it.
+    /// - Returns: false if the budget is exceeded and this connection holds at least the average number of bytes.
     package func replace(_ previous: Int, with bytes: Int) -> Bool {
         guard previous > 0 || bytes > 0 else { return true }
         return usage.withLock { usage in

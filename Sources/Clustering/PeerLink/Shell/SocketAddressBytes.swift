@@ -1,7 +1,7 @@
 import Glibc
 import NIOCore
 
-/// A resolved socket address, as the system calls take it.
+/// A resolved socket address in the form that the system calls take.
 struct SocketAddressBytes: Sendable {
     private var storage: sockaddr_storage
     let length: socklen_t
@@ -52,10 +52,8 @@ struct SocketAddressBytes: Sendable {
         withUnsafeBytes(of: storage) { UInt16(bigEndian: $0.load(fromByteOffset: 2, as: UInt16.self)) }
     }
 
-    /// The local address to which a socket is bound.
     init?(boundTo descriptor: CInt) { self.init(of: descriptor, getsockname) }
 
-    /// The remote address of a connected socket.
     init?(connectedTo descriptor: CInt) { self.init(of: descriptor, getpeername) }
 
     private typealias AddressGetter = (CInt, UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> CInt

@@ -1,6 +1,5 @@
 import Glibc
 
-/// Why a socket operation failed.
 package struct SocketFailure: Error, Hashable, Sendable, CustomStringConvertible {
     package var operation: String
     package var errno: Int32
@@ -8,7 +7,7 @@ package struct SocketFailure: Error, Hashable, Sendable, CustomStringConvertible
     package var description: String { "\(operation): \(String(cString: strerror(errno)))" }
 }
 
-/// Non-blocking TCP, straight on the system calls: the heartbeat thread polls its few sockets itself.
+/// Thin wrappers around the system calls for non-blocking TCP. The heartbeat thread polls its sockets without NIO.
 enum SystemSocket {
     enum ReadResult {
         case bytes(Int)
@@ -54,7 +53,7 @@ enum SystemSocket {
         return descriptor
     }
 
-    /// Starts to connect; done when the socket becomes writable.
+    /// Starts a non-blocking connect, which is complete when the socket becomes writable.
     static func connect(
         to address: SocketAddressBytes, from local: SocketAddressBytes?
     ) throws(SocketFailure) -> CInt {
@@ -85,7 +84,7 @@ enum SystemSocket {
         return value == 0 ? nil : SocketFailure(operation: "connect", errno: value)
     }
 
-    /// The next connection; nil when none waits.
+    /// Accepts the next connection; nil if none is pending.
     static func accept(_ listener: CInt) throws(SocketFailure) -> CInt? {
         while true {
             let descriptor = Glibc.accept(listener, nil, nil)

@@ -2,7 +2,7 @@ import Glibc
 
 /// Starts threads for work that would block an event loop, or that a busy event loop must not delay.
 enum SystemThread {
-    /// Runs `body` on a thread of its own, which ends with it.
+    /// Runs `body` on a new, detached thread.
     ///
     /// - Returns: 0, or the error number.
     static func start(_ body: @escaping @Sendable () -> Void) -> Int32 {

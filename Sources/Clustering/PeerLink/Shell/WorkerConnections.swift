@@ -1,8 +1,8 @@
 package import NIOCore
 package import Primitives
 
-/// What happens on a worker's own connections. All calls come on the worker's event loop, and never from inside a call
-/// of `WorkerConnections`.
+/// Receives the events of a worker's own connections. All calls are made on the worker's event loop, and never from
+/// inside a method of `WorkerConnections`.
 package protocol WorkerConnectionsDelegate: AnyObject {
     func received(_ payload: Bytes, over route: PeerRoute)
     /// The connection can take more data again.
