@@ -8,7 +8,7 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     static let tickInterval = TimeAmount.milliseconds(20)
 
     private let connection: RecoveringConnection
-    /// Events from any other channel are stale.
+    /// The current channel. Events from any other channel are stale.
     private(set) var channel: AMQPChannel?
 
     private(set) var losses = 0
@@ -24,9 +24,9 @@ final class AMQPProbeClient: ProbeClient, @unchecked Sendable {
     var onTick: (() -> Void)?
 
     var isClosed: Bool { connection.isClosed }
-    /// The port of the present connection, once it has a channel.
+    /// The port of the current connection, once it has a channel.
     var port: Int? { channel?.connection.settings.port }
-    /// The broker of the present connection.
+    /// The broker at the other end of the current connection.
     var server: ServerIdentity? { connection.current.map { ServerIdentity($0.serverProperties) } }
 
     init(addresses: [ClientSettings], retryMilliseconds delay: Int64, eventLoop: any EventLoop) {

@@ -4,7 +4,7 @@ import LocalCluster
 import NIOPosix
 import Primitives
 
-/// A command run to its end, with what it printed.
+/// The exit status and output of a command that has finished.
 package struct ChildCommand: Sendable {
     /// The exit status, or 128 plus the signal number if the command was killed.
     package let status: Int32
@@ -13,9 +13,9 @@ package struct ChildCommand: Sendable {
 
     private static let maximumOutput = 1 << 20
 
-    /// Runs `arguments`, the first of which is looked up on the PATH, without a shell. It is killed after `seconds`.
+    /// Runs a command without a shell, and kills it after `seconds`. `arguments[0]` is looked up on the PATH.
     ///
-    /// - Throws: `commandFailed` when it cannot be started.
+    /// - Throws: `commandFailed` if the command cannot be started.
     package static func run(_ arguments: [String], seconds: Double = 120) async throws -> ChildCommand {
         try await NIOThreadPool.singleton.runIfActive { try runBlocking(arguments, seconds: seconds) }
     }
@@ -59,7 +59,7 @@ package struct ChildCommand: Sendable {
 extension Subprocess {
     init(forProbe arguments: [String]) {
         self.init(arguments)
-        // Under sudo, the probe acts as the owner of the local cluster, while its commands may need root.
+        // Under sudo, the probe drops to the user who owns the local cluster, but its commands may still need root.
         keepsRoot = true
         // SIGPIPE stays ignored, so that a command can undo its fault after the probe was killed.
         inheritsSignals = true

@@ -1,7 +1,7 @@
 package import Bench
 package import Primitives
 
-/// The confirms of a run over time. Its size is bounded: when the buckets run out, neighbours are merged.
+/// A run's confirms in time buckets. Adjacent buckets are merged when the limit is reached, which bounds the size.
 package struct ConfirmTimeline: Sendable {
     private static let limit = 512
 
@@ -9,7 +9,7 @@ package struct ConfirmTimeline: Sendable {
     private var width = Interval.milliseconds(100)
     private var buckets: [(count: UInt64, slowest: Interval)] = []
     private var latencies = Latencies()
-    /// From a send to its first delivery, in the queues whose consumers keep up.
+    /// The longest time from a send to its first delivery, in the queues whose consumers keep up.
     private(set) var longestDeliveryWait = Interval.zero
 
     package init(start: Instant) { self.start = start }
@@ -21,7 +21,7 @@ package struct ConfirmTimeline: Sendable {
         buckets[index] = (buckets[index].count + 1, max(buckets[index].slowest, latency))
     }
 
-    /// Adds buckets up to this time, and returns the index of its own.
+    /// Adds buckets up to `now`, and returns the index of the bucket that contains `now`.
     @discardableResult
     mutating func extend(to now: Instant) -> Int {
         while (now - start).nanoseconds / width.nanoseconds >= UInt64(Self.limit) { coarsen() }
@@ -45,8 +45,8 @@ package struct ConfirmTimeline: Sendable {
         buckets.enumerated().map { (time(of: $0.offset), Double($0.element.count) / width.inSeconds) }
     }
 
-    /// The longest wait in each bucket in milliseconds, by seconds since the start. During an outage that is its age,
-    /// because the slowest confirm would make it look like perfect service.
+    /// The longest wait in each bucket in milliseconds, by seconds since the start. During an outage, the wait is the
+    /// time since the outage began; a bucket without confirms would otherwise look like perfect service.
     package func waits(during outages: [(from: Double, length: Double)]) -> [(x: Double, y: Double)] {
         buckets.enumerated().compactMap { index, bucket in
             let now = time(of: index)

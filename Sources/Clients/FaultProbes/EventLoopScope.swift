@@ -1,7 +1,7 @@
 import NIOCore
 import NIOPosix
 
-/// Gives `body` an event loop of its own, whose thread has ended when this returns or throws.
+/// Runs `body` with a dedicated event loop, and shuts the loop down before returning or throwing.
 func withEventLoop<Result: Sendable>(_ body: (any EventLoop) async throws -> Result) async throws -> Result {
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     do {

@@ -1,15 +1,15 @@
 package import Bench
 import Primitives
 
-/// Faults separated by commas, as `failover`, `storm` and `chaos run` take them. Each knows every spelling.
+/// A comma-separated list of faults. `failover`, `storm` and `chaos run` all accept the same names and aliases.
 package struct FaultList: Sendable {
-    /// What a name means for a failover trial, and for a storm or a sequence of faults.
+    /// The faults that a name selects: in a failover trial, and in a storm or a fault sequence.
     private struct Meaning {
         var trial: FailoverFault?
         var storm: [StormFaultKind]
     }
 
-    /// Besides these, each kind of a storm goes by its own name.
+    /// The aliases below, and the raw value of every `StormFaultKind`.
     private static let meanings: [String: Meaning] = {
         let shared: [([String], Meaning)] = [
             (["kill", "kill-node", "kill-leader"], Meaning(trial: .kill, storm: [.kill])),
@@ -34,11 +34,11 @@ package struct FaultList: Sendable {
             .map(String.init)
     }
 
-    /// Stands for those faults that can be injected here.
+    /// `all` selects every fault that the command can inject.
     package var isAll: Bool { names == ["all"] }
     package var isNone: Bool { names == ["none"] }
 
-    /// Each fault once.
+    /// Returns the faults for failover trials, without duplicates.
     ///
     /// - Throws: `invalidOption`.
     package func trialFaults() throws(BenchError) -> [FailoverFault] {
@@ -48,9 +48,9 @@ package struct FaultList: Sendable {
         return faults.filter { seen.insert($0).inserted }
     }
 
-    /// A kind that is named twice is injected twice as often.
+    /// Returns the faults for a storm. A kind that is named twice is injected twice as often.
     ///
-    /// - Parameter others: the command's further faults, for the error message.
+    /// - Parameter others: the command's other faults, for the error message.
     /// - Throws: `invalidOption`.
     package func stormKinds(among offered: [StormFaultKind], besides others: [String] = []) throws(BenchError)
         -> [StormFaultKind]

@@ -1,6 +1,6 @@
 import ManagementFormat
 
-/// How the nodes of a local cluster were connected during a measurement, because that affects its figures.
+/// How the nodes of a local cluster were connected during a measurement, which affects the results.
 package struct ProbeNetwork: Sendable {
     /// The relay's delay in milliseconds. Nil if the nodes do not use the relay.
     let latency: UInt32?
@@ -8,7 +8,7 @@ package struct ProbeNetwork: Sendable {
 
     package init(latency: UInt32?) { self.latency = latency }
 
-    /// A sentence for reports; nil if nothing came between the nodes.
+    /// A sentence for reports; nil if neither the relay nor the packet filter was used.
     func remark(hasCuts: Bool) -> String? {
         if let latency {
             let delay = latency > 0 ? " with a delay of \(latency) ms in each direction" : ""

@@ -1,9 +1,9 @@
 import AMQPClient
 import NIOCore
 
-/// The part of a stream or MQTT client that tries its addresses in turn. It lives on its event loop.
+/// The base class of stream and MQTT clients, which tries the addresses in turn. It lives on its event loop.
 ///
-/// A subclass opens a connection in `connect(to:)`, and reports what becomes of it with `opened` and `ended`.
+/// A subclass opens a connection in `connect(to:)`, and reports its state with `opened` and `ended`.
 class RotatingClient: @unchecked Sendable {
     let eventLoop: any EventLoop
     private let addresses: [ClientSettings]
@@ -14,7 +14,7 @@ class RotatingClient: @unchecked Sendable {
     var isClosed = false
     private(set) var losses = 0
     private(set) var lastError: String?
-    /// Both protocols confirm a resent message again.
+    /// Always 0, because both protocols may confirm a resent message again.
     let repeatedConfirms: UInt64 = 0
 
     var onLoss: () -> Void = {}

@@ -2,9 +2,8 @@ package import Bench
 import ManagementClient
 import Primitives
 
-/// Saved runs side by side.
+/// The report of `warren compare`: several saved runs side by side.
 package struct RunComparison: Sendable {
-    /// The most faults that are drawn.
     private static let faultLimit = 8
 
     private let runs: [SavedRun]
@@ -44,7 +43,7 @@ package struct RunComparison: Sendable {
             + (differences.isEmpty ? "." : "; the runs differ in \(differences.listed()).")
     }
 
-    private var figureRows: [[String]] {
+    private var metricRows: [[String]] {
         [
             [""] + runs.map(\.name), ["Failover time"] + runs.map(\.failoverTime),
             ["Longest wait"] + runs.map { $0.longestWait.map(SavedRun.phrase) ?? "–" },
@@ -59,7 +58,7 @@ package struct RunComparison: Sendable {
         return rows.isEmpty ? [] : [["condition"] + runs.map(\.name)] + rows
     }
 
-    /// The tables for a terminal, which `verdictText` follows.
+    /// The tables for a terminal. The caller prints `verdictText` after them.
     package var text: String {
         let longest = effects.compactMap(\.time).max() ?? 0
         let bars = effects.map { fault, run, time in
@@ -67,7 +66,7 @@ package struct RunComparison: Sendable {
             guard time != 0 else { return [fault, run, "no outage"] }
             return [fault, run, time.map(SavedRun.phrase) ?? "no recovery", String(repeating: "█", count: length)]
         }
-        let tables = [(figureRows, 1), (bars, 4), (conditionRows(thatDiffer: true), 1)].filter { !$0.0.isEmpty }
+        let tables = [(metricRows, 1), (bars, 4), (conditionRows(thatDiffer: true), 1)].filter { !$0.0.isEmpty }
         return tables.map { TerminalText.table($0.map { $0.map(\.printable) }, labels: $1) }.joined(separator: "\n\n")
     }
 
@@ -76,7 +75,7 @@ package struct RunComparison: Sendable {
     package func html(_ environment: RunEnvironment) -> String {
         var page = ReportPage(
             title: "Comparison", result: result, isClean: runs.allSatisfy { $0.lost == 0 && !$0.hasFailed })
-        page.figures(figureRows[1...3].map { KeyFigure($0[0], values: Array(zip(runs.map(\.name), $0.dropFirst()))) })
+        page.figures(metricRows[1...3].map { KeyFigure($0[0], values: Array(zip(runs.map(\.name), $0.dropFirst()))) })
         if !effects.isEmpty {
             page.charts([
                 .outages("The outage after each fault", effects.map { ("\($0.fault), \($0.run)", 0, $0.time) })

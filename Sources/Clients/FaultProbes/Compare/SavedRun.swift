@@ -2,7 +2,7 @@ import Bench
 package import ManagementFormat
 import Primitives
 
-/// What `warren measure` or `warren failover` has written with `--json` about one cluster.
+/// The results for one cluster, read from the `--json` output of `warren measure` or `warren failover`.
 package struct SavedRun: Sendable {
     /// The outage after one kind of fault, in milliseconds.
     struct Effect: Sendable {
@@ -17,14 +17,14 @@ package struct SavedRun: Sendable {
     /// Nil if the messages could not be checked.
     let lost: UInt64?
     let confirmed: UInt64
-    /// The run failed its own checks, which its figures need not show.
+    /// Whether the run failed its own checks. It can fail even if its metrics look good.
     let hasFailed: Bool
-    /// In the order in which they are shown. A file of an earlier release lacks some.
+    /// The run's settings, in display order. Files from earlier releases lack some values.
     let conditions: [(name: String, value: String?)]
-    /// Only a measurement has one.
+    /// Nil unless the run comes from `warren measure`.
     let timeline: Timeline?
 
-    /// The worst of the faults' times.
+    /// The longest outage of any fault, as text.
     var failoverTime: String {
         guard !effects.contains(where: { $0.time == nil }) else { return "no recovery" }
         return effects.compactMap(\.time).filter { $0 > 0 }.max().map(Self.phrase) ?? "no outage"
@@ -32,7 +32,7 @@ package struct SavedRun: Sendable {
 
     static func phrase(_ milliseconds: Double) -> String { Interval(inSeconds: milliseconds / 1_000).phrase }
 
-    /// Returns nothing if the document is of neither command. One of `failover --compare` has two clusters.
+    /// Returns one run per cluster: two for `failover --compare`, and none if neither command wrote the document.
     package static func all(in document: JSON, name: String) -> [SavedRun] {
         if document["outages"]?.array != nil, document["confirmed"]?.integer != nil {
             return [SavedRun(measurement: document, name: name)]
@@ -52,7 +52,7 @@ package struct SavedRun: Sendable {
         let outages = run["outages"]?.array ?? []
         let faults = (run["faults"]?.array ?? []).filter { $0["kind"] != "repair" && $0["kind"] != "heal" }
         let marks = Set(faults.filter { $0["kind"] == "mark" }.compactMap { $0["text"]?.string })
-        // The same script may meet another leader in each run, so the nodes' numbers are left out.
+        // Strips node numbers from a cause, because the same script may hit a different leader in each run.
         func kind(_ cause: JSON?) -> String {
             guard let cause = cause?.string else { return "unknown cause" }
             let words = cause.split(separator: " ").filter { Int($0.prefix(1)) == nil && $0 != "(node" }
@@ -89,14 +89,14 @@ package struct SavedRun: Sendable {
         self.timeline = timeline
     }
 
-    /// - Parameter isComparison: both clusters are judged by the rule that needs no events from the nodes.
+    /// - Parameter isComparison: uses the longest outage, which can be measured on both clusters without node events.
     private init(series: [JSON], in document: JSON, name: String, isComparison: Bool) {
         self.name = name
         let summaries = series.compactMap { $0["summary"] }
         effects = zip(series, summaries).map { run, summary in
             let target = run["target"]?.string.flatMap { $0 == "queue" ? nil : " (\($0))" } ?? ""
-            let figures = (isComparison ? summary["longest_outage_ms"] : nil) ?? summary["unavailability_ms"]
-            return Effect(fault: (run["fault"]?.text ?? "") + target, time: figures?["p50"]?.quantity)
+            let percentiles = (isComparison ? summary["longest_outage_ms"] : nil) ?? summary["unavailability_ms"]
+            return Effect(fault: (run["fault"]?.text ?? "") + target, time: percentiles?["p50"]?.quantity)
         }
         longestWait = summaries.flatMap { [$0["longest_waits"]?["confirm_ms"], $0["longest_waits"]?["delivery_ms"]] }
             .compactMap { $0?.quantity }.max()
@@ -132,6 +132,6 @@ package struct SavedRun: Sendable {
 }
 
 extension JSON {
-    /// A count or a time. A file may have been edited, so anything implausible is unknown.
+    /// A count or a time; nil if it is implausible, because the file may have been edited.
     fileprivate var quantity: Double? { double.flatMap { (0..<1e12).contains($0) ? $0 : nil } }
 }

@@ -4,23 +4,22 @@ import LocalCluster
 import NIOPosix
 import Primitives
 
-/// A command that injects a fault on demand. It prepares the fault and prints `armed`. When it reads a line, it injects
-/// the fault and prints `struck`. At EOF it undoes the fault and exits with 0, even if the probe was killed.
+/// A child process that injects a fault on demand. It prepares the fault and prints `armed`. When it reads a line, it
+/// injects the fault and prints `struck`. At EOF it undoes the fault and exits with 0, even if the probe was killed.
 ///
-/// For one caller at a time.
+/// Not safe for concurrent use.
 package final class ArmedCommand: @unchecked Sendable {
     private let child: pid_t
-    /// Our end of its standard input; -1 once closed.
+    /// The pipe to the command's standard input; -1 once closed.
     private var input: Int32
-    /// Our end of its standard output.
+    /// The pipe from the command's standard output.
     private let output: Int32
-    private var said: [UInt8] = []
-    /// The command's output has ended.
-    private var isSilent = false
+    private var received: [UInt8] = []
+    private var isAtEOF = false
 
-    private static let armLimit = Interval.seconds(60)
-    private static let strikeLimit = Interval.seconds(10)
-    private static let endLimit = Interval.seconds(60)
+    private static let armTimeout = Interval.seconds(60)
+    private static let strikeTimeout = Interval.seconds(10)
+    private static let exitTimeout = Interval.seconds(60)
 
     private init(_ process: PipedProcess) {
         child = process.id
@@ -35,11 +34,11 @@ package final class ArmedCommand: @unchecked Sendable {
 
     /// Starts the command and waits until it is armed.
     ///
-    /// - Throws: `commandFailed` when it cannot be started, `faultFailed` with the last thing that it said.
+    /// - Throws: `commandFailed` if the command cannot be started, or `faultFailed` with its last line of output.
     package static func arm(_ arguments: [String]) async throws -> ArmedCommand {
         let command = try await NIOThreadPool.singleton.runIfActive { () throws(BenchError) in try start(arguments) }
         do {
-            try await command.wait(for: "armed", limit: armLimit)
+            try await command.wait(for: "armed", limit: armTimeout)
         } catch {
             await Task { try? await command.end() }.value
             throw error
@@ -67,7 +66,7 @@ package final class ArmedCommand: @unchecked Sendable {
     /// Waits until the command reports that it has injected the fault.
     ///
     /// - Throws: `faultFailed`.
-    package func confirm() async throws { try await wait(for: "struck", limit: Self.strikeLimit) }
+    package func confirm() async throws { try await wait(for: "struck", limit: Self.strikeTimeout) }
 
     /// Undoes the fault and waits for the command to exit. Idempotent.
     ///
@@ -76,47 +75,47 @@ package final class ArmedCommand: @unchecked Sendable {
         guard input >= 0 else { return }
         close(input)
         input = -1
-        let status = try await NIOThreadPool.singleton.runIfActive { self.collect() }
+        let status = try await NIOThreadPool.singleton.runIfActive { self.awaitExit() }
         guard status == 0 else { throw BenchError.faultFailed("the fault was not undone: \(lastLine)") }
     }
 
-    // MARK: What it says
+    // MARK: Output
 
     private func wait(for word: String, limit: Interval) async throws {
-        let isSaid = try await NIOThreadPool.singleton.runIfActive { self.listen(for: word, until: .now() + limit) }
-        guard isSaid else { throw BenchError.faultFailed("the fault command did not print '\(word)': \(lastLine)") }
+        let found = try await NIOThreadPool.singleton.runIfActive { self.scanOutput(for: word, until: .now() + limit) }
+        guard found else { throw BenchError.faultFailed("the fault command did not print '\(word)': \(lastLine)") }
     }
 
-    private func listen(for word: String, until deadline: Instant) -> Bool {
+    private func scanOutput(for word: String, until deadline: Instant) -> Bool {
         while true {
             if text.split(separator: "\n").contains(where: { $0 == word }) { return true }
-            if isSilent || Instant.now() >= deadline { return false }
-            _ = hear(milliseconds: 20)
+            if isAtEOF || Instant.now() >= deadline { return false }
+            _ = readOutput(milliseconds: 20)
         }
     }
 
     /// Reads the available output, waiting up to `milliseconds` for it.
-    private func hear(milliseconds: Int32) -> Bool {
+    private func readOutput(milliseconds: Int32) -> Bool {
         var descriptor = pollfd(fd: output, events: Int16(POLLIN), revents: 0)
         guard poll(&descriptor, 1, milliseconds) > 0 else { return false }
         var chunk = [UInt8](repeating: 0, count: 4096)
         let count = read(output, &chunk, chunk.count)
-        if count > 0 { said += chunk[..<count] } else { isSilent = true }
+        if count > 0 { received += chunk[..<count] } else { isAtEOF = true }
         return count > 0
     }
 
-    private func collect() -> Int32 {
-        let deadline = Instant.now() + Self.endLimit
+    private func awaitExit() -> Int32 {
+        let deadline = Instant.now() + Self.exitTimeout
         var status: Int32 = 0
         while waitpid(child, &status, WNOHANG) == 0 {
             if Instant.now() >= deadline { kill(child, SIGKILL) }
-            if isSilent { usleep(2_000) } else { _ = hear(milliseconds: 2) }
+            if isAtEOF { usleep(2_000) } else { _ = readOutput(milliseconds: 2) }
         }
-        while !isSilent && hear(milliseconds: 0) {}
+        while !isAtEOF && readOutput(milliseconds: 0) {}
         return status
     }
 
-    private var text: String { String(decoding: said, as: UTF8.self) }
+    private var text: String { String(decoding: received, as: UTF8.self) }
 
     private var lastLine: String { text.split(separator: "\n").last.map(String.init) ?? "the command printed nothing" }
 }

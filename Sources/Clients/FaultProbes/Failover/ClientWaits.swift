@@ -2,21 +2,21 @@ import Bench
 import ManagementFormat
 package import Primitives
 
-/// The longest time for which a client has waited for each kind of answer.
+/// The longest time that a client has waited for each kind of response.
 package struct ClientWaits: Sendable {
     package enum Kind: String, CaseIterable, Sendable {
-        /// From when a message was due.
+        /// From a message's scheduled send time until its confirm.
         case confirm
-        /// From when a message was due until its first delivery.
+        /// From a message's scheduled send time until its first delivery.
         case delivery
-        /// From the fault until a message that the failed node's consumer held reached another consumer.
+        /// From the fault until a message that was unacknowledged on the failed node reached another consumer.
         case held
         case connect
-        /// The deletion of a replicated queue, and its new declaration.
+        /// Deleting a replicated queue and declaring it again.
         case declare
-        /// A new binding.
+        /// Adding a new binding.
         case bind
-        /// A binding that exists, as a client repeats it when it reconnects.
+        /// Repeating an existing binding, as a client does when it reconnects.
         case rebind
     }
 
@@ -24,7 +24,7 @@ package struct ClientWaits: Sendable {
 
     package init() {}
 
-    /// Nil if no client has waited for that.
+    /// Nil if no wait of this kind was recorded.
     package subscript(kind: Kind) -> Interval? { longest[kind] }
 
     /// The longer of the waits for a confirm and for a delivery.

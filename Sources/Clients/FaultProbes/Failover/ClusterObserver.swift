@@ -25,9 +25,9 @@ package struct BrokerEvent: Hashable, Sendable {
     }
 }
 
-/// A node's answer.
+/// One node's response to a request for its events.
 package struct NodeEvents: Sendable {
-    /// The node's name, as the events have it.
+    /// The node's name, as it appears in events.
     package var node: String
     package var lastSequence: UInt64
     /// The number of queues with a replica on this node that have lost their leader and know no new one.
@@ -54,7 +54,7 @@ package protocol ClusterObserver: Sendable {
     func events(of node: Int, after sequence: UInt64) async throws -> NodeEvents
     /// A queue's recent failovers as a node reports them, oldest first; empty if it cannot, as in an older release.
     func failovers(of queue: String, in vhost: String, at node: Int) async -> [(timeline: FailoverTimeline, json: JSON)]
-    /// The last entry of a queue that a node knows to be committed; nil if it has no replica or does not tell.
+    /// A queue's commit index on a node; nil if the node has no replica or does not report the index.
     func commitIndex(of queue: String, in vhost: String, at node: Int) async -> UInt64?
     /// The nodes' values of `cluster.failure_timeout` in milliseconds; empty if they report none.
     func failureTimeouts() async -> Set<Int64>

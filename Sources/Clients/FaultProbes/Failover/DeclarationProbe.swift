@@ -8,7 +8,7 @@ import Primitives
 /// so that one wait does not hide another.
 struct DeclarationProbe: Sendable {
     enum Request: Sendable {
-        /// What a client does when it reconnects: it opens a connection, and repeats a binding of this queue.
+        /// Opens a connection and repeats a binding of this queue, as a reconnecting client does.
         case reconnect(queue: String)
         /// Deletes this queue and declares it again.
         case declare(queue: String)
@@ -24,7 +24,7 @@ struct DeclarationProbe: Sendable {
     private let addresses: [ClientSettings]
     private let eventLoop: any EventLoop
     private var channel: AMQPChannel?
-    /// The first attempt of each step that has not succeeded since.
+    /// For each step that has not succeeded yet, the time of its first attempt.
     private var waitingSince: [ClientWaits.Kind: Instant] = [:]
 
     init(_ request: Request, board: TrialBoard, addresses: [ClientSettings], eventLoop: any EventLoop) {
@@ -34,7 +34,7 @@ struct DeclarationProbe: Sendable {
         self.eventLoop = eventLoop
     }
 
-    /// Runs until its task is cancelled. A step that is unanswered by then counts with the time that it has waited.
+    /// Runs until the task is cancelled. A step that is still unanswered then is recorded with its wait so far.
     consuming func run() async {
         for round in 0... {
             do {
@@ -45,7 +45,7 @@ struct DeclarationProbe: Sendable {
             } catch {
                 disconnect()
             }
-            // The pauses vary, so that the probes drift apart and do not meet the fault in the same phase each time.
+            // Add jitter, so that the fault does not hit the probes at the same point of their cycle in every trial.
             guard (try? await pause(seconds: Self.pauseSeconds * .random(in: 0.75...1.25))) != nil else { break }
         }
         for kind in waitingSince.keys { end(kind) }
@@ -83,7 +83,7 @@ struct DeclarationProbe: Sendable {
         }
     }
 
-    /// A request that nobody answers ends only with its connection.
+    /// Aborts the connection if the task is cancelled, because nothing else ends an unanswered request.
     private static func aborting<Value>(_ connection: AMQPConnection, _ body: () async throws -> Value) async throws
         -> Value
     {

@@ -6,7 +6,7 @@ actor EventWatch {
     private let observer: any ClusterObserver
     private let leader: Int
     private let survivors: [Int]
-    /// The last events before the trial.
+    /// For each node, the sequence number of its last event before the trial.
     private var lastSequences: [Int: UInt64] = [:]
     private var leaderName = ""
 
@@ -21,35 +21,35 @@ actor EventWatch {
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     func begin() async throws {
-        leaderName = try await ask(leader, after: .max).node
-        for node in survivors { lastSequences[node] = try await ask(node, after: .max).lastSequence }
+        leaderName = try await fetchEvents(leader, after: .max).node
+        for node in survivors { lastSequences[node] = try await fetchEvents(node, after: .max).lastSequence }
     }
 
-    /// Whether every queue has a leader, as all survivors see it.
+    /// Whether all surviving nodes report that every queue has a leader.
     func isAllLed() async throws -> Bool {
-        for node in survivors where try await ask(node, after: .max).leaderless > 0 { return false }
+        for node in survivors where try await fetchEvents(node, after: .max).leaderless > 0 { return false }
         return true
     }
 
     /// Whether another node has led the queue since `begin`.
     func hasMoved(_ queue: String) async throws -> Bool {
         for node in survivors {
-            let told = try await ask(node, after: lastSequences[node] ?? 0)
-            if told.events.contains(where: { $0.kind == .elected(queue: queue) }) { return true }
+            let response = try await fetchEvents(node, after: lastSequences[node] ?? 0)
+            if response.events.contains(where: { $0.kind == .elected(queue: queue) }) { return true }
         }
         return false
     }
 
-    /// What happened since `begin`.
+    /// Returns the stages of the queue's failover, from the events since `begin`.
     func stages(of queue: String, fault: UInt64) async throws -> FailoverStages {
         var answers: [NodeEvents] = []
-        for node in survivors { answers.append(try await ask(node, after: lastSequences[node] ?? 0)) }
+        for node in survivors { answers.append(try await fetchEvents(node, after: lastSequences[node] ?? 0)) }
         return FailoverStages(survivors: answers, leader: leaderName, queue: queue, fault: fault)
     }
 
-    /// Waits until the old leader has committed what the survivors have committed now.
+    /// Waits until the old leader reaches the survivors' current commit indexes.
     ///
-    /// - Returns: false if the nodes do not tell, or after `seconds`.
+    /// - Returns: false if the nodes do not report commit indexes, or after `seconds`.
     func awaitCatchUp(of queues: [String], in vhost: String, seconds: Double) async throws -> Bool {
         let deadline = Instant.now() + Interval(inSeconds: seconds)
         for queue in queues {
@@ -77,7 +77,7 @@ actor EventWatch {
         return nil
     }
 
-    private func ask(_ node: Int, after sequence: UInt64) async throws -> NodeEvents {
+    private func fetchEvents(_ node: Int, after sequence: UInt64) async throws -> NodeEvents {
         do {
             return try await observer.events(of: node, after: sequence)
         } catch let error as CancellationError {

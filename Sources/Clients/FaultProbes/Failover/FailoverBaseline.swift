@@ -2,9 +2,9 @@ package import Bench
 import ManagementFormat
 import Primitives
 
-/// An earlier run, as its JSON report has it, to compare with.
+/// An earlier run, decoded from its JSON report, with which the current run is compared.
 package struct FailoverBaseline: Decodable, Sendable {
-    /// Percentiles of a row, in milliseconds.
+    /// The percentiles of one metric, in milliseconds.
     package struct Figures: Decodable, Sendable {
         /// The number of trials.
         package var n: Int
@@ -12,7 +12,7 @@ package struct FailoverBaseline: Decodable, Sendable {
         package var p99: Double
     }
 
-    /// The rows that are compared.
+    /// The metrics that are compared.
     package struct Summary: Decodable, Sendable {
         /// Nil if no trial recovered.
         package var unavailability_ms: Figures?
@@ -49,14 +49,14 @@ package struct FailoverBaseline: Decodable, Sendable {
     /// The value of `--clients`.
     package var clients: String
     package var interval_ms: Double
-    /// Bytes of a body.
+    /// The body size in bytes.
     package var size: Int
-    /// Queues besides the one that was measured.
+    /// The number of queues besides the measured one.
     package var idle_queues: Int
     /// The values of `--backlog` and `--sync-time`. Older files lack them.
     package var backlog: Int?
     package var sync_time_ms: Double?
-    /// The broker's kind of build. Older files and other brokers lack it.
+    /// The broker's build type. Older files and other brokers lack it.
     package var server_build: String?
     package var network: Network?
     package var summary: Summary
@@ -68,7 +68,7 @@ package struct FailoverBaseline: Decodable, Sendable {
     }
 
     /// - Throws: `invalidOption` if the conditions differ, or no trial of this run recovered.
-    fileprivate func figures(comparableWith options: FailoverOptions) throws(BenchError) -> Figures {
+    fileprivate func percentiles(comparableWith options: FailoverOptions) throws(BenchError) -> Figures {
         func rate(_ interval: Double) -> String { (1_000 / interval).fixed(2).replacing(".00", with: "") }
         let (before, now) = (interval_ms.fixed(3), options.interval.inMilliseconds.fixed(3))
         let pairs = [
@@ -85,8 +85,8 @@ package struct FailoverBaseline: Decodable, Sendable {
                 "cannot compare with the baseline: --\(name) was \(before) there and is \(now) here; "
                     + "'warren compare' shows runs with different conditions")
         }
-        guard let figures = summary.unavailability_ms else { throw FailoverComparison.noRecovery }
-        return figures
+        guard let percentiles = summary.unavailability_ms else { throw FailoverComparison.noRecovery }
+        return percentiles
     }
 }
 
@@ -96,7 +96,7 @@ package struct FailoverComparison: Sendable {
     /// in short times. The 99th percentile, or the worst of a few trials, gets twice the percentage and four times the
     /// floor.
     package struct Tolerance: Hashable, Sendable {
-        /// Percent of the earlier figure.
+        /// A percentage of the baseline's value.
         package var percent: Double
         /// Milliseconds.
         package var floor: Double
@@ -127,7 +127,7 @@ package struct FailoverComparison: Sendable {
     let lines: [Line]
     let title: String
     private let tolerance: Tolerance
-    /// The differences between the runs that can hide a regression or feign one.
+    /// Differences between the runs that could hide a regression or report a false one.
     private(set) var warnings: [String] = []
 
     fileprivate static let noRecovery = BenchError.invalidOption(
@@ -135,17 +135,17 @@ package struct FailoverComparison: Sendable {
     private static let noCommonFault = BenchError.invalidOption(
         "the baseline has none of the faults of this run with the same target")
 
-    /// Refuses a baseline that does not fit, before any trial is spent on it.
+    /// Rejects a baseline that was measured under other conditions, before any trial runs.
     static func checkConditions(of series: [FailoverOptions], against baselines: [FailoverBaseline]) throws(BenchError)
     {
         let pairs = series.compactMap { options in baselines.first { $0.measures(options) }.map { ($0, options) } }
         guard !pairs.isEmpty else { throw noCommonFault }
-        for (baseline, options) in pairs { _ = try baseline.figures(comparableWith: options) }
+        for (baseline, options) in pairs { _ = try baseline.percentiles(comparableWith: options) }
     }
 
     /// Compares each fault of the cluster under test with the same fault in the baseline, if the baseline has it.
     ///
-    /// - Throws: `invalidOption` if they have no fault in common, or as the initializer.
+    /// - Throws: `invalidOption` if the runs have no fault in common or are not comparable.
     package static func all(
         of report: FailoverSuiteReport, with baselines: [FailoverBaseline]?, tolerance: Tolerance
     ) throws(BenchError) -> [FailoverComparison] {
@@ -159,14 +159,14 @@ package struct FailoverComparison: Sendable {
         return comparisons
     }
 
-    /// - Throws: `invalidOption` when the runs measured different things, or one of them nothing.
+    /// - Throws: `invalidOption` if the conditions of the runs differ, or if either has no trial that recovered.
     package init(
         _ report: FailoverReport, with baseline: FailoverBaseline, tolerance: Tolerance
     ) throws(BenchError) {
         self.tolerance = tolerance
         let options = report.options
         title = options.title
-        let before = try baseline.figures(comparableWith: options)
+        let before = try baseline.percentiles(comparableWith: options)
         guard let now = report.unavailability else { throw Self.noRecovery }
         var lines = Self.lines("failover time", before, now, tolerance)
         if options.idleQueues > 0, let before = baseline.summary.all_led_ms, let now = report.allLed {
@@ -185,8 +185,8 @@ package struct FailoverComparison: Sendable {
     private static func lines(
         _ name: String, _ before: FailoverBaseline.Figures, _ now: Spread, _ tolerance: Tolerance
     ) -> [Line] {
-        func limit(_ figure: Double, _ times: Double) -> Double {
-            figure * (1 + tolerance.percent * times / 100) + tolerance.floor * times * times
+        func limit(_ value: Double, _ times: Double) -> Double {
+            value * (1 + tolerance.percent * times / 100) + tolerance.floor * times * times
         }
         // Below 100 trials, the 99th percentile is the worst trial.
         let tail = (before.n >= 100) != now.supports(99) ? "tail" : now.supports(99) ? "p99" : "worst"
@@ -202,7 +202,7 @@ package struct FailoverComparison: Sendable {
 
     package var isFine: Bool { !lines.contains(where: \.isWorse) }
 
-    /// The first figure that is worse than its limit, as a clause.
+    /// Describes the first metric that exceeds its limit, as a clause.
     var regression: String? {
         lines.first(where: \.isWorse).map {
             let (before, now) = (Interval(inSeconds: $0.before / 1_000), Interval(inSeconds: $0.now / 1_000))
@@ -220,7 +220,7 @@ package struct FailoverComparison: Sendable {
         }
     }
 
-    /// The tolerance, and a line for each figure.
+    /// The tolerance, and a line for each metric.
     package var text: String {
         let head =
             "Fault \(title) compared with the baseline (tolerance for the median: "

@@ -10,13 +10,12 @@ final class FailoverConsumer: @unchecked Sendable {
     private let board: TrialBoard
     let client: any ProbeClient
 
-    /// Whether it has a subscription.
     private(set) var isReady = false
     /// The time of the last delivery, or of the start of the subscription.
     private var lastHeard = Instant.zero
     private(set) var connections = 0
 
-    /// - Parameter isReplay: it reads all messages again after the trial, so its deliveries are checked but not timed.
+    /// - Parameter isReplay: rereads all messages after the trial; these deliveries are checked but not timed.
     init(
         board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, isReplay: Bool = false,
         eventLoop: any EventLoop
@@ -66,7 +65,7 @@ final class FailoverConsumer: @unchecked Sendable {
         }
     }
 
-    /// Subscribes only once, because the session has to keep the subscription.
+    /// Subscribes only on the first connection, to check that the session keeps the subscription.
     private func subscribe(on client: MQTTProbeClient) {
         client.onOpen = { [unowned client] in
             guard self.connections == 0 else { return self.started() }

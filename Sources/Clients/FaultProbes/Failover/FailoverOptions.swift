@@ -2,7 +2,7 @@ package import AMQPClient
 package import Bench
 package import Primitives
 
-/// What happens to the node that leads the queue.
+/// The fault that is injected into the node that leads the queue.
 package enum FailoverFault: String, CaseIterable, Sendable {
     /// SIGKILL.
     case kill
@@ -12,11 +12,11 @@ package enum FailoverFault: String, CaseIterable, Sendable {
     case partition
     /// A graceful stop, by SIGTERM.
     case stop
-    /// Its disk stops answering.
+    /// The node's disk stops responding.
     case stall
-    /// SIGKILL for every node in its zone.
+    /// SIGKILL for every node in the leader's zone.
     case zone
-    /// It falls silent, and loses what it had not synced.
+    /// A power cut: the node stops responding and loses its unsynced writes.
     case power
 
     /// The fault as the subordinate clause of a sentence about the queue.
@@ -32,7 +32,7 @@ package enum FailoverFault: String, CaseIterable, Sendable {
         }
     }
 
-    /// What is done to the node, and which real failure that stands for.
+    /// Describes the fault and the real failure that it simulates.
     var explanation: String {
         switch self {
         case .kill: "The leader's process is killed with SIGKILL, as in a crash. Its connections close at once."
@@ -45,7 +45,7 @@ package enum FailoverFault: String, CaseIterable, Sendable {
         }
     }
 
-    /// The node's process exits and has to be started again.
+    /// Whether the node's process exits and has to be restarted.
     var endsProcess: Bool { self == .kill || self == .stop || self == .zone || self == .power }
 
     /// Whether the fault is injected by a command instead of a signal.
@@ -59,9 +59,9 @@ package enum ClientPlacement: String, CaseIterable, Sendable {
     case leader
 }
 
-/// Durations are in seconds.
+/// The options of one series of failover trials. Durations are in seconds.
 package struct FailoverOptions: Sendable {
-    /// The nodes' AMQP addresses in the order of their numbers: the first is node 1's.
+    /// The nodes' AMQP addresses, starting with node 1.
     package var addresses: [ClientSettings]
     /// The nodes' stream protocol addresses, in the same order.
     package var streamAddresses: [ClientSettings] = []
@@ -76,9 +76,9 @@ package struct FailoverOptions: Sendable {
     package var trials = 1
     /// Additional idle queues, whose elections run concurrently; 0 to 100,000.
     package var idleQueues = 0
-    /// Prints `N PID`, the node that leads the queue whose name follows as the last argument, and its process.
+    /// Takes a queue name as its last argument, and prints `N PID`: the leader's node number and process ID.
     package var leaderCommand: [String]
-    /// Brings a node back: its number and `start` follow as the last arguments. Returns when the node serves.
+    /// Restarts a node, and returns once it accepts clients. The node's number and `start` are appended.
     package var restartCommand: [String]
     /// Injects the faults that are not signals. The fault's name and the node's number are appended. The command
     /// prepares, prints `armed`, injects the fault when it reads a line, prints `struck`, and undoes the fault at EOF.
@@ -87,36 +87,36 @@ package struct FailoverOptions: Sendable {
     package var observer: (any ClusterObserver)?
     /// Finds the leader in place of `leaderCommand`.
     package var directory: (any ClusterDirectory)?
-    /// Returns what other commands have done to the cluster since the last call.
+    /// Returns the faults that other commands have injected since the last call.
     package var disturbances: @Sendable () -> [String] = { [] }
     /// Nil unless the cluster is the local one.
     package var network: ProbeNetwork?
-    /// This is the cluster to compare with. Its restart command runs only for a node whose process has exited.
+    /// Whether this is the `--compare` cluster. Its restart command runs only for a node whose process has exited.
     package var isCompared = false
-    /// Two clusters are measured, so reports judge both by the rule that needs no observer.
+    /// Whether two clusters are measured. Reports then use the longest outage, which needs no observer.
     package var isInComparison = false
 
     /// The time between messages.
     package var interval = Interval.milliseconds(1)
-    /// Bytes of a body; at least 32.
+    /// The body size in bytes; at least 32.
     package var bodySize = 64
-    /// The confirmed messages that wait in a second queue at the fault; nil for 1,000, or fewer of large ones.
+    /// The number of confirmed messages kept in a second queue; nil for 1,000, or fewer if they are large.
     package var backlog: Int?
-    /// What has been added to each sync of the nodes, for the report.
+    /// The delay added to each disk sync of the nodes. Used only in the report.
     package var syncTime = Interval.zero
-    /// Further messages are held back. Their latency still counts from when they were due.
+    /// The confirm window. Messages beyond it are delayed, but their latency counts from their scheduled send time.
     package var maximumUnconfirmed = 10_000
-    /// Unacknowledged messages at the consumer; 0 is no limit.
+    /// The consumer's prefetch count; 0 is no limit.
     package var prefetch: UInt16 = 500
-    /// Traffic before the fault.
+    /// How long traffic runs before the fault.
     package var warmup = 2.0
-    /// Traffic after recovery, before the fault ends.
+    /// How long traffic runs after recovery, before the fault is healed.
     package var tail = 1.0
     /// The minimum duration of the fault. A node with a stalled disk keeps serving until its peers take over.
     package var hold = 0.0
     /// Clients on the leader move to the next address if they receive nothing for this long while messages are due.
     package var silenceTimeout = 1.0
-    /// Traffic after the node is back.
+    /// How long traffic runs after the node has restarted.
     package var afterRestart = 2.0
     /// The trial is abandoned after an outage of this length.
     package var maximumOutage = 60.0
@@ -131,10 +131,10 @@ package struct FailoverOptions: Sendable {
         self.restartCommand = restartCommand
     }
 
-    /// With fewer than three zones, one of them has the majority of a queue's replicas.
+    /// Requires three zones: with fewer, one zone holds the majority of a queue's replicas.
     var canLoseZone: Bool { zones.count == addresses.count && !zones.contains(nil) && Set(zones).count >= 3 }
 
-    /// A user's own command need not know the fault, so `all` includes it only with the local cluster's.
+    /// Only the local cluster's fault command is known to support power cuts, so `all` omits them elsewhere.
     var canCutPower: Bool { network != nil }
 
     var backlogCount: Int { backlog ?? min(1_000, max(2, (4 << 20) / bodySize)) }
@@ -144,7 +144,7 @@ package struct FailoverOptions: Sendable {
         fault == .zone ? zones.indices.filter { zones[$0] == zones[leader - 1] }.map { $0 + 1 } : [leader]
     }
 
-    /// The other nodes, beginning after the leader.
+    /// The nodes that the fault does not hit, starting with the one after the leader.
     func survivors(leader: Int) -> [Int] {
         let victims = victims(leader: leader)
         return addresses.indices.map { (leader + $0) % addresses.count + 1 }.filter { !victims.contains($0) }
@@ -189,7 +189,6 @@ package struct FailoverOptions: Sendable {
             """
     }
 
-    /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         func require(_ condition: Bool, _ message: String) throws(BenchError) {
             guard condition else { throw .invalidOption(message) }

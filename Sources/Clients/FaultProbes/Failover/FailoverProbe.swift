@@ -18,10 +18,10 @@ package struct FailoverProbe: Sendable {
         self.progress = progress
     }
 
-    /// Runs the trials one after the other. When the task is cancelled, the node that is down is brought back and the
-    /// queues are deleted before this returns the finished trials.
+    /// Runs the trials in sequence. If the task is cancelled, restarts the failed node, deletes the queues and returns
+    /// the finished trials.
     ///
-    /// - Throws: `BenchError` when a trial cannot be made, and `CancellationError` before the first has finished.
+    /// - Throws: `BenchError` if a trial cannot run, or `CancellationError` if no trial has finished.
     package func run() async throws -> FailoverReport { try await withEventLoop { try await run(on: $0) } }
 
     private func run(on eventLoop: any EventLoop) async throws -> FailoverReport {
@@ -43,7 +43,7 @@ package struct FailoverProbe: Sendable {
                 progress(.line((options.isInComparison ? result.withoutTakeover : result).text(of: options.trials)))
                 progress(.briefRow(result.briefRow(of: options.trials)))
                 report.leftNodeDown = trial.downNode != nil
-                // Another fault would cost the majority.
+                // Stop, because another fault would cost the majority.
                 if report.leftNodeDown { break }
                 if number < options.trials { try await pause(seconds: FailoverOptions.settle) }
             }
@@ -57,7 +57,7 @@ package struct FailoverProbe: Sendable {
         return report
     }
 
-    /// How often a trial is attempted if the leader changes before the fault.
+    /// The maximum number of attempts at a trial whose leader changes before the fault.
     private static let attempts = 5
 
     private func trial(

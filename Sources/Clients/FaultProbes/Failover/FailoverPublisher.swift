@@ -41,7 +41,7 @@ final class FailoverPublisher: @unchecked Sendable {
     private let board: TrialBoard
     private let route: PublishRoute
     private let interval: Interval
-    /// This many messages are due at the start.
+    /// The number of messages that are sent at once at the start.
     private let headStart: UInt64
     private let maximumUnconfirmed: UInt64
     private let timeout: Interval?
@@ -50,18 +50,17 @@ final class FailoverPublisher: @unchecked Sendable {
 
     /// The current connection, once it is ready to publish with confirms.
     private var sender: Sender?
-    /// Sends of this connection from confirm number `firstPending` on.
+    /// The sends on the current connection, starting at confirm number `firstPending`.
     private var pending = Ring<Pending>()
     private var firstPending: UInt64 = 1
     /// Nacked messages and when to send them again.
     private var retries = Ring<(sequence: UInt64, at: Instant)>()
     private var start = Instant.zero
-    /// The last confirm, or the connection's start.
-    private var lastHeard = Instant.zero
+    /// The time of the last confirm, or of the start of the connection.
+    private var lastActivity = Instant.zero
     private var isStarted = false
     private var isStopped = false
 
-    /// Connections on which it published.
     private(set) var connections = 0
 
     init(
@@ -111,8 +110,8 @@ final class FailoverPublisher: @unchecked Sendable {
         resume(with: .amqp(channel), firstConfirm: 1, resending: unconfirmed)
     }
 
-    /// The publishing ID of a message is its sequence number plus one, on every connection. The broker recognizes a
-    /// resent message by it.
+    /// Resumes on a stream connection. The publishing ID is always the sequence number plus one, so that the broker can
+    /// deduplicate resent messages.
     private func opened(_ client: StreamClient) {
         client.onWritable = { self.send() }
         client.onConfirms = { self.confirmed($0, positive: $1) }
@@ -120,19 +119,19 @@ final class FailoverPublisher: @unchecked Sendable {
         resume(with: .stream(client), firstConfirm: oldest + 1, resending: Array(oldest..<board.ledger.count))
     }
 
-    /// The client's session resends unfinished messages itself, and they keep their numbers.
+    /// Resumes on an MQTT connection. The session itself resends unfinished messages, with their original numbers.
     private func opened(_ client: MQTTClient) {
         client.onWritable = { self.send() }
         client.onConfirms = { self.confirmed($0, positive: $1) }
         sender = .mqtt(client, topic: Bytes(board.queue))
-        lastHeard = .now()
+        lastActivity = .now()
         connections += 1
         send()
     }
 
     private func resume(with sender: Sender, firstConfirm: UInt64, resending sequences: [UInt64]) {
         self.sender = sender
-        lastHeard = .now()
+        lastActivity = .now()
         connections += 1
         pending.removeAll()
         firstPending = firstConfirm
@@ -144,13 +143,13 @@ final class FailoverPublisher: @unchecked Sendable {
         send()
     }
 
-    /// The first message is due now.
+    /// Starts the schedule, with the first message due now.
     func startTraffic() {
         precondition(!isStarted)
         isStarted = true
         board.isFlowing = true
         start = .now()
-        lastHeard = start
+        lastActivity = start
         tick()
     }
 
@@ -158,7 +157,7 @@ final class FailoverPublisher: @unchecked Sendable {
         guard !probeClient.isClosed else { return }
         send()
         let now = Instant.now()
-        if let timeout, sender != nil, board.ledger.unconfirmedCount > 0, now - lastHeard > timeout {
+        if let timeout, sender != nil, board.ledger.unconfirmedCount > 0, now - lastActivity > timeout {
             probeClient.drop("no confirm for \(timeout.text) ms")
         }
         let due = dueTime(board.ledger.count)
@@ -201,7 +200,7 @@ final class FailoverPublisher: @unchecked Sendable {
 
     private func confirmed(_ run: ClosedRange<UInt64>, positive: Bool) {
         let now = Instant.now()
-        lastHeard = now
+        lastActivity = now
         for number in run where number >= firstPending && number - firstPending < UInt64(pending.count) {
             let index = Int(number - firstPending)
             let message = pending[index]

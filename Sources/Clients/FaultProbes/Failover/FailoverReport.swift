@@ -7,18 +7,17 @@ package struct FailoverReport: Sendable {
     package var trials: [FailoverTrialReport] = []
     /// The nodes' values of `cluster.failure_timeout` in milliseconds.
     package var failureTimeouts: Set<Int64> = []
-    /// The last trial could not bring its node back.
+    /// Whether the last trial failed to restart its node.
     var leftNodeDown = false
-    /// A signal ended the run before its last trial.
+    /// Whether a signal ended the run before its last trial.
     package var isInterrupted = false
 
     package init(options: FailoverOptions) { self.options = options }
 
-    /// Every requested trial ran and passed. The exit status depends on this.
+    /// Whether every requested trial ran and passed. The exit status depends on this.
     package var isClean: Bool { trials.count == options.trials && trials.allSatisfy(\.isClean) }
     var disturbedTrials: Int { trials.count { !$0.disturbances.isEmpty } }
 
-    /// The counts of all trials.
     package var integrity: Integrity { trials.reduce(Integrity()) { $0 + $1.integrity } }
 
     var server: ServerIdentity { trials.first?.server ?? ServerIdentity() }
@@ -33,7 +32,7 @@ package struct FailoverReport: Sendable {
         trials.filter { $0.unavailability != nil }.sorted { $0.unavailability ?? .zero < $1.unavailability ?? .zero }
     }
 
-    /// The median trial, or the faster of the two in the middle, and what a report calls it.
+    /// The median trial (the faster one for an even count), and its name in reports.
     var typicalTrial: (trial: FailoverTrialReport, name: String)? {
         let ranked = rankedTrials
         guard ranked.count > 1 else { return ranked.first.map { ($0, "trial \($0.number)") } }
@@ -63,7 +62,7 @@ package struct FailoverReport: Sendable {
         return found
     }
 
-    /// Sentences about what the table of times does not show.
+    /// Sentences that reports print below the table of times.
     var remarks: [String] {
         var remarks = [options.network?.remark(hasCuts: options.fault == .partition)].compactMap(\.self)
         let median = trials.count > 1 ? "a median of " : ""
@@ -90,7 +89,7 @@ package struct FailoverReport: Sendable {
 
     var document: JSON {
         let stages = trials.compactMap(\.stages)
-        let figures: [String: [Interval]] = [
+        let metrics: [String: [Interval]] = [
             "unavailability_ms": trials.compactMap(\.unavailability),
             "detection_ms": stages.compactMap(\.detection),
             "election_ms": stages.compactMap(\.election),
@@ -103,7 +102,7 @@ package struct FailoverReport: Sendable {
             "longest_outage_ms": trials.compactMap(\.longestOutage.length),
             "all_led_ms": stages.compactMap(\.allLed),
         ]
-        var summary = figures.mapValues { Spread($0)?.json ?? .null }
+        var summary = metrics.mapValues { Spread($0)?.json ?? .null }
         summary["ok"] = .bool(isClean)
         summary["disturbed_trials"] = .count(disturbedTrials)
         summary["at_risk"] = .count(atRisk)

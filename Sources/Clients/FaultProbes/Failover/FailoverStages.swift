@@ -10,11 +10,11 @@ package struct FailoverStages: Hashable, Sendable {
     package var elected: Interval?
     /// The new leader committed its first entry.
     package var committed: Interval?
-    /// Every queue that had lost its leader knew another, on every survivor.
+    /// On every survivor, all queues that had lost their leader had a new one.
     package var allLed: Interval?
     /// The highest number of queues that lost their leader on any one survivor.
     package var queues = 0
-    /// A journal discarded events before they were read.
+    /// Whether a journal discarded events before they were read.
     package var isIncomplete = false
 
     package init() {}
@@ -27,7 +27,7 @@ package struct FailoverStages: Hashable, Sendable {
     package init(survivors: [NodeEvents], leader: String, queue: String, fault: UInt64) {
         isIncomplete = survivors.contains { !$0.isComplete }
         func since(_ event: BrokerEvent) -> Interval { .microseconds(event.microseconds - fault) }
-        /// The first of a node's events that `isWanted`, at or after `start`.
+        /// Returns the node's first event at or after `start` that satisfies `isWanted`.
         func first(
             _ node: NodeEvents, from start: UInt64, _ isWanted: (BrokerEvent.Kind) -> Bool
         ) -> BrokerEvent? { node.events.first { $0.microseconds >= start && isWanted($0.kind) } }
@@ -43,13 +43,13 @@ package struct FailoverStages: Hashable, Sendable {
             }
             elected = election.map(since)
         }
-        let signs = survivors.compactMap { node in
+        let detections = survivors.compactMap { node in
             first(node, from: fault) { kind in
                 if case .suspected(leader, _) = kind { return true }
                 return kind == .campaigned(queue: queue)
             }
         }
-        noticed = signs.min { $0.microseconds < $1.microseconds }.map(since)
+        noticed = detections.min { $0.microseconds < $1.microseconds }.map(since)
         for node in survivors where node.leaderless == 0 {
             for event in node.events where event.microseconds >= fault {
                 guard case .allLed(let count) = event.kind else { continue }

@@ -2,9 +2,8 @@ package import Bench
 
 /// Measures several faults in one run, each on one cluster or on two in turn.
 package struct FailoverSuite: Sendable {
-    /// The faults, in the order in which they are measured.
     package var faults: [FailoverFault]
-    /// The number of trials, for the faults that do not have the cluster's.
+    /// Overrides `cluster.trials` for individual faults.
     package var trials: [FailoverFault: Int] = [:]
     package var targets = [FailoverTarget.queue]
     /// The run fails if a stream's median unavailability exceeds the queue's by more than this factor.
@@ -16,7 +15,7 @@ package struct FailoverSuite: Sendable {
     package var prepareCommand: [String] = []
     /// The minimum duration of each fault in seconds; nil for the fault's default.
     package var hold: Double?
-    /// A fault that cannot be injected is skipped instead of being an error.
+    /// Whether a fault that cannot be injected is skipped instead of failing the run.
     package var skipsUnavailable = false
     /// The runs of `--baseline`.
     package var baselines: [FailoverBaseline]?

@@ -2,7 +2,7 @@ package import Bench
 import Primitives
 
 extension FailoverSuiteReport {
-    /// The most trials of one run that a chart or a table shows one by one.
+    /// The maximum numbers of trials that charts and tables show individually.
     private static let laneLimit = 8
     private static let chartLimit = 12
     private static let tableLimit = 50
@@ -74,7 +74,7 @@ extension FailoverSuiteReport {
             label, segments ?? [Chart.Segment("stages not reported", .grey, time.inMilliseconds)], note: time.phrase)
     }
 
-    /// Every trial if there are few, and otherwise the median trial of each series, and its worst if there is room.
+    /// Shows every trial if there are few. Otherwise shows each series' median trial, and its worst if there is room.
     private var outageChart: Chart {
         var lanes: [(name: String, began: Double, length: Double?)] = []
         for run in runs {

@@ -2,7 +2,7 @@ import Bench
 import Primitives
 
 extension FailoverSuiteReport {
-    /// The few lines with which the demo ends.
+    /// The short summary that the demo prints at its end.
     package var brief: String {
         let network = runs[0].options.network?.remark(hasCuts: false).map { " " + $0 } ?? ""
         let verdict =
@@ -11,9 +11,9 @@ extension FailoverSuiteReport {
         return ([""] + remarks).joined(separator: "\n")
     }
 
-    /// The summary for a terminal, which `verdictText` follows.
+    /// The summary for a terminal. The caller prints `verdictText` after it.
     ///
-    /// - Parameter hasDetails: adds what the page has in its folded sections.
+    /// - Parameter hasDetails: adds the content of the HTML page's collapsed sections.
     package func text(hasDetails: Bool) -> String {
         var lines = [keyFigures.text]
         if runs.count > 1 || hasDetails || trialCount >= 10 {

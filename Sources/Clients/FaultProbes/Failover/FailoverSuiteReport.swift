@@ -24,21 +24,21 @@ package struct FailoverSuiteReport: Sendable {
     package var skipped: [SkippedFault] = []
     /// The error that ended the run early.
     package var failure: BenchError?
-    /// One fault on one cluster was requested, so the JSON document is that run's own.
+    /// Whether only one fault on one cluster was requested. The JSON document then has no `runs` array.
     package var isSingle = false
     /// The limit for a stream's median unavailability as a multiple of the queue's, on the cluster under test.
     package var maximumRatio: Double?
-    /// With `--baseline`, one for each series that the baseline has too.
+    /// One comparison for each series that is also in the `--baseline` file.
     package var comparisons: [FailoverComparison] = []
-    /// A signal ended the run.
+    /// Whether a signal ended the run.
     package var isInterrupted = false
 
     package init(runs: [FailoverReport]) { self.runs = runs }
 
-    /// Every trial passed and the run was not cut short.
+    /// Whether every trial passed and the run did not end early.
     package var isClean: Bool { failure == nil && !isInterrupted && runs.allSatisfy(\.isClean) && slowStreams.isEmpty }
 
-    /// The run is clean, and no slower than its baseline.
+    /// Whether the run is clean and no slower than its baseline.
     package var hasPassed: Bool { isClean && comparisons.allSatisfy(\.isFine) }
 
     /// Returns a stream's median unavailability divided by the queue's, for the same fault on the same cluster.
@@ -74,13 +74,13 @@ package struct FailoverSuiteReport: Sendable {
         [runs.filter { !$0.options.isCompared }, runs.filter(\.options.isCompared)].filter { !$0.isEmpty }
     }
 
-    /// The name of a run's broker, which differs between the clusters even if both run the same product.
+    /// The name of a run's broker. It gets a suffix if both clusters run the same product.
     func broker(_ run: FailoverReport) -> String {
         let isAmbiguous = runs.contains { !$0.options.isCompared && $0.server.name == run.server.name }
         return run.server.name + (run.options.isCompared && isAmbiguous ? " (compared)" : "")
     }
 
-    /// The report as text and charts show it. In a comparison, both brokers are judged by the same rule.
+    /// The report for text and charts. A comparison uses the longest outage, which both brokers can be measured by.
     package var presented: FailoverSuiteReport {
         var report = self
         for (index, run) in runs.enumerated() where run.options.isInComparison {
@@ -116,7 +116,7 @@ package struct FailoverSuiteReport: Sendable {
 
     var trialCount: Int { runs.reduce(0) { $0 + $1.trials.count } }
 
-    /// The figures of the cluster under test. Their notes have those of a compared cluster.
+    /// The headline metrics of the cluster under test. A compared cluster's values appear in their notes.
     var keyFigures: [KeyFigure] {
         let (own, other) = (clusters[0], clusters.dropFirst().first)
         func times(_ runs: [FailoverReport]) -> String {
@@ -167,7 +167,7 @@ package struct FailoverSuiteReport: Sendable {
             """
     }
 
-    /// The kind of build of the cluster under test.
+    /// A sentence about the build type of the cluster under test.
     var buildRemark: String? { runs.first { !$0.options.isCompared }?.server.buildRemark }
 
     /// A sentence about the failure timeout of the cluster under test, if its nodes report it.

@@ -10,7 +10,7 @@ package enum FailoverTarget: String, CaseIterable, Sendable {
     case mqtt
 
     var isStream: Bool { self == .stream || self == .streamProtocol }
-    /// Whether the broker recognizes a resent message, so that no fault explains a second copy.
+    /// Whether the broker deduplicates resent messages, so that any duplicate is a violation.
     var isExactlyOnce: Bool { self == .streamProtocol || self == .mqtt }
     var queueType: String { isStream ? "stream" : "quorum" }
 

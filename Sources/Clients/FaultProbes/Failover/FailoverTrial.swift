@@ -4,7 +4,7 @@ import MQTT
 import NIOCore
 import Primitives
 
-/// One trial: a queue of its own, a backlog beside it, their clients, and one fault.
+/// One failover trial: a dedicated queue, a second queue with a backlog, their clients, and one fault.
 final class FailoverTrial: @unchecked Sendable {
     private static let recoveryLimit = 30.0
 
@@ -13,9 +13,9 @@ final class FailoverTrial: @unchecked Sendable {
     private let eventLoop: any EventLoop
     private let progress: @Sendable (FailoverProgress) -> Void
     private let board: TrialBoard
-    /// The queue whose leader gets the fault, or the name under which the MQTT store is known.
+    /// The queue whose leader gets the fault, or the name of the MQTT store's Raft group.
     private let queue: String
-    /// The node that has, or may have, a fault of ours.
+    /// The node that may be down because of this trial's fault.
     private(set) var downNode: Int?
     private var fault: LeaderFault?
     private var clients: TrialClients?
@@ -44,7 +44,7 @@ final class FailoverTrial: @unchecked Sendable {
         progress(.step("\(options.title), trial \(number) of \(options.trials): \(activity)"))
     }
 
-    /// Runs the trial. Whatever happens, the node is brought back and the queues are deleted.
+    /// Runs the trial, and always restarts the node and deletes the queues.
     ///
     /// - Throws: `BenchError` (after `leaderMoved` the trial can be repeated), `CancellationError`.
     func run() async throws -> FailoverTrialReport {
@@ -54,7 +54,7 @@ final class FailoverTrial: @unchecked Sendable {
             let leader = try await findLeader()
             report.leader = leader.node
             report.process = leader.process
-            // The command may have kept the processors busy.
+            // Measure after the leader command has exited, so that its CPU use is not counted.
             report.load = try await MachineLoad.measure(seconds: 0.5)
             if options.backlogCount > 0 {
                 step("filling the backlog")
@@ -65,14 +65,14 @@ final class FailoverTrial: @unchecked Sendable {
                 EventWatch(observer: $0, leader: leader.node, survivors: options.survivors(leader: leader.node))
             }
             try await watch?.begin()
-            let made = try TrialClients(board: board, leader: leader.node, options: options, eventLoop: eventLoop)
-            clients = made
+            let newClients = try TrialClients(board: board, leader: leader.node, options: options, eventLoop: eventLoop)
+            clients = newClients
             let fault = LeaderFault(
                 options.fault, node: leader.node, process: leader.process, command: options.faultCommand)
             self.fault = fault
-            let faultTime = try await measure(made, leader, fault, watch)
-            try await finish(made)
-            // By now the old leader can add its own events, and idle nodes compare their clocks more precisely.
+            let faultTime = try await measure(newClients, leader, fault, watch)
+            try await finish(newClients)
+            // Ask last: the old leader can now add its events, and idle nodes estimate clock offsets better.
             report.timeline = await watch?.timeline(of: queue, in: options.addresses[0].virtualHost, fault: faultTime)
         } catch {
             let problem = await Task { await self.cleanUp() }.value
@@ -87,12 +87,12 @@ final class FailoverTrial: @unchecked Sendable {
 
     private func declare() async throws {
         // Rotate the declaring node, so that trials have different leaders.
-        let home = options.addresses[(number - 1) % options.addresses.count]
+        let declaringNode = options.addresses[(number - 1) % options.addresses.count]
         let deadline = Instant.now() + .seconds(30)
         while true {
             do {
                 guard options.target != .mqtt else { return try await createMQTTStore() }
-                let queues = QueueSet(names: [queue], addresses: [home], type: options.target.queueType)
+                let queues = QueueSet(names: [queue], addresses: [declaringNode], type: options.target.queueType)
                 report.server = try await queues.declare(on: eventLoop)
                 board.ledger.offsets.allowsTrackingRecords = report.server.isRabbitMQ
                 return
@@ -103,8 +103,8 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    /// The first persistent session of a virtual host creates its store. This one stays offline until the end, so that
-    /// the store has to keep all messages.
+    /// Creates the MQTT store by opening a persistent session. The session stays offline until the end of the trial, so
+    /// that the MQTT store has to keep all messages.
     private func createMQTTStore() async throws {
         let address = options.mqttAddresses[0]
         let client = MQTTClient(
@@ -160,7 +160,7 @@ final class FailoverTrial: @unchecked Sendable {
         try await clients.start()
         let lead = min(0.5, options.warmup / 2)
         try await pause(seconds: lead)
-        // Asked early, so that the request does not compete with the traffic around the fault.
+        // Ask early, so that the request does not compete with the traffic around the fault.
         let current = try await options.directory?.leader(of: queue) ?? leader
         try await eventLoop.submit { board.ledger.enter(.before) }.get()
         try await pause(seconds: options.warmup - lead)
@@ -202,7 +202,7 @@ final class FailoverTrial: @unchecked Sendable {
         return faultTime
     }
 
-    /// - Returns: false if the nodes do not tell, or the node has not caught up in time.
+    /// - Returns: false if the nodes do not report commit indexes, or the node has not caught up in time.
     private func awaitCatchUp(_ watch: EventWatch?) async throws -> Bool {
         guard let watch, downNode == nil else { return false }
         let queues = (options.target == .mqtt ? [] : [queue]) + (backlog.map { [$0.board.queue] } ?? [])
@@ -210,7 +210,7 @@ final class FailoverTrial: @unchecked Sendable {
             of: queues, in: options.addresses[0].virtualHost, seconds: options.maximumOutage)
     }
 
-    /// Only traffic shows that a gap which began after the first new confirm has ended.
+    /// Waits for a new confirm and delivery, so that a gap which began after the first recovery is measured in full.
     private func awaitTraffic() async throws {
         let board = board
         let now = Instant.now()
@@ -250,7 +250,7 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    /// With many queues, some elections finish later than that of the measured queue.
+    /// Waits for the elections of the idle queues, which may finish later than that of the measured queue.
     private func awaitLeaders(_ watch: EventWatch?) async throws {
         guard let watch, options.idleQueues > 0 else { return }
         let deadline = Instant.now() + Interval(inSeconds: options.maximumOutage)
@@ -263,7 +263,7 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    /// The next fault would hit a node that a majority needs.
+    /// Waits until all nodes are connected again. Otherwise the next fault could cost the majority.
     private func awaitFullCluster() async throws {
         guard downNode == nil else { return }
         func unreachable() async -> [String] {
@@ -282,7 +282,7 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    /// - Returns: why the node is not back.
+    /// Heals the fault and restarts the node. Returns an error description, or nil on success.
     private func restart() async throws -> String? {
         guard let node = downNode else { return nil }
         let began = Instant.now()
@@ -306,7 +306,7 @@ final class FailoverTrial: @unchecked Sendable {
         step("checking every message")
         try await clients.drain()
         report.problems += try await backlog?.drain() ?? []
-        // Duplicates may come late.
+        // Wait for late duplicates.
         try await pause(seconds: 0.3)
         report = try await clients.finish(report)
         if let backlog { report.add(backlog: try await eventLoop.submit { backlog.board.ledger }.get()) }
@@ -315,9 +315,9 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    // MARK: Afterwards
+    // MARK: Cleanup
 
-    /// - Returns: why the node is not back.
+    /// Returns an error description if the node could not be restarted.
     private func cleanUp() async -> String? {
         await clients?.close()
         let problem: String?

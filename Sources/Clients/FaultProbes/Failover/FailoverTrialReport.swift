@@ -3,14 +3,14 @@ import ManagementFormat
 package import Primitives
 
 package struct FailoverTrialReport: Sendable {
-    /// The return of the node that had the fault.
+    /// The restart of the node that had the fault.
     struct Restart {
         /// How long the node took to serve again.
         var duration = Interval.zero
         /// The longest gaps during and after the restart.
         var confirmGap = Interval.zero
         var deliveryGap = Interval.zero
-        /// From the fault until it was ended.
+        /// From the fault until healing began.
         var began = Interval.zero
         /// From the fault until the node had caught up; nil if that is not known.
         var caughtUp: Interval?
@@ -20,13 +20,13 @@ package struct FailoverTrialReport: Sendable {
         package var publisherReconnects = 0
         package var consumerReconnects = 0
         package var repeatedConfirms: UInt64 = 0
-        /// Why the clients lost their connections, the last reason of each.
+        /// The reason for each client's last lost connection.
         package var losses: [String] = []
     }
 
     /// A time without service.
     struct Outage {
-        /// From the fault until it began.
+        /// From the fault until the outage began.
         var began = Interval.zero
         /// Nil if service did not recover.
         var length: Interval?
@@ -38,7 +38,7 @@ package struct FailoverTrialReport: Sendable {
         package var wholeTrial: [(x: Double, y: Double)] = []
     }
 
-    /// From 1.
+    /// The trial's number, from 1.
     package var number: Int
     package var queue: String
     package var target = FailoverTarget.queue
@@ -48,19 +48,19 @@ package struct FailoverTrialReport: Sendable {
     package var leader = 0
     /// The leader's process ID.
     package var process: Int32 = 0
-    /// From the fault until a send after it was confirmed; nil for never.
+    /// From the fault until the first confirm of a message sent after it; nil if there was none.
     package var firstConfirm: Interval?
-    /// From the fault until a message sent after it was delivered; nil for never.
+    /// From the fault until the first delivery of a message sent after it; nil if there was none.
     package var firstDelivery: Interval?
     /// The longest gap in confirms or deliveries that began between the fault and the new leader's first commit. The
     /// wait for the first new message counts as a gap. Nil if service did not recover.
     package var unavailability: Interval?
     /// From the fault until the unavailability began.
     package var outageBegan = Interval.zero
-    /// The longest gap that began between the fault and the node's return, which any broker can be judged by.
+    /// The longest gap that began between the fault and the node's restart. It can be measured on any broker.
     var longestOutage = Outage()
     package var curves = Curves()
-    /// Before the fault, and from then until the end of the trial.
+    /// The longest waits before the fault, and from the fault until the end of the trial.
     package var waits = (before: ClientWaits(), after: ClientWaits())
     /// The confirmed messages that the broker had to keep through the fault.
     package var atRisk: UInt64 = 0
@@ -77,17 +77,17 @@ package struct FailoverTrialReport: Sendable {
     package var longestDeliveryGap = Interval.zero
     /// The longest time without a confirm in the steady traffic before the fault.
     package var confirmGapBefore = Interval.zero
-    /// From due to confirmed, before the fault.
+    /// The confirm latencies before the fault, counted from each message's scheduled send time.
     package var latenciesBefore = LatencySummary()
-    /// The longest time from due to confirmed, over the whole trial.
+    /// The highest confirm latency of the whole trial.
     package var worstConfirm = Interval.zero
     var restart = Restart()
     package var integrity = Integrity()
-    /// Messages the broker refused; they were sent again.
+    /// The number of nacked messages, which were sent again.
     package var nacks: UInt64 = 0
     package var connections = Connections()
     package var problems: [String] = []
-    /// What other commands did to the cluster during the trial, whose times are then not those of its fault.
+    /// Faults that other commands injected during the trial. They invalidate its times.
     package var disturbances: [String] = []
 
     package init(number: Int, queue: String) {
@@ -125,7 +125,7 @@ package struct FailoverTrialReport: Sendable {
         nacks = ledger.nacks
     }
 
-    /// Only the backlog's violations are added, because scripts rely on the counts of the measured queue's traffic.
+    /// Adds only the backlog's violations, because scripts expect the other counts to cover just the measured queue.
     package mutating func add(backlog: TrialLedger) {
         var counts = backlog.integrity
         (counts.sent, counts.confirmed) = (counts.lost + counts.unconfirmed, counts.lost)
@@ -136,7 +136,7 @@ package struct FailoverTrialReport: Sendable {
         nacks += backlog.nacks
     }
 
-    /// The trial as a comparison shows it: the time of the takeover, which only Warren's nodes report, plays no part.
+    /// The trial as a comparison shows it, without the time of the takeover, which only Warren's nodes report.
     var withoutTakeover: FailoverTrialReport {
         var report = self
         (report.outageBegan, report.unavailability) = (longestOutage.began, longestOutage.length)
@@ -146,10 +146,11 @@ package struct FailoverTrialReport: Sendable {
     /// The longest time without a confirm or a delivery, from the fault until the end of the trial.
     var longestGap: Interval { max(longestConfirmGap, longestDeliveryGap, restart.confirmGap, restart.deliveryGap) }
 
-    /// The broker kept the failed node's messages for as long as the fault lasted, so their wait could be longer.
+    /// Whether the failed node's unacknowledged messages were redelivered only after the fault was healed. A longer
+    /// fault could then make them wait longer.
     var heldUntilReturn: Bool { waits.after[.held].map { $0 >= restart.began } ?? false }
 
-    /// Nothing was lost, invented or reordered, everything was confirmed, and service came back.
+    /// Whether service recovered, every message was confirmed, and none was lost, fabricated or reordered.
     package var isClean: Bool {
         integrity.isClean && integrity.unconfirmed == 0 && unavailability != nil && problems.isEmpty
     }

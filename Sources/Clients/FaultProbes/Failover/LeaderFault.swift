@@ -10,10 +10,10 @@ final class LeaderFault: @unchecked Sendable {
     private let process: Int32
     private let command: [String]
     private var armed: ArmedCommand?
-    /// The process was sent a signal that makes it exit.
+    /// Whether the process was sent a signal that makes it exit.
     private(set) var isEnding = false
 
-    private static let stopLimit = 30.0
+    private static let stopTimeout = 30.0
 
     /// - Parameters:
     ///   - node: the leader's number, from 1.
@@ -61,15 +61,15 @@ final class LeaderFault: @unchecked Sendable {
     /// - Throws: `faultFailed`.
     func settle() async throws {
         try await armed?.confirm()
-        if fault == .stop { try await awaitEnd() }
+        if fault == .stop { try await awaitExit() }
     }
 
-    private func awaitEnd() async throws {
-        let deadline = Instant.now() + Interval(inSeconds: Self.stopLimit)
+    private func awaitExit() async throws {
+        let deadline = Instant.now() + Interval(inSeconds: Self.stopTimeout)
         while isRunning {
             guard Instant.now() < deadline else {
                 throw BenchError.faultFailed(
-                    "process \(process) has not stopped after \(Self.stopLimit.fixed(0)) s")
+                    "process \(process) has not stopped after \(Self.stopTimeout.fixed(0)) s")
             }
             try await pause(seconds: 0.01)
         }
@@ -90,7 +90,7 @@ final class LeaderFault: @unchecked Sendable {
     /// - Throws: `faultFailed`.
     func heal() async throws {
         if fault == .pause { _ = kill(process, SIGCONT) }
-        if isEnding { try await awaitEnd() }
+        if isEnding { try await awaitExit() }
         try await armed?.end()
     }
 }

@@ -1,9 +1,9 @@
 import Bench
 import Glibc
 
-/// The competition for this machine's processors just before a trial.
+/// The CPU contention on this machine just before a trial.
 ///
-/// The load average would not do: it includes the trials themselves, and a build that ended a minute ago.
+/// The load average is unsuitable, because it includes the trials themselves and a build that ended a minute ago.
 package struct MachineLoad: Hashable, Sendable {
     /// The median number of other threads that were running or waiting for a processor.
     package let runnable: Int
@@ -15,12 +15,11 @@ package struct MachineLoad: Hashable, Sendable {
             sample.split(separator: " ").dropFirst(3).first.flatMap { Int($0.prefix(while: \.isNumber)) }
         }
         guard !counts.isEmpty else { return nil }
-        // The thread that reads the file is counted too.
+        // Subtract the thread that reads the file.
         runnable = max(0, counts.sorted()[counts.count / 2] - 1)
         self.processors = processors
     }
 
-    /// No processor was free.
     package var isOverloaded: Bool { runnable >= processors }
 
     /// Waits until no other work keeps a processor busy, but not longer than `seconds`.

@@ -22,6 +22,6 @@ final class MessageHolder: @unchecked Sendable {
         client.onLoss = { [self] in eventLoop.execute { self.client.close() } }
     }
 
-    /// Whether it has got all its messages, or will get no more.
+    /// Whether the consumer has received all its messages or has lost its connection.
     var isFull: Bool { count >= capacity || client.isClosed }
 }

@@ -14,7 +14,7 @@ package struct OutageStages: Hashable, Sendable {
     /// From then until clients received confirms and deliveries again.
     package var recovery: Interval
 
-    /// Divides an outage at the moments that the nodes reported. All arguments but `length` count from the fault.
+    /// Splits an outage at the times that the nodes reported. All arguments except `length` are relative to the fault.
     package init(began: Interval, length: Interval, noticed: Interval, elected: Interval) {
         let (start, end) = (Instant.zero + began, Instant.zero + began + length)
         let noticed = min(end, max(start, .zero + noticed))

@@ -7,7 +7,7 @@ package struct Spread: Hashable, Sendable {
     /// In ascending order, never empty.
     package let values: [Interval]
 
-    /// Nil without values.
+    /// Returns nil if `values` is empty.
     package init?(_ values: [Interval]) {
         guard !values.isEmpty else { return nil }
         self.values = values.sorted()
@@ -37,7 +37,7 @@ package struct Spread: Hashable, Sendable {
         ]
     }
 
-    /// Bins of one round width in milliseconds from the first value's to the last one's; at most `limit`.
+    /// Groups the values into at most `limit` histogram bins, whose width is a round number of milliseconds.
     package func bins(limit: Int = 20) -> (width: Interval, first: UInt64, counts: [Int]) {
         var width: UInt64 = 1
         for step in 1... {
@@ -48,7 +48,7 @@ package struct Spread: Hashable, Sendable {
                 for value in values { counts[Int(value.nanoseconds / (width * 1_000_000) - first)] += 1 }
                 return (.milliseconds(width), first, counts)
             }
-            // 1, 2, 5, 10, …
+            // The widths are 1, 2, 5, 10, …
             width = step % 3 == 2 ? width * 5 / 2 : width * 2
         }
         preconditionFailure("widths grow")

@@ -4,8 +4,9 @@ import Bench
 import NIOCore
 import Primitives
 
-/// The messages that a trial puts at risk. The measured queue is nearly empty, so they wait in a second queue, which is
-/// declared through the node that gets the fault. Some are unacknowledged, and the newest are confirmed just before it.
+/// Confirmed messages that must survive a trial's fault. The measured queue is nearly empty, so they wait in a second
+/// queue, declared through the node that will fail. Some are unacknowledged, and the newest are confirmed just before
+/// the fault.
 final class TrialBacklog: Sendable {
     let board: TrialBoard
     private let options: FailoverOptions
@@ -15,7 +16,7 @@ final class TrialBacklog: Sendable {
     private let holder: MessageHolder
     private let reader: FailoverConsumer
 
-    /// - Parameter trial: the board of the measured queue.
+    /// - Parameter trial: the shared state of the measured queue.
     init(
         beside trial: TrialBoard, leader: Int, options trialOptions: FailoverOptions, eventLoop: any EventLoop
     ) throws(ClientError) {
@@ -61,7 +62,7 @@ final class TrialBacklog: Sendable {
     /// Call on the event loop.
     func stop() { publisher.stop() }
 
-    /// Takes all messages out of the queue, and returns the broker's violations of the protocol.
+    /// Consumes all messages of the queue, and returns the broker's protocol violations.
     func drain() async throws -> [String] {
         try await eventLoop.submit { [self] in
             holder.client.close()

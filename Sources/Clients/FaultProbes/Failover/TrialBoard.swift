@@ -1,13 +1,13 @@
 import Bench
 import NIOCore
 
-/// The ledger of one queue of a trial, shared by its clients on their event loop.
+/// The state that the clients of one queue of a trial share on their event loop.
 final class TrialBoard: @unchecked Sendable {
     var ledger: TrialLedger
     let body: MessageBody
     let queue: String
     let run: UInt32
-    /// Messages are being published, so confirms and deliveries are expected.
+    /// Whether messages are being published, so that confirms and deliveries are expected.
     var isFlowing = false
 
     init(queue: String, run: UInt32, bodySize: Int, target: FailoverTarget) {
@@ -23,7 +23,7 @@ final class TrialBoard: @unchecked Sendable {
     /// The client ID of the MQTT session that is offline until the end of the trial.
     var offlineSession: String { queue }
 
-    /// Waits for a condition, and returns false after `patience` seconds without a confirm or a delivery.
+    /// Waits for a condition, and returns false after `timeout` seconds without a confirm or a delivery.
     func wait(
         on eventLoop: any EventLoop, patience: Double, until condition: @escaping @Sendable () -> Bool
     ) async throws -> Bool {

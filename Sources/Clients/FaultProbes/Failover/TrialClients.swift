@@ -19,12 +19,12 @@ struct TrialRoute {
         nodes.map { options.clientAddresses[$0 - 1].named(name, connectTimeoutMilliseconds: Self.connectTimeout) }
     }
 
-    /// The leader comes first.
+    /// All nodes, starting with the leader.
     func all(_ name: String) -> [ClientSettings] {
         settings(options.addresses.indices.map { (leader - 1 + $0) % options.addresses.count + 1 }, name)
     }
 
-    /// The leader itself if there is no other node.
+    /// The surviving nodes, or the leader if there is no other node.
     func survivors(_ name: String) -> [ClientSettings] {
         let nodes = options.survivors(leader: leader)
         return settings(nodes.isEmpty ? [leader] : nodes, name)
@@ -32,7 +32,7 @@ struct TrialRoute {
 
     func publisher(_ name: String) -> [ClientSettings] { options.clients == .leader ? all(name) : survivors(name) }
 
-    /// Among the survivors, it begins at another node than the publisher.
+    /// On the surviving nodes, the consumer starts at a different node than the publisher.
     func consumer(_ name: String) -> [ClientSettings] {
         let route = publisher(name)
         return options.clients == .leader ? route : Array(route.dropFirst()) + route.prefix(1)
@@ -46,9 +46,9 @@ final class TrialClients: @unchecked Sendable {
     private let eventLoop: any EventLoop
     private let publisher: FailoverPublisher
     private let consumer: FailoverConsumer
-    /// Reads a stream again at the end, or an MQTT session that was offline, starting at the node that had the fault.
+    /// At the end, rereads the stream or resumes the offline MQTT session, starting at the node that had the fault.
     private var replay: FailoverConsumer?
-    /// Holds messages on the node that gets the fault.
+    /// Keeps messages unacknowledged on the node that gets the fault.
     private var holder: MessageHolder?
     private let probes: [DeclarationProbe]
     private var probing: Task<Void, Never>?
@@ -67,7 +67,7 @@ final class TrialClients: @unchecked Sendable {
                 board: board, addresses: route.all("failover replay"), options: options, isReplay: true,
                 eventLoop: eventLoop)
         } else if options.fault != .stall {
-            // A node whose disk has stalled still serves its consumers.
+            // A node whose disk has stalled keeps serving its consumers, so its messages would not be redelivered.
             holder = MessageHolder(
                 board: board, count: options.interval > .milliseconds(10) ? 1 : 10,
                 address: route.all("failover holder")[0], eventLoop: eventLoop)
@@ -86,7 +86,7 @@ final class TrialClients: @unchecked Sendable {
         [publisher.probeClient, consumer.client, replay?.client, holder?.client].compactMap(\.self)
     }
 
-    /// Returns once messages pass.
+    /// Starts the clients, and returns once messages are being confirmed and delivered.
     func start() async throws {
         try await eventLoop.submit { [self] in
             holder?.client.start()
@@ -110,10 +110,10 @@ final class TrialClients: @unchecked Sendable {
         }
     }
 
-    /// The consumer on the failed node gives up, as a client does whose node is silent.
+    /// Closes the consumer on the failed node, as a real client does when its node stops responding.
     func releaseHeldMessages() async throws { try await eventLoop.submit { [self] in holder?.client.close() }.get() }
 
-    /// Stops publishing, and waits for the messages that are on their way.
+    /// Stops publishing, and waits for the messages in flight.
     func drain() async throws {
         probing?.cancel()
         await probing?.value
@@ -125,7 +125,7 @@ final class TrialClients: @unchecked Sendable {
         _ = try await board.wait(on: eventLoop, patience: options.drainTimeout) { [board] in board.ledger.isComplete }
     }
 
-    /// Closes the clients, and adds what they have seen to a report.
+    /// Closes the clients, and adds their results to a report.
     func finish(_ report: FailoverTrialReport) async throws -> FailoverTrialReport {
         try await eventLoop.submit { [self] in
             for client in clients { client.close() }

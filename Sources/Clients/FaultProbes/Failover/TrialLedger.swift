@@ -1,16 +1,16 @@
 package import Bench
 package import Primitives
 
-/// All that one trial observed: a pure record of sends, confirms, deliveries and the fault, each with its time.
+/// A pure record of one trial's sends, confirms, deliveries and fault, each with its time.
 package struct TrialLedger: Sendable {
     /// Gaps are measured separately for each phase.
     package enum Phase: Int, CaseIterable, Sendable {
         case starting
-        /// Steady, before the fault.
+        /// Steady traffic before the fault.
         case before
         /// From the fault until the node is brought back.
         case outage
-        /// While the node comes back, and after.
+        /// During and after the node's restart.
         case restored
         /// Publishing has stopped, and messages in flight complete.
         case draining
@@ -19,14 +19,14 @@ package struct TrialLedger: Sendable {
     private struct Sent {
         let due: Instant
         let firstSent: Instant
-        /// From due to confirmed; nil until the confirm arrives.
+        /// From the scheduled send time until the confirm; nil while unconfirmed.
         var latency: Interval?
     }
 
     private var sent: [Sent] = []
     private var confirmGap = GapMeter()
     private var deliveryGap = GapMeter()
-    /// The fault, and every confirm and delivery until the node is brought back.
+    /// The time of the fault, followed by the times of all confirms until the restart; likewise for deliveries.
     private var outageConfirms: [Instant] = []
     private var outageDeliveries: [Instant] = []
     private var phase = Phase.starting
@@ -35,9 +35,9 @@ package struct TrialLedger: Sendable {
     private var damaged: UInt64 = 0
     private var foreignCount: UInt64 = 0
     private let target: FailoverTarget
-    /// The messages that a consumer holds, and that no other has received since.
+    /// The messages that `MessageHolder` has received and that have not been redelivered yet.
     private var held: Set<UInt64> = []
-    /// The messages that an MQTT session has received which was offline during the trial.
+    /// The messages received by the MQTT session that was offline during the trial.
     private var replayed = BitSet()
     /// Reader 0 follows the stream during the trial, and reader 1 replays it afterwards.
     package var offsets = OffsetChecker(readers: 2)
@@ -48,16 +48,15 @@ package struct TrialLedger: Sendable {
     package private(set) var firstConfirm: Instant?
     /// The first delivery of a message first sent after the fault.
     package private(set) var firstDelivery: Instant?
-    /// The longest time from due to confirmed.
     package private(set) var worstConfirm = Interval.zero
     package private(set) var nacks: UInt64 = 0
     /// The waits that ended in the steady traffic before the fault, and those that ended after it.
     package private(set) var waits = (before: ClientWaits(), after: ClientWaits())
     /// The confirmed messages that the broker still had to deliver at the fault.
     package private(set) var atRisk: UInt64 = 0
-    /// The longest gap between confirms of each phase that ended.
+    /// The longest gap between confirms in each finished phase.
     package private(set) var confirmGaps = [GapMeter.Gap](repeating: GapMeter.Gap(), count: Phase.allCases.count)
-    /// The longest gap between deliveries of each phase that ended.
+    /// The longest gap between deliveries in each finished phase.
     package private(set) var deliveryGaps = [GapMeter.Gap](repeating: GapMeter.Gap(), count: Phase.allCases.count)
 
     package init(run: UInt32, target: FailoverTarget = .queue) {
@@ -67,16 +66,16 @@ package struct TrialLedger: Sendable {
 
     // MARK: Publisher
 
-    /// Messages sent; also the number of the next.
+    /// The number of messages sent, which is also the next sequence number.
     package var count: UInt64 { reconciliation.publishes.count }
     package var unconfirmedCount: UInt64 { reconciliation.publishes.unconfirmedCount }
     package var confirmedCount: UInt64 { reconciliation.publishes.confirmed.count }
-    /// Everything below it is confirmed.
+    /// All lower sequence numbers are confirmed.
     package var oldestUnconfirmed: UInt64 { reconciliation.publishes.oldestUnconfirmed }
 
     package func isConfirmed(_ sequence: UInt64) -> Bool { reconciliation.publishes.confirmed.contains(sequence) }
 
-    /// The next message is sent for the first time.
+    /// Records the first send of a new message, and returns its sequence number.
     package mutating func publish(due: Instant, at now: Instant) -> UInt64 {
         sent.append(Sent(due: due, firstSent: now))
         return reconciliation.publishes.publish()
@@ -90,7 +89,7 @@ package struct TrialLedger: Sendable {
         MessageStamp(run: run, publisher: 0, sequence: sequence, time: sent[Int(sequence)].due)
     }
 
-    /// The broker confirmed a message that was written at `sentAt`.
+    /// Records the confirm of a message that was written at `sentAt`.
     package mutating func confirm(_ sequence: UInt64, sentAt: Instant, at now: Instant) {
         guard reconciliation.publishes.confirm(sequence) else { return }
         let latency = now - sent[Int(sequence)].due
@@ -137,7 +136,7 @@ package struct TrialLedger: Sendable {
         }
     }
 
-    /// A consumer has received a message that it never acknowledges, so the broker has to deliver it again.
+    /// Records a delivery that will never be acknowledged, so the broker has to deliver the message again.
     package mutating func hold(_ stamp: MessageStamp?) {
         guard let stamp else {
             damaged += 1
@@ -161,7 +160,7 @@ package struct TrialLedger: Sendable {
         deliver(stamp, redelivered: false, at: now)
     }
 
-    // MARK: Course
+    // MARK: Phases and results
 
     package mutating func note(_ wait: Interval, for kind: ClientWaits.Kind) {
         if faultAt != nil {
@@ -171,7 +170,7 @@ package struct TrialLedger: Sendable {
         }
     }
 
-    /// The next phase begins; the longest gaps of the last one are kept.
+    /// Starts the next phase, and keeps the longest gaps of the current one.
     package mutating func enter(_ next: Phase) {
         precondition(next.rawValue > phase.rawValue)
         confirmGaps[phase.rawValue] = confirmGap.endPhase()
@@ -182,22 +181,21 @@ package struct TrialLedger: Sendable {
     package mutating func fault(at now: Instant) {
         enter(.outage)
         faultAt = now
-        // The other targets have a reader that receives all messages again at the end.
+        // For streams and MQTT, delivered messages stay at risk, because all are read again at the end.
         let delivered = target == .queue ? reconciliation.deliveries.seen.count : 0
         atRisk = confirmedCount - min(confirmedCount, delivered)
         outageConfirms = [now]
         outageDeliveries = [now]
     }
 
-    /// A message sent after the fault was confirmed, and one was delivered.
+    /// Whether messages sent after the fault have been both confirmed and delivered.
     package var isRecovered: Bool { firstConfirm != nil && firstDelivery != nil }
 
-    /// A confirm and a delivery have arrived after this moment.
+    /// Whether both a confirm and a delivery have arrived after `time`.
     package func isServed(since time: Instant) -> Bool {
         confirmGap.last ?? .zero > time && deliveryGap.last ?? .zero > time
     }
 
-    /// Everything sent was confirmed and delivered.
     package var isComplete: Bool {
         unconfirmedCount == 0 && reconciliation.deliveries.seen.count >= count && offsets.isCaughtUp
             && (target != .mqtt || replayed.count >= count)
@@ -225,8 +223,8 @@ package struct TrialLedger: Sendable {
         return longest
     }
 
-    /// The confirm latency of the messages that were due around an outage, as at most 300 points: milliseconds after
-    /// the fault, and milliseconds of latency. Each point is the slowest message of its stretch.
+    /// The confirm latency around an outage, as at most 300 points: milliseconds after the fault, and milliseconds of
+    /// latency. Each point is the slowest message in its time bucket.
     package func timeline(around outage: GapMeter.Gap) -> [(x: Double, y: Double)] {
         guard let faultAt else { return [] }
         let end = (outage.began + outage.length - faultAt).inMilliseconds
@@ -234,7 +232,7 @@ package struct TrialLedger: Sendable {
         return timeline(from: -margin, to: end + margin)
     }
 
-    /// The same for the whole trial.
+    /// Like `timeline(around:)`, for the whole trial.
     package var wholeTimeline: [(x: Double, y: Double)] {
         guard let faultAt, let first = sent.first, let last = sent.last else { return [] }
         return timeline(from: -(faultAt - first.due).inMilliseconds, to: (last.due - faultAt).inMilliseconds + 1)
@@ -276,6 +274,5 @@ package struct TrialLedger: Sendable {
         return counts
     }
 
-    /// From due to confirmed, before the fault.
     package var latenciesBefore: LatencySummary { beforeFault.summary }
 }

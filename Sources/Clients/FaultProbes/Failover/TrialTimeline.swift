@@ -3,16 +3,15 @@ package import ManagementFormat
 
 /// What each node did during a trial's failover, with times counted from the fault.
 ///
-/// Text and charts omit the stages as the nodes saw them, because a report divides the clients' outage:
-/// ``OutageStages``.
+/// Text and charts omit the stages that the nodes report, and show those of the clients' outage: ``OutageStages``.
 package struct TrialTimeline: Sendable {
     private let timeline: FailoverTimeline
-    /// Microseconds since 1970.
+    /// The time of the fault in microseconds since 1970.
     private let fault: Double
     /// The timeline as the node sent it.
     package let json: JSON
 
-    /// The most events of a lane that are shown. The last ones are kept, since they decided the election.
+    /// The maximum number of events shown for a node. The last ones are kept, because they decided the election.
     private static let eventLimit = 16
 
     /// Picks the first failover that replaced `leader` and ended after the fault. Only the JSON has full names.
@@ -43,7 +42,7 @@ package struct TrialTimeline: Sendable {
         }
     }
 
-    /// One line for each node, which continues below if it is too long.
+    /// One line for each node, wrapped if it is too long.
     var text: String {
         let width = min(40, timeline.lanes.map(\.node.count).max() ?? 0)
         var lines: [String] = []

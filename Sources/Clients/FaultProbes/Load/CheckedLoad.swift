@@ -3,13 +3,13 @@ import Bench
 import NIOCore
 import Primitives
 
-/// A load that runs until it is stopped: one publisher with confirms and one consumer, which both move to the next
-/// address when theirs fails. It lives on its event loop.
+/// A load that runs until it is stopped: one publisher with confirms and one consumer. Each moves to the next address
+/// when its connection fails. The load lives on its event loop.
 ///
-/// The consumer stays behind, so that every fault finds confirmed messages both ready and unacknowledged. A message
+/// The consumer lags behind, so that the queue has both ready and unacknowledged messages at every fault. A message
 /// counts as delivered only when it is acknowledged, so the broker has to keep both kinds.
 package final class CheckedLoad: @unchecked Sendable {
-    /// The account of a load that has stopped.
+    /// The saved state of a stopped load, from which another process can continue.
     package struct Checkpoint: Codable, Sendable {
         fileprivate let prefix: String
         fileprivate let ledger: LoadLedger.Checkpoint
@@ -17,14 +17,14 @@ package final class CheckedLoad: @unchecked Sendable {
 
     package enum Order { case run, pause, stop }
 
-    /// Gets each time in which a client had something to wait for, and got nothing.
+    /// Called with each period in which a client waited for a confirm or a delivery.
     var onWait: (OutageLog.Wait) -> Void = { _ in }
-    /// Gets the latency of each confirm.
+    /// Called with the latency of each confirm.
     var onConfirm: (Interval, Instant) -> Void = { _, _ in }
     var order = Order.run {
         didSet { if order == .stop && oldValue != .stop { beginDrain() } }
     }
-    /// Set when the broker says that the queue does not exist.
+    /// Set when the broker reports that the queue does not exist.
     var lacksQueue = false
     private(set) var server: ServerIdentity?
     private(set) var lastConfirm = Instant.now()
@@ -37,20 +37,20 @@ package final class CheckedLoad: @unchecked Sendable {
     private let consumer: LaggingConsumer
     private var ledger: LoadLedger
     private var gaps = ConfirmGaps()
-    /// The unconfirmed messages of the present channel, by their publish numbers.
+    /// The numbers of the current channel's unconfirmed messages, by publish sequence number.
     private var unconfirmed: [UInt64: UInt64] = [:]
     private var toResend: [UInt64]
-    /// The messages that are due and have not been numbered.
+    /// The number of new messages that the rate allows now.
     private var due = 0.0
     private var lastTick = Instant.now()
     private var nextTick = Instant.distantFuture
-    /// The latest time in which this program did not run.
+    /// The latest period in which this process was not scheduled.
     private var lastPause = Instant.zero..<Instant.zero
     private(set) var longestPause = Interval.zero
     /// Nil while the publisher has no channel in confirm mode.
     private var lastProgress: Instant?
     private var hasLostConnection = false
-    /// After a refusal, one message at a time is tried, so that a full queue is not flooded.
+    /// Set by a nack or a return. Messages are then sent one at a time, so that a full queue is not flooded.
     private var isRefused = false
 
     init(queue: LoadQueue, shape: LoadShape, from checkpoint: Checkpoint? = nil, eventLoop: any EventLoop) throws {
@@ -84,12 +84,12 @@ package final class CheckedLoad: @unchecked Sendable {
         }
     }
 
-    /// Runs the light load on a queue that exists. At the end it waits up to three seconds for what is on its way.
+    /// Runs the light load on an existing queue. At the end, waits up to three seconds for messages in flight.
     ///
     /// - Parameters:
-    ///   - checkpoint: the account to continue.
-    ///   - report: gets the totals ten times a second, and returns how to go on.
-    ///   - save: gets the account at the end.
+    ///   - checkpoint: the state to continue from.
+    ///   - report: receives the totals ten times a second, and returns whether to run, pause or stop.
+    ///   - save: receives the final state.
     package static func run(
         queue: LoadQueue, from checkpoint: Checkpoint?, report: (LoadTotals) throws -> Order,
         save: (Checkpoint) throws -> Void
@@ -107,9 +107,9 @@ package final class CheckedLoad: @unchecked Sendable {
                 if try await eventLoop.submit({ load.ledger.isSettled }).get() { break }
                 try await pause(seconds: 0.02)
             }
-            let (totals, account) = try await eventLoop.submit { load.finish() }.get()
+            let (totals, saved) = try await eventLoop.submit { load.finish() }.get()
             _ = try report(totals)
-            try save(account)
+            try save(saved)
             await load.close()
         }
     }
@@ -120,7 +120,7 @@ package final class CheckedLoad: @unchecked Sendable {
         tick()
     }
 
-    /// Whether the backlog is in the queue, and the consumer has begun.
+    /// Whether the backlog is confirmed and the consumer has received a message.
     var isFilled: Bool { ledger.newestConfirmed >= shape.backlog && due < 2 && consumer.hasReceived }
     var hasUnconfirmed: Bool { !unconfirmed.isEmpty || !toResend.isEmpty }
     var sent: UInt64 { ledger.sent }
@@ -131,7 +131,7 @@ package final class CheckedLoad: @unchecked Sendable {
         return " The publisher begins at \(sender), and the consumer at \(receiver)."
     }
 
-    /// Why it is not getting on, as far as it knows.
+    /// Why the load makes no progress, if that is known.
     var obstacle: String? {
         if isRefused { return "the broker refuses the messages" }
         if publisher.channel == nil { return publisher.lastError }
@@ -152,7 +152,7 @@ package final class CheckedLoad: @unchecked Sendable {
 
     func totals() -> LoadTotals {
         let now = Instant.now()
-        // The totals of a paused load stay the same, so that nobody has to store them again.
+        // Keep the totals of a paused load constant, so that the caller need not save them again.
         if order != .pause { gaps.measuredAt = now.nanoseconds / 1_000 }
         if let heldUntil, now > heldUntil, now - lastConfirm < .seconds(1) { ledger.noteReturnedMessages() }
         var totals = ledger.totals(at: now)
@@ -162,7 +162,7 @@ package final class CheckedLoad: @unchecked Sendable {
         return totals
     }
 
-    /// Closes the account. Later deliveries are left to the next load.
+    /// Stops counting, and returns the final state. Later deliveries stay in the queue for the next load.
     func finish() -> (totals: LoadTotals, checkpoint: Checkpoint) {
         consumer.isFinished = true
         var totals = totals()
@@ -176,7 +176,7 @@ package final class CheckedLoad: @unchecked Sendable {
         }
     }
 
-    /// Sends one more message after the stop. Once it arrives, those before it that have not arrived are lost.
+    /// Sends a marker message after the stop. Once it is delivered, earlier messages that are missing count as lost.
     func sendLastMessage() { if !hasUnconfirmed { toResend.append(ledger.send(at: .now())) } }
 
     private func beginDrain() {
@@ -186,7 +186,7 @@ package final class CheckedLoad: @unchecked Sendable {
 
     private func acknowledge() {
         let limit = ledger.newestConfirmed - min(ledger.newestConfirmed, UInt64(shape.backlog))
-        // A number that was never sent would otherwise hold up those behind it.
+        // Also acknowledge a number that was never sent, which would otherwise block the messages behind it.
         while let number = consumer.acknowledge(if: { $0 <= limit || order == .stop || !ledger.wasSent($0) }) {
             ledger.deliver(number)
         }
@@ -199,7 +199,7 @@ package final class CheckedLoad: @unchecked Sendable {
         longestPause = max(longestPause, now - nextTick)
     }
 
-    /// An answer that is read right after this program's own pause may have arrived at the start of that pause.
+    /// Excludes this process's own pause from a wait: a response read right after it may have arrived at its start.
     private func earliestArrival(of now: Instant) -> Instant {
         notePause(at: now)
         return now - lastPause.upperBound < .milliseconds(5) ? lastPause.lowerBound : now
@@ -219,7 +219,7 @@ package final class CheckedLoad: @unchecked Sendable {
         notePause(at: now)
         nextTick = now + period
         acknowledge()
-        if order == .run { number(at: now) }
+        if order == .run { createDueMessages(at: now) }
         lastTick = now
         if !toResend.isEmpty { gaps.sent(at: now.nanoseconds / 1_000) }
         guard let progress = lastProgress, let channel = publisher.channel, channel.isOpen else { return }
@@ -236,8 +236,8 @@ package final class CheckedLoad: @unchecked Sendable {
         channel.flush()
     }
 
-    /// A message that is due while there is no connection waits too, so that the outage shows.
-    private func number(at now: Instant) {
+    /// Creates the messages that are due. It does so even without a connection, so that their wait shows the outage.
+    private func createDueMessages(at now: Instant) {
         let room = ledger.hasCapacity ? shape.window - unconfirmed.count - toResend.count : 0
         if room > 0 { due += min(now - lastTick, .idlePeriod * 2).inSeconds * shape.rate }
         // The first messages fill the backlog at once.
@@ -247,7 +247,7 @@ package final class CheckedLoad: @unchecked Sendable {
         due -= Double(count)
     }
 
-    /// The confirm that follows a return does not mean that a queue has the message.
+    /// Resends a returned message. The broker confirms it too, although no queue has stored it.
     private func returned(_ body: Bytes) {
         lacksQueue = true
         let number = body.withUnsafeBytes(bodies.number)

@@ -2,7 +2,7 @@
 ///
 /// Times are microseconds of the monotonic clock, which all processes of a machine share.
 package struct ConfirmGaps: Codable, Equatable, Sendable {
-    /// Of the gaps that end within one such period, only the longest is kept.
+    /// Of the gaps that end within the same period of this length, only the longest is kept.
     private static let resolution: UInt64 = 100_000
     private static let limit = 40
 

@@ -9,7 +9,7 @@ final class LaggingConsumer {
     private static let drainPrefetch = 500
 
     let client: AMQPProbeClient
-    /// Gets the wait that the delivery has ended, if there was one.
+    /// Called for each delivery, with the wait that it ended, if any.
     var onDelivery: (OutageLog.Wait?) -> Void = { _ in }
     var isFinished = false
     private(set) var lastLoss: Instant?
@@ -19,12 +19,12 @@ final class LaggingConsumer {
     private let patience: Interval
     private var prefetch: Int
     private var isDraining = false
-    /// The deliveries of the present channel that have not been acknowledged.
+    /// The unacknowledged deliveries of the current channel.
     private var held = Ring<(tag: UInt64, number: UInt64)>()
     private var newestReceived: UInt64 = 0
-    /// Since when it has had room for a message that the queue has confirmed.
+    /// Since when the consumer has had free prefetch while a confirmed message was undelivered.
     private var waitingSince: Instant?
-    /// The first confirm during that wait, which shows that the queue works.
+    /// The time of the first confirm during that wait. A confirm shows that the queue is available.
     private var starvedSince: Instant?
     private var hasLostConnection = false
 
@@ -65,12 +65,12 @@ final class LaggingConsumer {
         return number
     }
 
-    /// During the drain, a message that does not come is a loss and not a wait.
+    /// Starts a wait if a confirmed message is outstanding. During the drain, a missing message is a loss, not a wait.
     func expect(through confirmed: UInt64) {
         if waitingSince == nil, !isDraining, held.count < prefetch, confirmed > newestReceived { waitingSince = .now() }
     }
 
-    /// Tries the next address if the queue works without this consumer, whose node may be cut off.
+    /// Moves to the next address if confirms arrive but deliveries do not: the consumer's node may be partitioned.
     func noteConfirm(at now: Instant) {
         guard waitingSince != nil || isDraining, client.channel != nil else { return }
         guard let since = starvedSince else {
@@ -85,7 +85,7 @@ final class LaggingConsumer {
         (starvedSince, hasLostConnection, lastLoss) = (nil, true, .now())
     }
 
-    /// A consumer with a prefetch count of one would need a round trip for each message, so it gets a second one.
+    /// Adds a second consumer if the prefetch count is 1, because the drain would take a round trip per message.
     func beginDrain() {
         isDraining = true
         guard prefetch == 1 else { return }

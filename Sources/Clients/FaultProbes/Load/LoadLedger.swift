@@ -1,23 +1,23 @@
 import Bench
 package import Primitives
 
-/// What a checked load has seen so far.
+/// The counters of a ``CheckedLoad``.
 package struct LoadTotals: Codable, Equatable, Sendable {
     package var confirmed: UInt64 = 0
     /// Each message counts once.
     package var delivered: UInt64 = 0
-    /// Confirmed, and neither delivered nor given up as lost.
+    /// Confirmed messages that are neither delivered nor counted as lost.
     package var pending: UInt64 = 0
     package var lost: UInt64 = 0
-    /// Further deliveries of a message, which AMQP allows after a lost connection.
+    /// Duplicate deliveries, which AMQP allows after a lost connection.
     package var repeated: UInt64 = 0
     /// The longest time that a message has waited for its confirm, in microseconds.
     package var longestWait: UInt64 = 0
-    /// The same for the last two or three seconds.
+    /// Like `longestWait`, for the last two or three seconds.
     package var recentWait: UInt64 = 0
     /// Nil once the load has stopped, and for the load of an earlier release.
     package var gaps: ConfirmGaps?
-    /// The kind of build of the node that the publisher used last.
+    /// The build type of the node that the publisher used last.
     package var serverBuild: String?
     /// Nil for the load of an earlier release.
     package var position: Position?
@@ -25,12 +25,12 @@ package struct LoadTotals: Codable, Equatable, Sendable {
     package var publisherPort: Int?
     package var consumerPort: Int?
 
-    /// How far the account has come, in the numbers of the messages.
+    /// The progress of the check, in message numbers.
     package struct Position: Codable, Equatable, Sendable {
         package var newestConfirmed: UInt64
         /// No message up to this one is pending.
         package var checkedThrough: UInt64
-        /// The pending messages that a later one has overtaken.
+        /// The number of pending messages for which a later message has already been delivered.
         package var overdue: UInt64
     }
 
@@ -43,14 +43,14 @@ package struct LoadTotals: Codable, Equatable, Sendable {
     package init() {}
 }
 
-/// Accounts for the numbered messages of one publisher. It keeps only those that are still on their way.
+/// Tracks the numbered messages of one publisher. It stores only those that are unconfirmed or undelivered.
 package struct LoadLedger {
-    /// A message that a later one has overtaken is lost, unless a previous connection of the consumer may hold it. It
-    /// then counts as lost after this many later ones. At the load's rate that takes longer than a queue keeps a
-    /// message for a consumer on a silent node.
+    /// An undelivered message is lost as soon as a later one is delivered, unless an earlier connection of the consumer
+    /// may still hold it. In that case it is lost after this many later messages. At the load's rate, those take longer
+    /// than a queue needs to requeue the messages of a consumer on an unreachable node.
     package static let lossDistance: UInt64 = 18_000
 
-    /// What another process needs to continue the account.
+    /// The state that another process needs to continue the ledger.
     package struct Checkpoint: Codable, Sendable {
         fileprivate let counts: LoadTotals
         fileprivate let unconfirmed: Set<UInt64>
@@ -70,15 +70,15 @@ package struct LoadLedger {
 
     /// `lossDistance`, unless the load is faster than usual.
     private var distance = LoadLedger.lossDistance
-    /// The number of messages on their way at which the publisher has to wait.
+    /// The number of outstanding messages at which the publisher has to wait.
     private var limit = 50_000
     private var open: [UInt64: Message] = [:]
     private var counts = LoadTotals()
     private var newestDelivered: UInt64 = 0
     package private(set) var newestConfirmed: UInt64 = 0
-    /// The next message at the time when the consumer last lost its connection.
+    /// The value of `next` when the consumer last lost its connection.
     private var lastDisconnection: UInt64?
-    /// The longest wait in each of the last three seconds, the present one last.
+    /// The longest wait in each of the last three seconds, oldest first.
     private var recentWaits: [UInt64] = [0, 0, 0]
     private var second: UInt64 = 0
     private var next: UInt64 = 1
@@ -148,25 +148,25 @@ package struct LoadLedger {
 
     package mutating func noteDisconnectedConsumer() { lastDisconnection = next }
 
-    /// The broker has had `holdTime` to return the messages of the consumer's lost connections.
+    /// Call when `holdTime` has passed since the last lost connection, so the broker has requeued its messages.
     package mutating func noteReturnedMessages() { lastDisconnection = nil }
 
     private mutating func noteWait(_ wait: Interval, at now: Instant) {
-        let present = now.nanoseconds / 1_000_000_000
-        for _ in 0..<min(present - min(present, second), 3) { recentWaits = recentWaits.dropFirst() + [0] }
-        second = max(second, present)
+        let currentSecond = now.nanoseconds / 1_000_000_000
+        for _ in 0..<min(currentSecond - min(currentSecond, second), 3) { recentWaits = recentWaits.dropFirst() + [0] }
+        second = max(second, currentSecond)
         recentWaits[2] = max(recentWaits[2], wait.nanoseconds / 1_000)
         counts.longestWait = max(counts.longestWait, recentWaits[2])
     }
 
-    /// A message that has no confirm yet counts with the time that it has waited so far.
+    /// Returns the totals. An unconfirmed message counts with its wait so far.
     package mutating func totals(at now: Instant) -> LoadTotals {
         let oldest = open.values.filter { !$0.isConfirmed }.map(\.sentAt).min()
         noteWait(oldest.map { now - $0 } ?? .zero, at: now)
         var totals = counts
         var position = LoadTotals.Position(
             newestConfirmed: newestConfirmed, checkedThrough: newestConfirmed, overdue: 0)
-        // A lost message is remembered in case it turns up, but must not stop the load.
+        // Keep lost messages in case they still arrive, unless they fill the ledger and would block the publisher.
         let forgetsLost = !hasCapacity
         for (number, message) in open {
             guard let successor = message.successor else { continue }

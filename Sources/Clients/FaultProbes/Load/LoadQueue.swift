@@ -25,8 +25,8 @@ package struct LoadQueue: Sendable {
 
     private var arguments: FieldTable {
         guard isTemporary else { return ["x-queue-type": .string("quorum")] }
-        // Each lost connection counts against the delivery limit, whose default would drop held messages. The first
-        // address leads, so that the clients begin on other nodes.
+        // Raise the delivery limit: each lost connection counts against it, and the default would drop held messages.
+        // Place the leader at the first address, so that the clients start on other nodes.
         return [
             "x-queue-type": .string("quorum"), "x-expires": .int32(Int32(Self.expiry.inMilliseconds)),
             "x-delivery-limit": .int32(1_000_000), "x-queue-leader-locator": .string("client-local"),
@@ -67,10 +67,11 @@ package struct LoadQueue: Sendable {
         throw failure
     }
 
-    /// Publishes through the first node right after `cut`, and leaves without confirms. A load ignores these messages.
+    /// Publishes through the first node right after `cut` isolates it, and disconnects without waiting for confirms. A
+    /// load ignores these messages.
     ///
-    /// An isolated leader steps down after the failure timeout, so all that takes time comes before the cut. That
-    /// includes one confirmed message, which opens the node's session with the queue.
+    /// An isolated leader steps down after the failure timeout, so all slow steps come before the cut. One of them is a
+    /// confirmed publish, which opens the node's session with the queue.
     package func publishUnconfirmed(_ count: Int, after cut: () throws -> Void) async throws {
         guard let address = addresses.first else { throw ClientError.closed }
         let route = try route()

@@ -1,14 +1,14 @@
 import Primitives
 
-/// How much a ``CheckedLoad`` sends, and how far its consumer stays behind.
+/// The rate of a ``CheckedLoad``, and how far its consumer lags behind.
 package struct LoadShape: Sendable {
     /// Messages per second.
     package let rate: Double
     /// The number of confirmed messages that stay in the queue.
     package let backlog: Int
-    /// How many of them the consumer holds.
+    /// How many of those messages the consumer keeps unacknowledged.
     let prefetch: Int
-    /// A body has at least its own name.
+    /// The padded body size. A body is never shorter than its prefix and number.
     var bodySize = 0
     /// How long a client waits for a confirm or a delivery before it tries the next address.
     var patience = Interval.seconds(2)
@@ -17,19 +17,19 @@ package struct LoadShape: Sendable {
     /// The load of the demo and of `warren local load`.
     package static let light = flowing(at: 200)
 
-    /// The consumer stays a second behind.
+    /// A steady flow whose consumer lags one second behind.
     static func flowing(at rate: Double) -> LoadShape {
         let backlog = max(2, Int(rate))
         return LoadShape(rate: rate, backlog: backlog, prefetch: min(backlog / 2, 1_000))
     }
 
-    /// The messages stay until the end. A consumer keeps the queue from expiring, and takes one message a minute so
-    /// that no consumer timeout ends it.
+    /// A backlog that stays until the end. A consumer keeps the queue from expiring, and acknowledges one message a
+    /// minute to avoid the consumer timeout.
     static func standing(_ count: Int) -> LoadShape {
         LoadShape(rate: 1.0 / 60, backlog: count, prefetch: 1, retryMilliseconds: 500)
     }
 
     var interval: Interval { Interval(nanoseconds: UInt64(1e9 / rate)) }
-    /// The most unconfirmed messages. They are all sent again after a failure, so their bytes are bounded too.
+    /// The confirm window. All unconfirmed messages are resent after a failure, so their total size is bounded too.
     var window: Int { min(max(1_000, Int(rate)), (16 << 20) / max(1, bodySize)) }
 }

@@ -22,7 +22,7 @@ extension LoadTotals {
         return "Messages: \(parts.joined(separator: ", ")).\(unknown)"
     }
 
-    /// What has become of the messages that were pending before a fault, or confirmed until just `after` it.
+    /// Reports whether the messages that were confirmed by the time of `after` survived a fault since `before`.
     package func verdict(since before: LoadTotals, through after: LoadTotals) -> (text: String, isClean: Bool) {
         let risk = "Confirmed messages at risk: \(before.pending.grouped)"
         if lost > before.lost { return ("\(risk), and \((lost - before.lost).grouped) lost.", false) }
@@ -33,8 +33,8 @@ extension LoadTotals {
     }
 
     package func json(isRunning: Bool, isPaused: Bool) -> String {
-        // Scripts wait until nothing is pending, so the backlog that is kept on purpose has a member of its own. It is
-        // on purpose only while it turns over.
+        // Scripts wait until `pending` is 0, so the intentional backlog is reported separately. It counts as
+        // intentional only while messages are flowing.
         let isFlowing = isRunning && !isPaused && (gaps?.current?.count ?? 0) < 1_000_000
         let backlog = isFlowing && position != nil ? min(pending, UInt64(LoadShape.light.backlog)) : 0
         let document: JSON = [

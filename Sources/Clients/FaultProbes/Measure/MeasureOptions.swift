@@ -9,8 +9,9 @@ package struct MeasureOptions: Sendable {
     /// Messages per second.
     package var rate = LoadShape.light.rate
     package var bodySize = 64
-    /// The messages that wait in the second queue; nil for 1,000, or fewer of large ones.
+    /// The number of messages kept in the second queue; nil for 1,000, or fewer if they are large.
     package var backlog: Int?
+    /// `--patience`: how long a client waits for a confirm or a delivery before it tries the next address.
     package var patience = Interval.seconds(5)
     package var minimumOutage = OutageLog.usualMinimum
     /// A longer outage fails the run.
@@ -22,7 +23,7 @@ package struct MeasureOptions: Sendable {
 
     var backlogCount: Int { backlog ?? min(1_000, max(2, (4 << 20) / bodySize)) }
 
-    /// The measured queue, and that of the backlog unless it is empty.
+    /// The measured queue, and the backlog's queue unless the backlog is 0.
     var loads: [(queue: LoadQueue, shape: LoadShape)] {
         [(queue, LoadShape.flowing(at: rate)), (queue + ".backlog", .standing(backlogCount))]
             .filter { $1.backlog > 0 }
@@ -33,7 +34,6 @@ package struct MeasureOptions: Sendable {
             }
     }
 
-    /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         func require(_ condition: Bool, _ message: String) throws(BenchError) {
             guard condition else { throw .invalidOption(message) }

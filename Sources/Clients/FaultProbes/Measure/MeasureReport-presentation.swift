@@ -11,7 +11,6 @@ extension MeasureOptions {
 }
 
 extension MeasureReport {
-    /// The most rows of a table on the page.
     private static let rowLimit = 200
 
     static func text(of outage: OutageLog.Outage) -> String {
@@ -20,7 +19,6 @@ extension MeasureReport {
             + (outage.hasLostConnection ? "; a client lost its connection" : "")
     }
 
-    /// The verdict in one sentence.
     package var result: String {
         let confirmed = integrity.confirmed.counted("confirmed message")
         let longest = longestOutage.map { $0.length.phrase + ($0.cause.map { ", after \($0)" } ?? "") }
@@ -81,7 +79,7 @@ extension MeasureReport {
         return remarks + [network?.remark(hasCuts: false), server.buildRemark].compactMap(\.self)
     }
 
-    /// The summary for a terminal, which `verdictText` follows.
+    /// The summary for a terminal. The caller prints `verdictText` after it.
     package var text: String {
         ([keyFigures.text] + (remarks.isEmpty ? [] : [""]) + remarks.map { TerminalText.wrap($0) }).joined(
             separator: "\n")
@@ -106,7 +104,7 @@ extension MeasureReport {
         return timeline
     }
 
-    /// The load resends and the broker redelivers, and this account does not tell the two kinds of duplicate apart.
+    /// The message counts. Duplicates from resends and from redeliveries are not distinguished.
     private var account: MessageAccount {
         typealias Line = MessageAccount.Line
         var account = MessageAccount()

@@ -15,20 +15,20 @@ package struct MeasureReport: Sendable {
     package var confirms: ConfirmTimeline
     /// The messages of both queues. Those that could not be checked count as neither delivered nor lost.
     package private(set) var integrity = Integrity()
-    /// Confirmed messages that the end of the run did not reach.
+    /// Confirmed messages that the final drain could not check.
     package private(set) var unchecked: UInt64 = 0
-    /// Why the load did not get on at the end.
+    /// Why the load made no progress at the end.
     var obstacle: String?
     /// Queues that could not be deleted, and will expire.
     var leftQueues: [String] = []
     /// The exit status of the user's command; nil if there was none, or if the measurement ended it.
     package var commandStatus: Int32?
     package var isCommandCutShort = false
-    /// The longest time for which this program did not run, and could not tell a wait from an answer.
+    /// The longest time for which this process was not scheduled, and so could not measure.
     var ownPause = Interval.zero
     /// Anything else that fails the run, as clauses.
     package var problems: [String] = []
-    /// What only the local cluster tells.
+    /// Known only for the local cluster.
     package var failureTimeout: Int64?
     package var network: ProbeNetwork?
     private let clock = WallClock()
@@ -45,7 +45,7 @@ package struct MeasureReport: Sendable {
         var counts = Integrity()
         (counts.sent, counts.confirmed, counts.unconfirmed) = (sent, totals.confirmed, sent - totals.confirmed)
         (counts.deliveries, counts.duplicatesFlagged) = (totals.delivered + totals.repeated, totals.repeated)
-        // Without a consumer for so long, the broker was right to delete the queue.
+        // The queue may have expired during so long an outage, in which case its messages do not count as lost.
         let mayHaveExpired = longestOutage?.length ?? .zero >= LoadQueue.expiry
         counts.lost = mayHaveExpired ? 0 : totals.lost
         integrity = integrity + counts

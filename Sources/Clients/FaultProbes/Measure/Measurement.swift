@@ -4,13 +4,13 @@ package import LocalCluster
 import NIOCore
 import Primitives
 
-/// Runs a checked load against any broker while something else breaks it. Its state lives on its event loop.
+/// Runs a ``CheckedLoad`` against any broker while another program injects faults. Its state lives on its event loop.
 package final class Measurement: @unchecked Sendable {
-    /// The program around the measurement.
+    /// Callbacks into the command that runs the measurement.
     package struct Host: Sendable {
-        /// Returns the announcements since the last call.
+        /// Returns the faults and repairs that were announced since the last call.
         let announcements: @Sendable () -> [Announcement]
-        /// Returns true once for each time that the user has asked for the end.
+        /// Returns true once for each interrupt from the user.
         let isInterrupted: @Sendable () -> Bool
         let print: @Sendable (String) -> Void
         /// Shows a line that the next one replaces.
@@ -33,7 +33,7 @@ package final class Measurement: @unchecked Sendable {
     private let host: Host
     private let eventLoop: any EventLoop
     private let queues: [LoadQueue]
-    /// The first is that of the measured queue.
+    /// The first load is that of the measured queue.
     private let loads: [CheckedLoad]
     private var report: MeasureReport
 
@@ -61,7 +61,7 @@ package final class Measurement: @unchecked Sendable {
             for task in tasks { task.cancel() }
             for task in tasks { _ = await task.result }
             try await measurement.poll(isLast: true)
-            var report = try await eventLoop.submit { measurement.closeAccount() }.get()
+            var report = try await eventLoop.submit { measurement.finishReport() }.get()
             report.leftQueues = await measurement.cleanUp()
             return report
         }
@@ -92,14 +92,14 @@ package final class Measurement: @unchecked Sendable {
         host.print(TerminalText.wrap(line))
     }
 
-    /// Waits until the backlogs are confirmed, so that the first fault finds them.
+    /// Waits until the backlogs are confirmed, so that they are in place at the first fault.
     private func fill() async throws {
         try await eventLoop.submit { [self] in for load in loads { load.start() } }.get()
         let began = Instant.now()
         while true {
             let (isFilled, obstacle) = try await eventLoop.submit { [self] () -> (Bool, String?) in
                 let now = Instant.now()
-                // The measured queue keeps getting confirms even if its consumer is refused.
+                // Time the measured queue from the start: it gets confirms even if its consumer is refused.
                 let stalled = loads.first {
                     !$0.isFilled && now - ($0 === loads[0] ? began : $0.lastConfirm) > Self.setupTimeout
                 }
@@ -145,7 +145,7 @@ package final class Measurement: @unchecked Sendable {
         lines.forEach(host.print)
     }
 
-    /// If the broker has lost a whole queue, only a new one can show that its messages are gone.
+    /// Declares lost queues again. The loss of their messages is detected only when a later message is delivered.
     private func replaceMissingQueues() async throws {
         while true {
             try await pause(seconds: 0.5)
@@ -156,7 +156,7 @@ package final class Measurement: @unchecked Sendable {
         }
     }
 
-    /// Stops the load, and waits for the messages that are on their way.
+    /// Stops the load, and waits for the messages in flight.
     private func drain() async throws {
         try await eventLoop.submit { [self] in for load in loads { load.order = .stop } }.get()
         let began = Instant.now()
@@ -176,7 +176,7 @@ package final class Measurement: @unchecked Sendable {
             }.get()
             let now = Instant.now()
             if !isOpen {
-                // An overtaken message gets a moment to turn up.
+                // Give missing messages one more second to arrive.
                 if lost == 0 || now - (lossSeenAt ?? now) > .seconds(1) { return }
                 lossSeenAt = lossSeenAt ?? now
             }
@@ -193,7 +193,7 @@ package final class Measurement: @unchecked Sendable {
         }
     }
 
-    private func closeAccount() -> MeasureReport {
+    private func finishReport() -> MeasureReport {
         (report.end, report.ownPause) = (.now(), loads[0].longestPause)
         report.confirms.extend(to: report.end)
         (loads[0].onWait, loads[0].onConfirm) = ({ _ in }, { _, _ in })

@@ -2,10 +2,9 @@ import Bench
 package import LocalCluster
 package import Primitives
 
-/// Turns the waits of a load's clients into outages, and gives each the announced fault that explains it. Its size is
-/// bounded.
+/// Merges the waits of a load's clients into outages, and attributes each to an announced fault. Its size is bounded.
 package struct OutageLog: Sendable {
-    /// A time in which a client had something to wait for, and got nothing.
+    /// A period in which a client waited for a confirm or a delivery.
     package struct Wait: Sendable {
         package enum Kind: String, Sendable { case confirm, delivery }
 
@@ -23,13 +22,14 @@ package struct OutageLog: Sendable {
 
         var length: Interval { to - from }
 
-        /// Waits that only touch stay apart, because a chain of them would turn slow service into one long outage.
+        /// Whether the waits overlap by more than half of the shorter one. Merging adjacent waits too would turn slow
+        /// service into one long outage.
         fileprivate func coincides(with other: Wait) -> Bool {
             (min(to, other.to) - max(from, other.from)) * 2 > min(length, other.length)
         }
     }
 
-    /// The waits of the publisher and the consumer for one reason. The longest is the outage.
+    /// Coinciding waits of the publisher and the consumer. The longest wait is the length of the outage.
     package struct Outage: Sendable {
         fileprivate(set) var longest: Wait
         fileprivate(set) var lengths: [Wait.Kind: Interval]
@@ -44,9 +44,9 @@ package struct OutageLog: Sendable {
 
     struct Event: Sendable {
         let announcement: Announcement
-        /// Nil while a lasting fault goes on.
+        /// Nil while a lasting fault is still in effect.
         fileprivate(set) var ended: Instant?
-        /// When the node that it took down was started again.
+        /// When the node that the fault stopped was started again.
         fileprivate(set) var restarted: Instant?
         fileprivate var hasOutage = false
 
@@ -56,10 +56,10 @@ package struct OutageLog: Sendable {
         }
     }
 
-    /// The shortest wait that counts as an outage without a fault or a lost connection, unless the user names another.
+    /// The default for the shortest wait that counts as an outage without a fault or a lost connection.
     package static let usualMinimum = Interval.milliseconds(50)
     package static let limit = 10_000
-    /// A wait begins when a message is sent, which may be this long before the fault that holds the message up.
+    /// A wait begins when a message is sent, which may be this long before the fault that delays the message.
     private static let lead = Interval.milliseconds(50)
 
     private let minimum: Interval
@@ -67,10 +67,10 @@ package struct OutageLog: Sendable {
     private var usualWait = Interval.zero
     /// Outages that a wait of the other client may still extend.
     private var open: [Outage] = []
-    /// In the order of their ends. Beyond `limit`, the shortest are left out.
+    /// Ordered by end time. Beyond `limit`, the shortest are dropped.
     package private(set) var outages: [Outage] = []
     package private(set) var count = 0
-    /// Beyond `limit`, the oldest are left out.
+    /// Beyond `limit`, the oldest are dropped.
     private(set) var events: [Event] = []
 
     package init(minimum: Interval = usualMinimum) { self.minimum = minimum }
@@ -114,7 +114,7 @@ package struct OutageLog: Sendable {
         var settled: [Outage] = []
         for var outage in ready {
             let cause = events.lastIndex { explains($0, outage) }
-            // A crashed leader is replaced within milliseconds, which is told from noise only by the fault before it.
+            // A failover after a crash takes milliseconds, so only the preceding fault distinguishes it from noise.
             let isFailover = cause.map { !events[$0].hasOutage && isDirectEffect(outage, of: events[$0]) } ?? false
             guard outage.length >= minimum || outage.hasLostConnection || isFailover else { continue }
             if let cause { (outage.cause, events[cause].hasOutage) = (events[cause].announcement.description, true) }
@@ -132,12 +132,12 @@ package struct OutageLog: Sendable {
 
     private func explains(_ event: Event, _ outage: Outage) -> Bool {
         let time = event.announcement.time
-        // A repair that follows the beginning of an outage is the answer to it.
+        // A repair that comes after the start of an outage cannot have caused it.
         let lead = event.announcement.isRepair ? .zero : min(Self.lead, outage.length / 2)
         guard time <= outage.began + lead else { return false }
-        // A pod may take half a minute to stop, and the fault of a mark has no other announcement.
-        let reach = Interval.seconds(event.announcement.kind == .mark ? 60 : 5)
-        return event.ended.map { outage.began <= $0 + reach } ?? true
+        // Allow longer after a user's mark: it is the fault's only announcement, and a pod may take 30 s to stop.
+        let maximumLag = Interval.seconds(event.announcement.kind == .mark ? 60 : 5)
+        return event.ended.map { outage.began <= $0 + maximumLag } ?? true
     }
 
     private func isDirectEffect(_ outage: Outage, of event: Event) -> Bool {

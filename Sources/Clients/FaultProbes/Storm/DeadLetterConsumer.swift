@@ -24,13 +24,13 @@ final class DeadLetterConsumer: @unchecked Sendable {
         }
     }
 
-    private func noteDeadLetter(_ letter: Message) {
-        let stamp = letter.body.withUnsafeBytes { body in
+    private func noteDeadLetter(_ message: Message) {
+        let stamp = message.body.withUnsafeBytes { body in
             board.bodies.first { $0.size == body.count }?.read(body)
         }
         // The newest `x-death` entry comes first.
         var death = FieldTable()
-        if case .array(let deaths)? = letter.properties.headers?["x-death"], case .table(let newest)? = deaths.first {
+        if case .array(let deaths)? = message.properties.headers?["x-death"], case .table(let newest)? = deaths.first {
             death = newest
         }
         let queue = death["queue"]?.text

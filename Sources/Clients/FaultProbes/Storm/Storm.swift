@@ -30,11 +30,11 @@ package struct Storm: Sendable {
         let board = StormBoard(run: run, options: options)
         let queues = board.queueSet(options.addresses)
         let workers = MetadataWorkers(options: options, run: run, eventLoop: eventLoop)
-        var crew: StormClients?
+        var created: StormClients?
         do {
             let server = try await queues.declare(on: eventLoop)
             let clients = try StormClients(options: options, board: board, server: server, eventLoop: eventLoop)
-            crew = clients
+            created = clients
             try await clients.start()
             try await workers.open()
             var report = StormReport(options: options)
@@ -42,10 +42,10 @@ package struct Storm: Sendable {
             try await withTaskCancellationHandler {
                 try await runRounds(director, clients, into: &report)
             } onCancel: {
-                // This ends the commands that hold a fault, which lets `runRounds` return.
+                // Healing ends the commands that keep a fault in effect, which lets `runRounds` return.
                 Task { try await director.endFaults() }
             }
-            // A separate task, so that a cancellation does not cost the verdict.
+            // Use a separate task, so that the messages are checked even after a cancellation.
             return try await Task { [report] in
                 var report = try await restore(report, director, clients)
                 let registers = await workers.close(within: options.drainTimeout)
@@ -62,63 +62,64 @@ package struct Storm: Sendable {
             }.value
         } catch {
             // The cleanup must finish even if the run is cancelled.
-            await Task { [crew] in
+            await Task { [created] in
                 for problem in (try? await director.heal()) ?? [] { progress(TerminalText.wrap(problem)) }
                 _ = await workers.close(within: 5)
-                await crew?.close()
+                await created?.close()
                 await queues.delete(on: eventLoop)
             }.value
             throw error
         }
     }
 
-    private func runRounds(_ director: StormDirector, _ crew: StormClients, into report: inout StormReport) async throws
+    private func runRounds(_ director: StormDirector, _ clients: StormClients, into report: inout StormReport)
+        async throws
     {
         var plan = StormPlan(seed: options.seed, kinds: options.faults, nodes: options.addresses.count)
         let start = Instant.now()
-        _ = try await crew.endRound()
-        try await crew.beginTimeline(at: start)
+        _ = try await clients.endRound()
+        try await clients.beginTimeline(at: start)
         var isOver = false
         while !isOver {
             let round = plan.next()
             report.rounds += 1
-            report.atRisk = min(report.atRisk ?? .max, try await crew.messagesAtRisk())
-            for fault in round.faults { say(fault.text, since: start) }
+            report.atRisk = min(report.atRisk ?? .max, try await clients.messagesAtRisk())
+            for fault in round.faults { logProgress(fault.text, since: start) }
             let began = Instant.now() - start
-            var (made, ended) = (round.faults, began)
+            var (injected, ended) = (round.faults, began)
             do {
-                let played = try await play(round.faults, director, crew)
+                let results = try await inject(round.faults, director, clients)
                 ended = Instant.now() - start
-                // The commands of a fault that was cut short fail.
+                // After a cancellation the fault commands fail, which must not be reported as a problem.
                 try Task.checkCancellation()
-                made = zip(round.faults, played).filter { $1.wasMade }.map(\.0)
-                for case (let fault, (_, let problem?)) in zip(round.faults, played) {
+                injected = zip(round.faults, results).filter { $1.wasMade }.map(\.0)
+                for case (let fault, (_, let problem?)) in zip(round.faults, results) {
                     report.problems.append("\(fault.text): \(problem)")
                 }
                 let downed = round.faults.reduce(Set<Int>()) { $0.union($1.downed(nodes: options.addresses.count)) }
                 report.problems += try await director.restartExitedNodes(except: downed)
                 try await pause(seconds: round.calm.inSeconds)
                 isOver = (Instant.now() - start).inSeconds >= options.seconds
-                if isOver { try await crew.awaitService() }
+                if isOver { try await clients.awaitService() }
             } catch  where Task.isCancelled {
                 (isOver, report.isInterrupted) = (true, true)
                 if ended == began { ended = Instant.now() - start }
             }
-            for fault in made { report.faults[fault.kind, default: 0] += 1 }
-            let longest = try await crew.endRound()
-            let names = made.isEmpty ? "skipped" : made.map(\.text).joined(separator: "; ")
+            for fault in injected { report.faults[fault.kind, default: 0] += 1 }
+            let longest = try await clients.endRound()
+            let names = injected.isEmpty ? "skipped" : injected.map(\.text).joined(separator: "; ")
             var record = StormRoundRecord(faults: names, began: began, ended: ended, outage: longest.gap.length)
-            record.label = made.isEmpty ? names : made.map(\.label).joined(separator: " + ")
+            record.label = injected.isEmpty ? names : injected.map(\.label).joined(separator: " + ")
             record.outageBegan = longest.gap.began - start
             report.history.append(record)
-            say(note(longest, round.faults.count - made.count, in: &report, start), since: start)
+            logProgress(note(longest, round.faults.count - injected.count, in: &report, start), since: start)
         }
         report.seconds = (Instant.now() - start).inSeconds
-        report.timeline = try await crew.endTimeline()
+        report.timeline = try await clients.endTimeline()
     }
 
     /// Heals the cluster, and restarts all nodes unless the storm was interrupted.
-    private func restore(_ report: StormReport, _ director: StormDirector, _ crew: StormClients) async throws
+    private func restore(_ report: StormReport, _ director: StormDirector, _ clients: StormClients) async throws
         -> StormReport
     {
         var report = report
@@ -131,22 +132,22 @@ package struct Storm: Sendable {
             // Healing would restart a node that crashed after the last round, and hide the crash.
             report.problems += try await director.restartExitedNodes(except: [])
             report.problems += try await director.heal()
-            say("all faults healed", since: start)
+            logProgress("all faults healed", since: start)
             report.problems += try await director.restartAll()
-            say("all nodes killed and restarted; draining the queues and checking every message", since: start)
+            logProgress("all nodes killed and restarted; draining the queues and checking every message", since: start)
         }
         // This restart is part of the final check, so its outage is not reported.
-        _ = try await crew.endRound()
+        _ = try await clients.endRound()
         return report
     }
 
-    private func play(
-        _ faults: [StormFault], _ director: StormDirector, _ crew: StormClients
+    private func inject(
+        _ faults: [StormFault], _ director: StormDirector, _ clients: StormClients
     ) async throws -> [(wasMade: Bool, problem: String?)] {
         try await withThrowingTaskGroup(of: (Int, Bool, String?).self) { group in
             for (index, fault) in faults.enumerated() {
                 group.addTask {
-                    if fault.kind == .disconnect { try await crew.disconnect(fault.node) }
+                    if fault.kind == .disconnect { try await clients.disconnect(fault.node) }
                     let outcome = try await director.play(fault)
                     return (index, outcome.wasMade, outcome.problem)
                 }
@@ -170,22 +171,22 @@ package struct Storm: Sendable {
     }
 
     /// Drains the queues, evaluates the ledger, and checks for leftover messages.
-    private func settle(_ report: StormReport, _ director: StormDirector, _ crew: StormClients) async throws
+    private func settle(_ report: StormReport, _ director: StormDirector, _ clients: StormClients) async throws
         -> StormReport
     {
         var report = report
-        let missing = try await crew.drain()
+        let missing = try await clients.drain()
         if missing > 0 {
             report.problems.append(
                 "\(missing) confirmed messages were not delivered although their queues had consumers")
         }
-        _ = try await crew.endRound(isOver: true)
-        try await crew.sweep()
+        _ = try await clients.endRound(isOver: true)
+        try await clients.sweep()
         report.problems += try await director.restartExitedNodes(except: [])
         return report
     }
 
-    private func say(_ text: String, since start: Instant) {
+    private func logProgress(_ text: String, since start: Instant) {
         let time = (Instant.now() - start).inSeconds.fixed(1)
         progress(String(repeating: " ", count: max(0, 7 - time.count)) + time + " s  " + text)
     }

@@ -3,17 +3,17 @@ import Bench
 import NIOCore
 import Primitives
 
-/// What a storm's clients share on their event loop.
+/// The state that a storm's clients share on their event loop.
 final class StormBoard: @unchecked Sendable {
     let queues: [StormQueue]
     /// The name of the dead-letter queue, if one is needed.
     let deadLetters: String
-    /// Told apart by their sizes.
+    /// The body formats, which are distinguished by size.
     let bodies = [64, 512, 4_096].map { MessageBody(size: $0) }
     var ledger: StormLedger
     /// Set while faults are injected.
     var timeline: ConfirmTimeline?
-    /// At the end, the consumers of the backlog no longer keep it.
+    /// Set at the end, when the consumers of the backlog queue stop lagging and drain it.
     var isDraining = false
 
     init(run: UInt32, options: StormOptions) {
@@ -50,25 +50,25 @@ struct StormQueue: Sendable {
     let name: String
     var feature: StormFeature?
     var isStream = false
-    /// It is a stream whose messages expire.
+    /// Whether the queue is a stream whose messages expire.
     var hasRetention = false
-    /// Its consumers stay behind, so that every fault finds confirmed messages both ready and unacknowledged.
+    /// Whether the consumers lag, so that the queue has both ready and unacknowledged messages at every fault.
     var isBacklog = false
 
-    /// The number of such messages, and how many of them each of the consumers holds.
+    /// The size of that backlog, and how many of its messages each consumer keeps unacknowledged.
     static let backlog: UInt64 = 400
     static let backlogPrefetch: UInt16 = 50
-    /// The most messages per second that pass through the backlog.
+    /// The maximum publish rate of the backlog queue, per second.
     static let backlogRate = 200.0
 
-    /// The queue where its messages are consumed.
+    /// The queue from which the messages are consumed.
     var end: String { feature == .transactions ? "\(name)-end" : name }
 }
 
 /// All clients of a storm. Its `async` members may be called from anywhere.
 final class StormClients: @unchecked Sendable {
     /// The size of the backlog that each publisher builds for the final check.
-    private static let heap: UInt64 = 200
+    private static let finalBacklog: UInt64 = 200
 
     private let options: StormOptions
     private let board: StormBoard
@@ -126,7 +126,7 @@ final class StormClients: @unchecked Sendable {
 
     private var clients: [any ProbeClient] { liveClients + streams.map(\.replayClient) }
 
-    /// Connects all, consumers first, and returns once messages pass.
+    /// Connects all clients, consumers first, and returns once messages flow.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     func start() async throws {
@@ -165,13 +165,12 @@ final class StormClients: @unchecked Sendable {
     /// The confirmed messages that no consumer has acknowledged.
     func messagesAtRisk() async throws -> UInt64 { try await eventLoop.submit { self.board.ledger.owed }.get() }
 
-    /// Waits until each queue has confirmed a message from now on, so that no outage is cut short.
+    /// Waits for a new confirm from each queue, so that an ongoing outage is measured in full.
     func awaitService() async throws {
         let now = Instant.now()
         _ = try await wait(on: eventLoop, seconds: options.drainTimeout) { self.board.ledger.isServed(since: now) }
     }
 
-    /// One client loses its connection.
     func disconnect(_ number: Int) async throws {
         try await eventLoop.submit {
             let clients = self.liveClients
@@ -189,22 +188,22 @@ final class StormClients: @unchecked Sendable {
     /// Stops publishing, then waits until all messages are confirmed, delivered and acknowledged. Gives up after
     /// `drainTimeout` without progress. Returns the number of confirmed sends that are still unacknowledged.
     func drain() async throws -> UInt64 {
-        let heaps = board.queues.indices.filter { board.queues[$0].feature?.needsBacklog == true }
+        let backlogged = board.queues.indices.filter { board.queues[$0].feature?.needsBacklog == true }
         try await eventLoop.submit {
             self.board.isDraining = true
             for stream in self.streams { stream.replayClient.start() }
         }.get()
-        try await buildBacklog(heaps)
+        try await buildBacklog(backlogged)
         try await eventLoop.submit { for publisher in self.publishers { publisher.stop() } }.get()
-        try await waitWhileItMoves { self.publishers.allSatisfy(\.isSettled) }
-        let late = heaps.map {
+        try await waitWhileProgressing { self.publishers.allSatisfy(\.isSettled) }
+        let late = backlogged.map {
             StormConsumer(board: board, number: consumers.count + $0, queue: $0, options: options, eventLoop: eventLoop)
         }
         try await eventLoop.submit {
-            for queue in heaps { self.board.ledger.beginDrain(queue: queue, at: .now()) }
+            for queue in backlogged { self.board.ledger.beginDrain(queue: queue, at: .now()) }
             for consumer in late { consumer.client.start() }
         }.get()
-        try await waitWhileItMoves {
+        try await waitWhileProgressing {
             self.board.ledger.owed <= self.streams.reduce(0) { $0 + $1.checker.expiredUnread }
                 && self.streams.allSatisfy(\.checker.isCaughtUp)
         }
@@ -225,7 +224,7 @@ final class StormClients: @unchecked Sendable {
         let publishers = publishers.filter { queues.contains($0.queue) }
         let counts = try await eventLoop.submit { publishers.map(\.count) }.get()
         _ = try await wait(on: eventLoop, seconds: options.drainTimeout) {
-            zip(publishers, counts).allSatisfy { $0.count >= $1 + Self.heap }
+            zip(publishers, counts).allSatisfy { $0.count >= $1 + Self.finalBacklog }
         }
     }
 
@@ -246,7 +245,7 @@ final class StormClients: @unchecked Sendable {
         try await eventLoop.submit { self.board.ledger.judgeRules(at: .now()) }.get()
     }
 
-    private func waitWhileItMoves(until condition: @escaping @Sendable () -> Bool) async throws {
+    private func waitWhileProgressing(until condition: @escaping @Sendable () -> Bool) async throws {
         while true {
             let seen = try await eventLoop.submit { self.progress }.get()
             let moved = try await wait(on: eventLoop, seconds: options.drainTimeout) {

@@ -9,7 +9,7 @@ final class StormConsumer: @unchecked Sendable {
     private static let prefetches: [UInt16] = [500, 20, 100]
     private static let acknowledgeEvery = [1, 10]
     /// One in this many deliveries is requeued.
-    private static let returnOneIn: UInt64 = 200
+    private static let requeueOneIn: UInt64 = 200
 
     private let board: StormBoard
     private let number: Int
@@ -25,9 +25,9 @@ final class StormConsumer: @unchecked Sendable {
     private var unacknowledged = 0
 
     private(set) var isReady = false
-    /// Deliveries beyond the prefetch.
+    /// The number of deliveries beyond the prefetch count.
     private(set) var excess: UInt64 = 0
-    /// Requeued deliveries.
+    /// The number of deliveries that this consumer requeued.
     private(set) var returned: UInt64 = 0
 
     init(board: StormBoard, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop) {
@@ -46,12 +46,12 @@ final class StormConsumer: @unchecked Sendable {
         acknowledgeEvery = Self.acknowledgeEvery[number % Self.acknowledgeEvery.count]
         random = SeededRandom(seed: options.seed &+ UInt64(number))
         subscription = StormSubscription(prefetch: prefetch)
-        // Consumers begin one node further than publishers.
+        // Start one node after the publisher with the same number.
         client = AMQPProbeClient(
             storm: options.addresses, first: number + 1, name: "storm consumer \(number)", eventLoop: eventLoop)
         client.onOpen = { self.opened($0) }
         client.onLoss = { self.lost() }
-        client.onTick = { if !self.isNapping { self.acknowledge() } }
+        client.onTick = { if !self.isPaused { self.acknowledge() } }
     }
 
     private func opened(_ channel: AMQPChannel) {
@@ -87,7 +87,7 @@ final class StormConsumer: @unchecked Sendable {
             return
         }
         let hasReturns = feature?.hasReturns ?? !board.queues[queue].isBacklog
-        guard delivery.redelivered || !hasReturns || !random.oneIn(Self.returnOneIn) else {
+        guard delivery.redelivered || !hasReturns || !random.oneIn(Self.requeueOneIn) else {
             acknowledge()
             channel.nack(delivery.deliveryTag)
             subscription.requeue(delivery.deliveryTag)
@@ -96,12 +96,12 @@ final class StormConsumer: @unchecked Sendable {
         }
         lastTag = delivery.deliveryTag
         unacknowledged += 1
-        if unacknowledged >= acknowledgeEvery && !isNapping { acknowledge() }
+        if unacknowledged >= acknowledgeEvery && !isPaused { acknowledge() }
     }
 
-    /// With `hasNaps`, all consumers of the queue pause together for one second in every three. Those of the backlog
-    /// pause while it is not longer than it has to be.
-    private var isNapping: Bool {
+    /// With `pausesAcks`, all consumers of the queue pause together for one second in every three. The consumers of the
+    /// backlog queue pause while an ack would shrink the backlog below its target size.
+    private var isPaused: Bool {
         if board.queues[queue].isBacklog {
             return !board.isDraining && board.ledger.owed(by: queue) < StormQueue.backlog + UInt64(unacknowledged)
         }

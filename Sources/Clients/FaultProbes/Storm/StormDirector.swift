@@ -23,7 +23,7 @@ package struct StormDirector: Sendable {
         }
     }
 
-    /// Injects and heals a fault. `wasMade` is false if it was skipped; `problem` is nil on success.
+    /// Injects and heals a fault. `wasInjected` is false if it was skipped; `problem` is nil on success.
     package func play(_ fault: StormFault) async throws -> (wasMade: Bool, problem: String?) {
         for step in fault.steps(nodes: nodes) {
             switch step {

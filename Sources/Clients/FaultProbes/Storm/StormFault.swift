@@ -12,15 +12,15 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     case pause
     /// A node is cut off from all others.
     case cutNode = "cut-node"
-    /// Two nodes do not see each other.
+    /// Two nodes are cut off from each other.
     case cutPair = "cut-pair"
     /// Drops a node's outgoing or incoming packets, for one peer or all.
     case cutOneWay = "cut-one-way"
-    /// Each node sees its two neighbours only.
+    /// Each node reaches only its two neighbours.
     case ring
-    /// A node's disk runs full.
+    /// A node's disk fills up.
     case fillDisk = "fill-disk"
-    /// A node's disk freezes again and again.
+    /// A node's disk freezes repeatedly.
     case slowDisk = "slow-disk"
     /// A node's disk freezes.
     case stallDisk = "stall-disk"
@@ -28,12 +28,12 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
     case corrupt
     /// A client loses its connection.
     case disconnect
-    /// A node falls silent, and loses what it had not synced.
+    /// A power cut: a node stops responding and loses its unsynced writes.
     case power
-    /// The same for all nodes at once.
+    /// A power cut of all nodes at once.
     case powerAll = "power-all"
 
-    /// It needs a node's data on a file system of its own.
+    /// Whether the fault needs the node's data directory on a separate file system.
     package var needsOwnDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk || isPowerCut }
     package var isPowerCut: Bool { self == .power || self == .powerAll }
     package var isCut: Bool { self == .cutNode || self == .cutPair || self == .cutOneWay || self == .ring }
@@ -42,12 +42,12 @@ package enum StormFaultKind: String, CaseIterable, Sendable {
 }
 
 package struct StormFault: Hashable, Sendable {
-    /// Which packets a cut loses, as the node sees it.
+    /// Which of the node's packets a partition drops.
     package enum CutDirection: String, Sendable { case both, out, `in` }
 
     /// Steps run sequentially.
     package enum Step: Hashable, Sendable {
-        /// Scripts with their arguments, at the same time.
+        /// Runs these scripts concurrently.
         case run([[String]])
         /// Polls until the script succeeds.
         case await([String])
@@ -55,9 +55,9 @@ package struct StormFault: Hashable, Sendable {
     }
 
     package var kind: StormFaultKind
-    /// From 1. For `disconnect`, it selects the client, modulo the number of clients.
+    /// The node's number, from 1. For `disconnect`, it selects the client, modulo the number of clients.
     package var node: Int
-    /// The other node of a cut; nil for all.
+    /// The other node of a partition; nil for all other nodes.
     package var peer: Int?
     package var direction = CutDirection.both
     package var milliseconds: UInt64
@@ -102,7 +102,7 @@ package struct StormFault: Hashable, Sendable {
         case .slowDisk: return [.run([["Chaos/slow-disk", name, "--for", seconds]])]
         case .stallDisk: return [.run([["Chaos/slow-disk", name, "--for", seconds, "--stall"]])]
         case .corrupt:
-            // The other nodes must have the data that this node is about to lose.
+            // Wait for a healthy cluster first: the other nodes must have the data that this node is about to lose.
             return [
                 .await(["Cluster/status"]), .run([["Cluster/node", name, isAfterKill ? "kill" : "stop"]]),
                 .run([["Chaos/corrupt", name, "--bytes", String(bytes), "--seed", String(seed)]]),

@@ -11,7 +11,7 @@ final class StormGauge: @unchecked Sendable {
     let client: AMQPProbeClient
 
     private var next = 0
-    private var isAsking = false
+    private var isPolling = false
     private(set) var measurements: UInt64 = 0
 
     init(board: StormBoard, options: StormOptions, eventLoop: any EventLoop) {
@@ -19,21 +19,21 @@ final class StormGauge: @unchecked Sendable {
         self.eventLoop = eventLoop
         queues = board.queues.indices.filter { board.queues[$0].feature?.hasLimit ?? false }
         client = AMQPProbeClient(storm: options.addresses, first: 1, name: "storm gauge", eventLoop: eventLoop)
-        client.onTick = { self.ask() }
-        client.onLoss = { self.isAsking = false }
+        client.onTick = { self.pollLength() }
+        client.onLoss = { self.isPolling = false }
     }
 
-    private func ask() {
-        guard !isAsking, let channel = client.channel, channel.isOpen, !queues.isEmpty else { return }
-        isAsking = true
+    private func pollLength() {
+        guard !isPolling, let channel = client.channel, channel.isOpen, !queues.isEmpty else { return }
+        isPolling = true
         let queue = queues[next % queues.count]
         next += 1
         Task {
-            // A failure closes the channel, and is handled there.
+            // A failure closes the channel, which `onLoss` handles.
             let answer = try? await channel.declareQueue(self.board.queues[queue].name, passive: true)
             self.eventLoop.execute {
                 guard channel === self.client.channel else { return }
-                self.isAsking = false
+                self.isPolling = false
                 guard let answer else { return }
                 self.measurements += 1
                 self.board.ledger.measure(UInt64(answer.messageCount), queue: queue, at: .now())

@@ -34,13 +34,13 @@ package struct StormLedger: Sendable {
     private let run: UInt32
     private let start: Instant
     private var connections: [Connection] = []
-    /// By queue.
+    /// Indexed by queue.
     private var rules: [any StormRule]
     private var gaps: [GapMeter]
     private var lastConfirms: [Instant?]
     private var owedByQueue: [UInt64]
 
-    /// Sends that are confirmed and not acked yet.
+    /// The number of sends that are confirmed and not acked yet.
     package var owed: UInt64 { owedByQueue.reduce(0, +) }
     package private(set) var deliveries: UInt64 = 0
     package private(set) var redeliveries: UInt64 = 0
@@ -81,7 +81,6 @@ package struct StormLedger: Sendable {
         return UInt32(connections.count - 1)
     }
 
-    /// The connection's next send.
     package mutating func send(on connection: UInt32, at now: Instant) -> MessageStamp {
         let sequence = connections[Int(connection)].reconciliation.publishes.publish()
         return MessageStamp(run: run, publisher: connection, sequence: sequence, time: now)
@@ -108,7 +107,7 @@ package struct StormLedger: Sendable {
         guard let send = identify(stamp, queue: queue, at: now) else { return nil }
         judge(send, consumer: consumer, redelivered: redelivered, at: now)
         let delivery = StormDelivery(send, consumer: consumer, redelivered: redelivered, time: now)
-        breach(rules[queue].deliver(delivery), by: send, at: now)
+        noteRuleViolation(rules[queue].deliver(delivery), by: send, at: now)
         return send
     }
 
@@ -146,7 +145,7 @@ package struct StormLedger: Sendable {
             note("delivered again without the redelivered flag: \(name(send))", at: now)
         }
         _ = connections[index].reconciliation.deliveries.deliver(
-            send.sequence, redelivered: redelivered, subscription: line(of: send, consumer: consumer))
+            send.sequence, redelivered: redelivered, subscription: orderingGroup(of: send, consumer: consumer))
         if connections[index].reconciliation.deliveries.late.count > before {
             note("delivered out of order: \(name(send))", at: now)
         }
@@ -161,7 +160,7 @@ package struct StormLedger: Sendable {
         }
     }
 
-    /// Excuses up to `count` confirmed sends to a stream, because that many offsets expired before anybody read them.
+    /// Marks up to `count` confirmed sends to a stream as acknowledged, because that many offsets expired unread.
     package mutating func expire(_ count: UInt64, queue: Int) {
         var rest = count
         for (number, connection) in connections.enumerated() where connection.queue == queue {
@@ -180,7 +179,7 @@ package struct StormLedger: Sendable {
     package mutating func settle(_ send: Send) { _ = connections[Int(send.connection)].settled.insert(send.sequence) }
 
     /// Returns the group within which order is checked. Each priority or key has its own; moved messages have none.
-    private func line(of send: Send, consumer: Int) -> Int {
+    private func orderingGroup(of send: Send, consumer: Int) -> Int {
         let rule = rules[connections[Int(send.connection)].queue]
         if rule is TransactionRule { return Int(send.sequence) }
         if rule is GroupRule { return GroupRule.key(of: send) }
@@ -206,15 +205,16 @@ package struct StormLedger: Sendable {
             undone += 1
             note("dead-lettered (\(reason)) after its ack: \(name(send))", at: now)
         }
-        breach(rules[queue].noteDeadLetter(StormLetter(send, reason: reason, age: now - stamp.time)), by: send, at: now)
+        let deadLetter = StormLetter(send, reason: reason, age: now - stamp.time)
+        noteRuleViolation(rules[queue].noteDeadLetter(deadLetter), by: send, at: now)
         acknowledge(send)
     }
 
     /// Records a sampled count of ready messages.
     package mutating func measure(_ length: UInt64, queue: Int, at now: Instant) {
-        guard let what = rules[queue].measure(length) else { return }
+        guard let violation = rules[queue].measure(length) else { return }
         breaches += 1
-        note("queue \(queue): \(what)", at: now)
+        note("queue \(queue): \(violation)", at: now)
     }
 
     package mutating func lost(consumer: Int, queue: Int) { rules[queue].lost(consumer: consumer) }
@@ -222,22 +222,21 @@ package struct StormLedger: Sendable {
     /// From now on, nothing is published to the queue and one consumer drains it.
     package mutating func beginDrain(queue: Int, at now: Instant) { rules[queue].beginDrain(at: now) }
 
-    private mutating func breach(_ what: String?, by send: Send, at now: Instant) {
-        guard let what else { return }
+    private mutating func noteRuleViolation(_ violation: String?, by send: Send, at now: Instant) {
+        guard let violation else { return }
         breaches += 1
-        note("\(what): \(name(send))", at: now)
+        note("\(violation): \(name(send))", at: now)
     }
 
-    /// Runs the rules' final checks.
     package mutating func judgeRules(at now: Instant) {
         for queue in rules.indices {
-            guard let what = rules[queue].judge(after: now - start) else { continue }
+            guard let violation = rules[queue].judge(after: now - start) else { continue }
             breaches += 1
-            note("queue \(queue): \(what)", at: now)
+            note("queue \(queue): \(violation)", at: now)
         }
     }
 
-    // MARK: Judgement
+    // MARK: Results
 
     /// Returns the longest confirm gap of the round, and its queue.
     ///
@@ -301,8 +300,8 @@ package struct StormLedger: Sendable {
             """
     }
 
-    private mutating func note(_ what: String, at now: Instant) {
+    private mutating func note(_ violation: String, at now: Instant) {
         guard notes.count < Self.maximumNotes else { return }
-        notes.append("\((now - start).inSeconds.fixed(2)) s: \(what)")
+        notes.append("\((now - start).inSeconds.fixed(2)) s: \(violation)")
     }
 }

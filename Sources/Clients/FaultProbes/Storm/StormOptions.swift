@@ -1,9 +1,9 @@
 package import AMQPClient
 package import Bench
 
-/// What a storm does: faults drawn from a seed, injected by commands, under load.
+/// The options of a storm, which injects seeded random faults into a cluster under load.
 package struct StormOptions: Sendable {
-    /// The nodes' AMQP addresses in the order of their numbers: the first is node 1's.
+    /// The nodes' AMQP addresses, starting with node 1.
     package var addresses: [ClientSettings]
     package var commands: FaultCommands
     /// Nil unless the cluster is the local one.
@@ -13,7 +13,7 @@ package struct StormOptions: Sendable {
     package var seed: UInt64 = 1
     /// `ring` is used only in clusters of four or five nodes.
     package var faults = StormFaultKind.allCases
-    /// Declared for the run and deleted after it; 1 to 1,000.
+    /// The number of plain queues, which are declared for the run and deleted after it; 1 to 1,000.
     package var queues = 4
     /// Each feature adds a queue with its own publisher and consumers.
     package var features: [StormFeature] = []
@@ -23,15 +23,15 @@ package struct StormOptions: Sendable {
     package var streamAddresses: [ClientSettings] = []
     /// The number of metadata objects to create and remove: virtual hosts, policies and bindings in turn. Up to 100.
     package var metadata = 6
-    /// For virtual hosts and policies; without it all are bindings.
+    /// Needed for virtual hosts and policies. If nil, all metadata objects are bindings.
     package var management: StormManagement?
     /// One connection each, assigned to queues round-robin. At least one per queue, and at most 1,000.
     package var publishers = 6
     /// Assigned and limited like `publishers`.
     package var consumers = 6
-    /// Messages a second of all publishers together.
+    /// Messages per second, over all publishers.
     package var rate = 2_000.0
-    /// Unconfirmed messages of a publisher.
+    /// The maximum number of unconfirmed messages per publisher.
     package var window = 500
     /// After this many seconds without progress in the final drain, missing messages count as lost.
     package var drainTimeout = 30.0
@@ -43,7 +43,6 @@ package struct StormOptions: Sendable {
 
     package var hasCuts: Bool { faults.contains(where: \.isCut) }
 
-    /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         guard addresses.count >= 3 else { throw .invalidOption("a storm needs at least three nodes") }
         guard commands != .scripts("") else { throw .invalidOption("--scripts must name a directory") }

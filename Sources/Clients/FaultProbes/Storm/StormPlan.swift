@@ -14,11 +14,11 @@ package struct StormPlan: Sendable {
     /// The only node whose data is corrupted, so that no two nodes lose the same data.
     package let victim: Int
     private var random: SeededRandom
-    private var deck: [StormFaultKind] = []
+    private var remainingKinds: [StormFaultKind] = []
 
-    /// A plan for nodes 1 to `nodes`, at least 2.
+    /// Creates a plan for nodes 1 to `nodes`, which must be at least 2.
     ///
-    /// - Parameter kinds: not empty, with one that this number of nodes can have.
+    /// - Parameter kinds: must include a kind that is possible with this number of nodes.
     package init(seed: UInt64, kinds: [StormFaultKind], nodes: Int) {
         self.nodes = nodes
         self.kinds = kinds.filter { $0 != .ring || (4...5).contains(nodes) }
@@ -32,7 +32,7 @@ package struct StormPlan: Sendable {
         if !faults[0].kind.isAlone && random.oneIn(3) {
             let second = nextKind()
             if second.isAlone {
-                deck.append(second)
+                remainingKinds.append(second)
             } else {
                 faults.append(draw(second, sparing: [faults[0].node]))
             }
@@ -41,8 +41,8 @@ package struct StormPlan: Sendable {
     }
 
     private mutating func nextKind() -> StormFaultKind {
-        if deck.isEmpty { deck = kinds.shuffled(using: &random) }
-        return deck.removeLast()
+        if remainingKinds.isEmpty { remainingKinds = kinds.shuffled(using: &random) }
+        return remainingKinds.removeLast()
     }
 
     private mutating func draw(_ kind: StormFaultKind, sparing spared: Set<Int>) -> StormFault {

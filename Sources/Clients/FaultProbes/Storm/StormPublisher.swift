@@ -15,43 +15,40 @@ final class StormPublisher: @unchecked Sendable {
 
     /// Every second publisher moves to the next node after this long without a confirm.
     private static let confirmTimeout = Interval.seconds(3)
-    /// The most ticks that a delayed publisher catches up on.
-    private static let maximumArrears = 5.0
+    /// The maximum number of missed ticks that a delayed publisher makes up for.
+    private static let maximumMissedTicks = 5.0
     private static let ticksPerSecond = 50.0
-    /// The backoff after a nack.
-    private static let rest = Interval.milliseconds(100)
+    private static let nackBackoff = Interval.milliseconds(100)
 
     private let board: StormBoard
     private let number: Int
     let queue: Int
     private let window: Int
     private let perTick: Double
-    /// The messages that are sent at once, whatever the rate.
+    /// The number of messages that are sent at once at the start, regardless of the rate.
     private let headStart: UInt64
     private let route: PublishRoute
-    /// By level of priority; empty where messages have none.
+    /// The encoded properties for each priority level; empty if the queue has no priorities.
     private let priorities: [Bytes]
-    /// The properties for each key; empty where messages have none.
+    /// The encoded properties for each group key; empty if the queue has no groups.
     private let keys: [Bytes]
     private let body: MessageBody
     private let buffer: UnsafeMutableRawBufferPointer
     let client: AMQPProbeClient
 
-    /// The number of the present connection in the ledger, once it sends.
+    /// The current connection's number in the ledger, once it is ready to publish.
     private var connection: UInt32?
-    /// Sends of this connection from confirm number `firstPending` on.
+    /// The sends on the current connection, starting at confirm number `firstPending`.
     private var pending = Ring<Pending>()
     private var firstPending: UInt64 = 1
-    /// Messages to be sent again.
-    private var backlog = Ring<UInt64>()
+    private var toResend = Ring<UInt64>()
     private var allowance = 0.0
     private var isStopped = false
-    /// The end of the backoff from a full queue.
-    private var restsUntil = Instant.zero
+    /// The end of the backoff after a nack.
+    private var backoffEnd = Instant.zero
 
-    /// Messages, each counted once.
+    /// The number of distinct messages published.
     private(set) var count: UInt64 = 0
-    /// Sends beyond the first of each message.
     private(set) var resends: UInt64 = 0
 
     init(
@@ -62,10 +59,10 @@ final class StormPublisher: @unchecked Sendable {
         self.queue = queue
         window = options.window
         let feature = board.queues[queue].feature
-        let share = options.rate / Double(options.publishers + options.features.count + options.streams)
+        let quota = options.rate / Double(options.publishers + options.features.count + options.streams)
         let isBacklog = board.queues[queue].isBacklog
         perTick =
-            min(share, isBacklog ? StormQueue.backlogRate : feature?.highestPublishRate ?? share) / Self.ticksPerSecond
+            min(quota, isBacklog ? StormQueue.backlogRate : feature?.highestPublishRate ?? quota) / Self.ticksPerSecond
         headStart = isBacklog ? StormQueue.backlog : 0
         var properties = BasicProperties()
         properties.deliveryMode = 2
@@ -90,9 +87,8 @@ final class StormPublisher: @unchecked Sendable {
 
     deinit { buffer.deallocate() }
 
-    /// Everything that was sent is confirmed.
     var isSettled: Bool { unconfirmedCount == 0 }
-    var unconfirmedCount: Int { backlog.count + pending.count { !$0.isSettled } }
+    var unconfirmedCount: Int { toResend.count + pending.count { !$0.isSettled } }
 
     private func opened(_ channel: AMQPChannel) {
         channel.onConfirm = { if channel === self.client.channel { self.confirmed($0, positive: $1) } }
@@ -107,8 +103,8 @@ final class StormPublisher: @unchecked Sendable {
         connection = nil
         var unconfirmed = Ring<UInt64>()
         for send in pending where !send.isSettled { unconfirmed.append(send.message) }
-        for message in backlog { unconfirmed.append(message) }
-        backlog = unconfirmed
+        for message in toResend { unconfirmed.append(message) }
+        toResend = unconfirmed
         pending.removeAll()
         firstPending = 1
     }
@@ -117,15 +113,15 @@ final class StormPublisher: @unchecked Sendable {
         if number % 2 == 1, let oldest = pending.first, Instant.now() - oldest.sentAt > Self.confirmTimeout {
             client.drop("no confirm")
         }
-        allowance = min(allowance + perTick, perTick * Self.maximumArrears + 1)
+        allowance = min(allowance + perTick, perTick * Self.maximumMissedTicks + 1)
         guard let connection, let channel = client.channel, channel.isOpen, channel.connection.isWritable,
-            Instant.now() >= restsUntil
+            Instant.now() >= backoffEnd
         else { return }
-        while pending.count < window, let message = backlog.popFirst() {
+        while pending.count < window, let message = toResend.popFirst() {
             resends += 1
             write(message, on: connection, channel)
         }
-        while !isStopped && backlog.isEmpty && pending.count < window && (allowance >= 1 || count < headStart) {
+        while !isStopped && toResend.isEmpty && pending.count < window && (allowance >= 1 || count < headStart) {
             allowance = max(0, allowance - 1)
             count += 1
             write(count - 1, on: connection, channel)
@@ -158,8 +154,8 @@ final class StormPublisher: @unchecked Sendable {
                 board.timeline?.record(now - pending[index].sentAt, at: now)
             } else {
                 board.ledger.refuse(send)
-                restsUntil = now + Self.rest
-                backlog.append(pending[index].message)
+                backoffEnd = now + Self.nackBackoff
+                toResend.append(pending[index].message)
             }
         }
         while let first = pending.first, first.isSettled {

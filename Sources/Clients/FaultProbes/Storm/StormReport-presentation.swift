@@ -2,10 +2,8 @@ package import Bench
 import Primitives
 
 extension StormReport {
-    /// The most rounds that the page lists.
     private static let roundLimit = 100
 
-    /// The result in one sentence.
     package var result: String {
         let storm = "\(faultCount.counted("fault")) in \(seconds.fixed(0)) s"
         guard isClean else {
@@ -107,9 +105,9 @@ extension StormReport {
         notes + problems.map { "error: " + $0 } + disturbances.map { "another command disturbed the run: " + $0 }
     }
 
-    /// The summary for a terminal, which `verdictText` follows.
+    /// The summary for a terminal. The caller prints `verdictText` after it.
     ///
-    /// - Parameter hasDetails: adds the account of the messages.
+    /// - Parameter hasDetails: adds the message counts.
     package func text(hasDetails: Bool) -> String {
         var lines = [keyFigures.text, ""] + details.map { TerminalText.wrap($0) }
         if hasDetails { lines += ["", account.text] }

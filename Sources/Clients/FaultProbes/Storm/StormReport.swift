@@ -13,11 +13,11 @@ package struct StormReport: Sendable {
     /// Each round has one or two concurrent faults.
     package var rounds = 0
     package var faults: [StormFaultKind: Int] = [:]
-    /// Messages that publishers sent, each counted once.
+    /// The number of distinct messages published.
     package var messages: UInt64 = 0
-    /// The counts. A message sent again on another connection counts as another one here, except in `resent`.
+    /// The message counts. A resend on another connection counts as a separate message here, and in `resent`.
     package var integrity = Integrity()
-    /// The fewest confirmed and unacknowledged messages that a fault has met.
+    /// The lowest number of confirmed but unacknowledged messages at the start of any round.
     package var atRisk: UInt64?
     package var redeliveries: UInt64 = 0
     /// Deliveries that consumers requeued on purpose.
@@ -38,7 +38,7 @@ package struct StormReport: Sendable {
     package var metadataUnanswered: UInt64 = 0
     /// Observed states that differed from the last requested one. Messages that disappeared with them count as lost.
     package var metadataCameBack: UInt64 = 0
-    /// The part of the lost messages that disappeared with a piece of metadata.
+    /// How many of the lost messages disappeared with a metadata object.
     package var metadataLost: UInt64 = 0
     /// Deliveries beyond a consumer's prefetch.
     package var excess: UInt64 = 0
@@ -55,14 +55,13 @@ package struct StormReport: Sendable {
     /// Other failures: unexpected node exits, failed scripts and protocol violations.
     package var problems: [String] = []
 
-    /// A signal ended the faults early. The messages were still checked, but without the restart of all nodes.
+    /// Whether a signal ended the faults early. The messages were then checked without restarting all nodes.
     package var isInterrupted = false
-    /// What other commands did to the cluster during the storm.
+    /// Faults that other commands injected during the storm.
     package var disturbances: [String] = []
 
     package init(options: StormOptions) { self.options = options }
 
-    /// Adds the results of a metadata worker.
     package mutating func add(_ register: StormRegister) {
         metadataSteps += register.steps
         metadataUnanswered += register.unanswered
@@ -75,7 +74,7 @@ package struct StormReport: Sendable {
 
     package var faultCount: Int { faults.values.reduce(0, +) }
 
-    /// No guarantee was violated and the storm ran as planned. The exit status depends on this.
+    /// Whether no guarantee was violated and the storm ran as planned. The exit status depends on this.
     package var isClean: Bool {
         integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && undone == 0 && excess == 0
             && repeatedConfirms == 0 && breaches == 0 && metadataCameBack == 0 && left == 0 && problems.isEmpty

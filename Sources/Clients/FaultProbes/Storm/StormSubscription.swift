@@ -2,27 +2,27 @@ import Primitives
 
 /// The deliveries and acknowledgements of one subscription, in order.
 ///
-/// AMQP does not confirm acks, but the prefetch reveals them. With prefetch p, a delivery proves that the broker has
-/// processed the answers to all earlier deliveries but the last p. Acked messages among those must not be redelivered.
+/// AMQP does not confirm acks, but the prefetch limit reveals them. With prefetch p, a delivery proves that the broker
+/// has processed the acks and nacks of all but the last p deliveries. The acked ones must not be redelivered.
 package struct StormSubscription: Sendable {
     private enum Answer { case none, acknowledged, returned }
 
     private let prefetch: Int
-    private var given = Ring<(send: StormLedger.Send?, answer: Answer)>()
-    /// The delivery tag of the first in `given`.
+    private var window = Ring<(send: StormLedger.Send?, answer: Answer)>()
+    /// The delivery tag of the first element of `window`.
     private var firstTag: UInt64 = 1
-    /// The unanswered sends that deliveries beyond the prefetch have pushed out of `given`, by delivery tag.
+    /// The unsettled sends that deliveries beyond the prefetch have pushed out of `window`, by delivery tag.
     private var overtaken: [UInt64: StormLedger.Send] = [:]
     /// Deliveries beyond the prefetch.
     package private(set) var excess: UInt64 = 0
 
-    /// A subscription on a channel of its own. Answers are given in the order of deliveries.
+    /// The subscription must have its own channel, and must settle deliveries in order.
     package init(prefetch: UInt16) { self.prefetch = Int(prefetch) }
 
     /// Records a delivery. Returns the earlier send whose ack it proves to be processed, if any.
     package mutating func deliver(_ send: StormLedger.Send?) -> StormLedger.Send? {
-        given.append((send, .none))
-        guard given.count > prefetch, let oldest = given.popFirst() else { return nil }
+        window.append((send, .none))
+        guard window.count > prefetch, let oldest = window.popFirst() else { return nil }
         firstTag += 1
         switch oldest.answer {
         case .acknowledged: return oldest.send
@@ -41,16 +41,16 @@ package struct StormSubscription: Sendable {
 
     private mutating func answer(_ tag: UInt64, _ answer: Answer) -> StormLedger.Send? {
         guard tag >= firstTag else { return overtaken.removeValue(forKey: tag) }
-        guard tag - firstTag < UInt64(given.count) else { return nil }
+        guard tag - firstTag < UInt64(window.count) else { return nil }
         let index = Int(tag - firstTag)
-        guard case .none = given[index].answer else { return nil }
-        given[index].answer = answer
-        return given[index].send
+        guard case .none = window[index].answer else { return nil }
+        window[index].answer = answer
+        return window[index].send
     }
 
     /// Call after a clean close without an active fault, which proves all acks processed. Returns their sends.
     package mutating func close() -> [StormLedger.Send] {
-        defer { given.removeAll() }
-        return given.compactMap { if case .acknowledged = $0.answer { $0.send } else { nil } }
+        defer { window.removeAll() }
+        return window.compactMap { if case .acknowledged = $0.answer { $0.send } else { nil } }
     }
 }

@@ -2,11 +2,12 @@ import AMQPClient
 import Bench
 import Primitives
 
-/// Repeatedly creates and removes one metadata object, each time through another node, and checks that it stays as the
-/// last step left it. Steps run sequentially. If a step's outcome stays unknown, the worker switches to a new object.
+/// Repeatedly creates and removes one metadata object, each time through another node, and checks that its state
+/// matches the last step. Steps run sequentially. If a step's outcome stays unknown, the worker switches to a new
+/// object.
 actor MetadataWorker {
-    /// After this time, other nodes are asked for the step's outcome. If the silent node then retries its command, the
-    /// retry races with the later steps.
+    /// After this time, other nodes are asked for the step's outcome. If the unresponsive node then retries its
+    /// command, the retry races with the later steps.
     private static let stepTimeout = Interval.milliseconds(500)
     private static let setupSeconds: UInt64 = 15
 
@@ -20,7 +21,7 @@ actor MetadataWorker {
     private var subject: any StormSubject
     private var predecessors: [any StormSubject] = []
     private var register: StormRegister
-    private var makings: UInt64 = 0
+    private var creations: UInt64 = 0
     /// Failed requests are not retried after this time.
     private var deadline = Instant.distantFuture
     private var isOver = false
@@ -58,7 +59,7 @@ actor MetadataWorker {
             throw BenchError.setupFailed("cannot create \(subject.name): \(error)")
         }
         deadline = .distantFuture
-        rounds = Task { await self.playRounds(isKnown) }
+        rounds = Task { await self.runRounds(isKnown) }
     }
 
     /// Stops after a final check, and removes all objects.
@@ -76,10 +77,10 @@ actor MetadataWorker {
 
     // MARK: Rounds
 
-    private func playRounds(_ isKnown: Bool) async {
+    private func runRounds(_ isKnown: Bool) async {
         var isKnown = isKnown
         do {
-            while !isOver { isKnown = try await isKnown ? playRound() : beginAnew() }
+            while !isOver { isKnown = try await isKnown ? runRound() : switchObject() }
             if isKnown { _ = try await readState() }
         } catch {
             register.problem = "\(subject.name): \(error)"
@@ -87,15 +88,15 @@ actor MetadataWorker {
     }
 
     /// This method and those below return false if the object's state is no longer predictable.
-    private func playRound() async throws -> Bool {
+    private func runRound() async throws -> Bool {
         guard try await perform(.unmake) else { return false }
         // Pause only half of the time, so that an immediate retry can also race with the next step.
         if random.oneIn(2) {
-            try await rest(doublings: 2)
+            try await sleepRandomly(doublings: 2)
             guard try await readState() else { return false }
         }
         guard try await make() else { return false }
-        try await rest(doublings: 5)
+        try await sleepRandomly(doublings: 5)
         return try await readState()
     }
 
@@ -105,7 +106,7 @@ actor MetadataWorker {
         return try await make()
     }
 
-    private func beginAnew() async throws -> Bool {
+    private func switchObject() async throws -> Bool {
         let old = subject
         predecessors.append(old)
         subject = subjects("\(id)-\(predecessors.count)")
@@ -115,8 +116,8 @@ actor MetadataWorker {
     }
 
     private func make() async throws -> Bool {
-        makings += 1
-        let step = StormStep.make(makings)
+        creations += 1
+        let step = StormStep.make(creations)
         guard try await perform(step) else { return false }
         let subject = subject
         let state = subject.state(after: step)
@@ -134,7 +135,7 @@ actor MetadataWorker {
         let subject = subject
         register.ask(for: subject.state(after: step))
         // A failed connection attempt has sent nothing, so another node can be tried.
-        let isAnswered = try await reach { client in
+        let isAnswered = try await tryEachNode { client in
             await succeeds(within: MetadataWorker.stepTimeout) { try await subject.perform(step, client) }
         }
         guard !isAnswered else {
@@ -155,7 +156,7 @@ actor MetadataWorker {
     }
 
     /// Sleeps for a random time of at least 100 ms. Each doubling of that time is equally likely.
-    private func rest(doublings: UInt64) async throws {
+    private func sleepRandomly(doublings: UInt64) async throws {
         let base: UInt64 = 100 << random.next(below: doublings)
         try await pause(seconds: Double(base + random.next(below: base)) / 1_000)
     }
@@ -166,7 +167,7 @@ actor MetadataWorker {
     private func retry<Value: Sendable>(
         _ work: @escaping @Sendable (StormConnection) async throws -> Value
     ) async throws -> Value {
-        try await reach { client in
+        try await tryEachNode { client in
             try await client.catchUp()
             let value = try await work(client)
             // This fails if the node has restarted meanwhile, in which case its answer may be stale.
@@ -175,8 +176,8 @@ actor MetadataWorker {
         }
     }
 
-    /// Connects to one node after the other until an attempt ends without an error.
-    private func reach<Value: Sendable>(
+    /// Connects to the nodes in turn until `work` succeeds.
+    private func tryEachNode<Value: Sendable>(
         _ work: @escaping @Sendable (StormConnection) async throws -> Value
     ) async throws -> Value {
         while true {
@@ -194,11 +195,11 @@ actor MetadataWorker {
 /// Whether `work` succeeds in time. It is not cancelled if it takes longer.
 private func succeeds(within time: Interval, _ work: @escaping @Sendable () async throws -> Void) async -> Bool {
     let (ends, end) = AsyncStream.makeStream(of: Bool.self)
-    let clock = Task {
+    let timer = Task {
         try await pause(seconds: time.inSeconds)
         end.yield(false)
     }
-    defer { clock.cancel() }
+    defer { timer.cancel() }
     Task {
         do {
             try await work()

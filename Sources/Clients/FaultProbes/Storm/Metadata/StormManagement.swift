@@ -6,7 +6,7 @@ package struct StormManagement: Sendable {
         case putVirtualHost(String, description: String)
         /// Fails if the node does not know the virtual host.
         case deleteVirtualHost(String)
-        /// The user may do everything in the virtual host.
+        /// Grants the user all permissions in the virtual host.
         case permit(user: String, virtualHost: String)
         /// Limits the length of the queue that has the policy's name.
         case putPolicy(String, virtualHost: String, maxLength: UInt64)

@@ -7,10 +7,10 @@ import Primitives
 /// Opens short-lived connections to individual nodes for the metadata workers.
 struct StormNodes: Sendable {
     private static let connectTimeout: Int64 = 1_000
-    /// A node that is cut off answers late or never.
+    /// Bounds a connection's lifetime, because a partitioned node answers late or never.
     private static let connectionLimit = TimeAmount.seconds(5)
 
-    /// In the order of their numbers.
+    /// The nodes' addresses, starting with node 1.
     let addresses: [ClientSettings]
     let eventLoop: any EventLoop
 
@@ -45,7 +45,6 @@ struct StormConnection: Sendable {
     /// queue is deleted with the connection.
     func catchUp() async throws { try await channel.declareQueue("", durable: false, exclusive: true) }
 
-    /// Declares a durable, replicated queue.
     func declare(_ queue: String) async throws {
         try await channel.declareQueue(queue, arguments: ["x-queue-type": "quorum"])
     }
@@ -70,7 +69,7 @@ struct StormConnection: Sendable {
         return await channel.connection.onLoop { _ in count - returned.count }
     }
 
-    /// Messages in a queue that cannot be empty.
+    /// Returns the message count of a queue that is known not to be empty.
     ///
     /// - Throws: `InconclusiveAnswer` if the count is 0, which a node also reports when the queue times out.
     func count(_ queue: String) async throws -> UInt64 {
@@ -79,7 +78,7 @@ struct StormConnection: Sendable {
         return UInt64(count)
     }
 
-    /// It lives on the event loop.
+    /// A counter that is used only on the event loop.
     private final class Tally: @unchecked Sendable { var count = 0 }
 }
 

@@ -8,11 +8,11 @@ package import Primitives
 /// violation.
 package struct StormRegister: Sendable {
     package enum Observation: Hashable, Sendable {
-        /// As the last step left it.
+        /// The state matches the last step.
         case expected
         /// An unanswered step has not taken effect but still may, so the state is unpredictable.
         case undecided
-        /// Not as the last step left it, or messages are missing.
+        /// The state does not match the last step, or messages are missing.
         case wrong
     }
 
@@ -20,18 +20,17 @@ package struct StormRegister: Sendable {
 
     private let start: Instant
     private var name: String
-    /// As the last step that is known to have taken effect left it; nil before the first.
+    /// The state after the last step that is known to have taken effect; nil before the first.
     package private(set) var state: String?
     /// The state that the unanswered step would produce.
-    private var asked: String?
+    private var pendingState: String?
 
-    /// Confirmed messages that have to be there.
+    /// The number of confirmed messages that the queue must hold.
     package private(set) var messages: UInt64 = 0
     package private(set) var steps: UInt64 = 0
     package private(set) var unanswered: UInt64 = 0
     /// The number of observed states that differed from the last requested one.
     package private(set) var cameBack: UInt64 = 0
-    /// Confirmed messages that were gone.
     package private(set) var lost: UInt64 = 0
     /// The first violations, one line each.
     package private(set) var notes: [String] = []
@@ -48,21 +47,21 @@ package struct StormRegister: Sendable {
     package mutating func startAnew(name: String) {
         self.name = name
         state = nil
-        asked = nil
+        pendingState = nil
         messages = 0
     }
 
     /// Records a request for this state. The messages that depend on the old state may now disappear.
     package mutating func ask(for state: String) {
         steps += 1
-        asked = state
+        pendingState = state
         messages = 0
     }
 
     /// Records that the step succeeded.
     package mutating func answer() {
-        state = asked ?? state
-        asked = nil
+        state = pendingState ?? state
+        pendingState = nil
     }
 
     /// Records that the step timed out or failed.
@@ -77,8 +76,8 @@ package struct StormRegister: Sendable {
             lost += messages - count
             note("\(messages - count) of \(messages) confirmed messages were lost with \(name)", at: now)
         }
-        if let asked {
-            if seen == asked {
+        if let pendingState {
+            if seen == pendingState {
                 answer()
                 return .expected
             }

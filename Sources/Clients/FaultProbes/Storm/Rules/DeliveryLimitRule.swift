@@ -9,7 +9,7 @@ package struct DeliveryLimitRule: StormRule {
 
     package init(limit: UInt64) { self.limit = limit }
 
-    /// Consumers reject this one whenever they get it.
+    /// Whether consumers reject this message every time.
     package static func isPoison(_ send: StormLedger.Send) -> Bool { send.sequence % 50 == 7 }
 
     package mutating func deliver(_ delivery: StormDelivery) -> String? {
@@ -20,11 +20,11 @@ package struct DeliveryLimitRule: StormRule {
         return count > most ? "delivered \(count) times, but at most \(most) are allowed" : nil
     }
 
-    package mutating func noteDeadLetter(_ letter: StormLetter) -> String? {
-        guard letter.reason == "delivery_limit" else {
-            return "dead-lettered as \(letter.reason) instead of delivery_limit"
+    package mutating func noteDeadLetter(_ deadLetter: StormLetter) -> String? {
+        guard deadLetter.reason == "delivery_limit" else {
+            return "dead-lettered as \(deadLetter.reason) instead of delivery_limit"
         }
-        let failures = (deliveries[letter.send]?.count ?? 0) + losses
+        let failures = (deliveries[deadLetter.send]?.count ?? 0) + losses
         return failures <= limit ? "dead-lettered after \(failures) failures, but \(limit) are allowed" : nil
     }
 

@@ -7,7 +7,7 @@ package struct DeliveryRateRule: StormRule {
     /// Deliveries per second.
     package static let rate: UInt64 = 500
     package static let burst: UInt64 = 20
-    /// The allowed difference between the time that the queue's log shows and the time that has passed.
+    /// The allowed difference between elapsed time in the queue's log and on the client's clock.
     private static let tolerance = Interval.milliseconds(50)
 
     private var drainStart: Instant?

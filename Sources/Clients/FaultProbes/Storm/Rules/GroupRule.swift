@@ -9,7 +9,7 @@ package struct GroupRule: StormRule {
     private var inProgress = [StormLedger.Send?](repeating: nil, count: GroupRule.keys)
     /// For each key, the last delivered sequence of each publisher connection.
     private var latest = [[UInt32: UInt64]](repeating: [:], count: GroupRule.keys)
-    /// By publisher connection.
+    /// The acknowledged sequence numbers of each publisher connection.
     private var acknowledged: [UInt32: BitSet] = [:]
 
     package init() {}

@@ -10,9 +10,9 @@ package struct LengthRule: StormRule {
         self.returnable = returnable
     }
 
-    package mutating func noteDeadLetter(_ letter: StormLetter) -> String? {
-        if returnable != nil { return "dead-lettered as \(letter.reason) by a reject-publish queue" }
-        return letter.reason == "maxlen" ? nil : "dead-lettered as \(letter.reason) instead of maxlen"
+    package mutating func noteDeadLetter(_ deadLetter: StormLetter) -> String? {
+        if returnable != nil { return "dead-lettered as \(deadLetter.reason) by a reject-publish queue" }
+        return deadLetter.reason == "maxlen" ? nil : "dead-lettered as \(deadLetter.reason) instead of maxlen"
     }
 
     package mutating func measure(_ length: UInt64) -> String? {

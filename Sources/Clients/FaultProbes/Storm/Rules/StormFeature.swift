@@ -13,7 +13,7 @@ package enum StormFeature: String, CaseIterable, Sendable {
     case dropHead = "drop-head"
     /// On overflow, new messages are rejected.
     case rejectPublish = "reject-publish"
-    /// Messages are carried to a second queue in transactions, and consumed there.
+    /// Messages are moved to a second queue in transactions, and consumed there.
     case transactions
     /// Messages have keys, and one message of each key is in progress at a time.
     case groups
@@ -25,20 +25,20 @@ package enum StormFeature: String, CaseIterable, Sendable {
     private static let limit: UInt64 = 3
     private static let maxUnacknowledged: Int64 = 30
 
-    /// Per queue.
+    /// The number of consumers per queue.
     static let consumers = 2
-    /// The prefetch for queues with `hasNaps`.
+    /// The prefetch count for queues with `pausesAcks`.
     static let nappersPrefetch: UInt16 = 20
 
     /// Whether consumers periodically stop acknowledging, so that a backlog builds up.
     var hasNaps: Bool { self == .timeToLive || self == .dropHead || self == .rejectPublish }
     /// Whether consumers requeue messages at random.
     var hasReturns: Bool { self != .deliveryLimit }
-    /// Whether its rule is checked on a backlog at the end.
+    /// Whether the feature's rule is checked on a backlog at the end.
     var needsBacklog: Bool { self == .priorities || self == .deliveryRate }
-    /// The most messages to publish per second, so that consumers can catch up after a fault.
+    /// The maximum publish rate per second that lets consumers catch up after a fault.
     var highestPublishRate: Double { self == .deliveryRate ? Double(DeliveryRateRule.rate) / 2 : .infinity }
-    /// Its length is measured.
+    /// Whether the queue has a length limit, so that its length is sampled.
     var hasLimit: Bool { self == .dropHead || self == .rejectPublish }
 
     /// - Parameter deadLetters: the queue that takes dead letters.

@@ -17,9 +17,8 @@ package struct StormDelivery: Sendable {
 /// A message received from the dead-letter queue.
 package struct StormLetter: Sendable {
     package var send: StormLedger.Send
-    /// From `x-death`.
+    /// The reason in the `x-death` header.
     package var reason: String
-    /// Since it was sent.
     package var age: Interval
 
     package init(_ send: StormLedger.Send, reason: String, age: Interval = .zero) {
@@ -37,7 +36,7 @@ package protocol StormRule: Sendable {
     mutating func deliver(_ delivery: StormDelivery) -> String?
     /// Called when a message is acknowledged for the first time.
     mutating func acknowledge(_ send: StormLedger.Send)
-    mutating func noteDeadLetter(_ letter: StormLetter) -> String?
+    mutating func noteDeadLetter(_ deadLetter: StormLetter) -> String?
     /// Checks a sampled count of ready messages.
     mutating func measure(_ length: UInt64) -> String?
     mutating func lost(consumer: Int)
@@ -51,8 +50,8 @@ extension StormRule {
     package func repeatsAfterAck(redelivered: Bool) -> Bool { false }
     package mutating func deliver(_ delivery: StormDelivery) -> String? { nil }
     package mutating func acknowledge(_ send: StormLedger.Send) {}
-    package mutating func noteDeadLetter(_ letter: StormLetter) -> String? {
-        "dead-lettered as \(letter.reason) by a queue that should not dead-letter"
+    package mutating func noteDeadLetter(_ deadLetter: StormLetter) -> String? {
+        "dead-lettered as \(deadLetter.reason) by a queue that should not dead-letter"
     }
     package mutating func measure(_ length: UInt64) -> String? { nil }
     package mutating func lost(consumer: Int) {}
