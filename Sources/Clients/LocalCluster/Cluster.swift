@@ -1,6 +1,6 @@
 import Foundation
 
-/// A cluster on this machine: a directory with one subdirectory for each node, which is all the state that it has.
+/// A cluster on this machine. All its state is in one directory, with a subdirectory for each node.
 package struct Cluster: Sendable {
     package static let sizes = 1...31
     private static let positionsVariable = "WARREN_NODES_BY_POSITION"
@@ -9,8 +9,8 @@ package struct Cluster: Sendable {
     package private(set) var ports: Ports
     /// The server that the nodes run, which may be another release.
     let executable: String
-    /// `warren failover` and `warren storm` know a node by its position in their list of addresses, which differs from
-    /// its number once a lower node has been removed. The commands that they run translate between the two.
+    /// Whether arguments name nodes by position instead of by number; the two differ once a node has been removed.
+    /// `warren failover` and `warren storm` use positions in their address lists, and set this for their commands.
     private let usesPositions = Invocation.variable(Cluster.positionsVariable) == "yes"
 
     /// An existing cluster keeps the ports that it was created with.
@@ -20,7 +20,7 @@ package struct Cluster: Sendable {
         ports = NodeConfiguration.ports(ofClusterIn: directory) ?? portsIfNew
     }
 
-    /// The cluster that takes the place of this one after it has been deleted.
+    /// The cluster that replaces this one after it has been deleted.
     func successor(on ports: Ports) -> Cluster {
         var next = self
         next.ports = ports
@@ -31,7 +31,7 @@ package struct Cluster: Sendable {
         guard access(executable, X_OK) == 0 else { throw .failed("WARREN_BINARY=\(executable) is not an executable") }
     }
 
-    /// The cluster that the environment names, or the user's own. Root acts as its owner from now on.
+    /// Returns the cluster in `WARREN_CLUSTER_DIR`, or the default one. As root, switches to the cluster's owner.
     package static func current() throws(LocalFailure) -> Cluster {
         let directory = try currentDirectory()
         try Privileges.becomeOwner(of: directory)
@@ -42,7 +42,8 @@ package struct Cluster: Sendable {
         return Cluster(directory: directory, portsIfNew: ports)
     }
 
-    /// For a measurement of another cluster, whose marks need a directory even where no local cluster could be.
+    /// Returns the current cluster, or one in a temporary directory if its directory is not writable. A measurement of
+    /// a remote cluster needs a directory for its marks.
     package static func forAnnouncements() -> Cluster {
         if let cluster = try? current(), let parent = Files.ancestors(of: cluster.directory).first(where: Files.exists),
             faccessat(AT_FDCWD, parent, W_OK, AT_EACCESS) == 0
@@ -53,8 +54,8 @@ package struct Cluster: Sendable {
         return Cluster(directory: directory, portsIfNew: Ports(offset: 0))
     }
 
-    /// The same cluster, unless it is missing, has been shut down, or has not run since the machine started. A fault
-    /// may have ended all of its nodes.
+    /// The current cluster, unless it is missing, has been shut down, or has not run since the machine booted. A fault
+    /// may have killed all its nodes.
     package static var running: Cluster? {
         guard let directory = try? currentDirectory() else { return nil }
         let cluster = Cluster(directory: directory, portsIfNew: Ports(offset: 0))
@@ -66,8 +67,8 @@ package struct Cluster: Sendable {
         return named.hasPrefix("/") ? named : FileManager.default.currentDirectoryPath + "/" + named
     }
 
-    /// Under `sudo`, the scripts of release 0.2.0 created these as root. A node's data may be frozen, so it is
-    /// reclaimed only when it is needed.
+    /// Changes the owner of files that the scripts of release 0.2.0 created as root under `sudo`. A node's data
+    /// directory may be frozen, so its owner is changed only when it is needed.
     private func reclaimFiles() throws(LocalFailure) {
         let nodes = configuredNodes
         let secrets = ClusterSecrets(self)
@@ -90,7 +91,7 @@ package struct Cluster: Sendable {
         return cluster
     }
 
-    /// Says that nothing else is in the directory, so that it may be deleted as a whole.
+    /// A marker file: the directory holds nothing but the cluster, so it may be deleted as a whole.
     var temporaryMarker: String { directory + "/temporary" }
 
     static func requestedPorts() throws(LocalFailure) -> Ports? {
@@ -122,9 +123,9 @@ package struct Cluster: Sendable {
         ["WARREN_CLUSTER_DIR": directory, "WARREN_PORT_OFFSET": "\(ports.offset)"]
     }
 
-    /// Makes the commands that this process runs act on this cluster, and take nodes by their positions.
+    /// Sets the environment so that child commands act on this cluster and name nodes by position.
     ///
-    /// - Returns: whether a position differs from its node's number.
+    /// - Returns: whether any position differs from its node's number.
     @discardableResult
     package func exportForProbe() -> Bool {
         for (name, value) in variables { setenv(name, value, 1) }
@@ -133,8 +134,8 @@ package struct Cluster: Sendable {
         return hasGaps
     }
 
-    /// In a developer's shell, RabbitMQ's variables are meant for clients or for a RabbitMQ on the same machine. In the
-    /// container image, RabbitMQ's directory is meant for the container's own node.
+    /// The nodes' environment, without most RabbitMQ settings. In a developer's shell, those are meant for clients or a
+    /// local RabbitMQ. In the container image, `/etc/rabbitmq` is meant for the container's own node.
     var environmentOfNodes: [String: String] {
         ProcessInfo.processInfo.environment.filter { name, value in
             name != Cluster.positionsVariable && (name, value) != ("WARREN_RABBITMQ_DIR", "/etc/rabbitmq")
@@ -153,8 +154,8 @@ package struct Cluster: Sendable {
     /// All nodes that have a configuration, including those that were removed from the cluster.
     var configuredNodes: [ClusterNode] { Cluster.numbers(in: directory).map(node).filter(\.isConfigured) }
 
-    /// Whether the directory has a cluster, or the rest of one whose deletion was interrupted. Otherwise its files are
-    /// somebody else's, whatever their names.
+    /// Whether the directory holds a cluster, or the remains of an interrupted deletion. If not, its files belong to
+    /// the user, whatever their names.
     var exists: Bool { !configuredNodes.isEmpty || ClusterSecrets(self).wereGenerated }
 
     /// In the order of their numbers, which need not be consecutive.
@@ -166,7 +167,7 @@ package struct Cluster: Sendable {
         return members
     }
 
-    /// The node that an argument names, by its number or as `warren status` does.
+    /// Returns the node that an argument names, either as `2` or as `warren-2`.
     package func node(named word: String) throws(LocalFailure) -> ClusterNode {
         guard let number = Int(word.trimmingPrefix("warren-")), number > 0 else {
             throw .failed("expected a node number, not '\(word)'")
@@ -197,12 +198,11 @@ package struct Cluster: Sendable {
 
     /// The process that publishes and consumes for `warren local load`.
     package var load: BackgroundProcess { BackgroundProcess(name: "the load", stem: directory + "/load") }
-    /// The file in which that process keeps its counts.
+    /// The file in which the load process keeps its counts.
     package var loadTotals: String { directory + "/load.json" }
-    /// What that process leaves when it stops, so that the next one can continue its account.
+    /// The state that the load process saves when it stops, so that the next one can continue its checks.
     package var loadCheckpoint: String { directory + "/load.checkpoint" }
     /// The process that serves the page of `warren local ui`.
     package var ui: BackgroundProcess { BackgroundProcess(name: "the UI", stem: directory + "/ui") }
-    /// The report of the demo.
     package var report: String { directory + "/failover-report.html" }
 }

@@ -17,7 +17,7 @@ package enum Invocation {
     }
 }
 
-/// Writes lines without buffering, because a caller may wait for one while a fault lasts.
+/// Writes lines without buffering, because a caller may wait for a line while a fault is in effect.
 package enum Output {
     package static func say(_ line: String) { Files.write(Array("\(line)\n".utf8), to: STDOUT_FILENO) }
 
@@ -33,7 +33,6 @@ package enum Output {
         warn("\(error)")
     }
 
-    /// Prints a file of any size.
     package static func copy(_ path: String) throws(LocalFailure) {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { throw .system("read \(path)") }

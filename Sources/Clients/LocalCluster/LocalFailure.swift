@@ -1,7 +1,6 @@
 import Glibc
 
 package enum LocalFailure: Error, CustomStringConvertible {
-    /// The text is one line.
     case failed(String)
     /// A node did not become ready. The end of its log usually says why.
     case notReady(String, log: [String])

@@ -21,11 +21,11 @@ package struct Ports: Sendable {
         case stream = 5_551
         case streamTLS = 5_540
 
-        /// What is added to a node's number. Most raw values leave room for only seven nodes.
+        /// The base to which a node's number is added. Most raw values leave room for only seven nodes.
         func base(of node: Int) -> Int {
             guard node > 7 else { return rawValue }
             return switch self {
-            // Each node has these on its own address.
+            // These cannot collide, because each node binds them on its own address.
             case .peer, .behindRelay: rawValue
             case .amqps: 9_500
             case .amqp: 10_000
@@ -42,7 +42,7 @@ package struct Ports: Sendable {
             }
         }
 
-        /// The last byte of the address on which a node offers it.
+        /// The last byte of the loopback address on which a node offers the service.
         package func host(of node: Int) -> Int { self == .peer || self == .behindRelay ? node : 1 }
     }
 
@@ -58,10 +58,10 @@ package struct Ports: Sendable {
     /// The port of `warren local ui`.
     package var ui: Int { 15_670 + offset }
     var relayControl: Int { self[.behindRelay, 0] }
-    /// No node uses it. Whoever listens there has claimed the offset for a cluster that may not be running yet.
+    /// A port that acts as a lock: listening on it reserves the offset for a cluster that may not be running yet.
     private var claim: Int { self[.peer, 0] }
 
-    /// Whether a broker has the first HTTP port.
+    /// Whether node 1's HTTP port is in use.
     package var isServing: Bool { LoopbackSocket.isTaken(host: 1, port: self[.http, 1]) }
 
     private func areFree(nodes: Int) -> Bool {

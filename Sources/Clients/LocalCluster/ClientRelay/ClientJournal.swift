@@ -1,7 +1,8 @@
 import Foundation
 import Primitives
 
-/// The history of a temporary cluster's clients. The client relay appends one line of JSON for each entry to a file.
+/// The log of a temporary cluster's client connections, faults and outages. The client relay appends each entry to a
+/// file as one line of JSON.
 package struct ClientJournal: Sendable {
     /// A time in which a node refused connections.
     package struct Outage: Sendable {
@@ -12,7 +13,7 @@ package struct ClientJournal: Sendable {
 
     enum Entry: Codable {
         case closed(ConnectionRecord)
-        /// It replaces an earlier entry with the same ID.
+        /// Replaces an earlier entry with the same fault ID.
         case fault(FaultRecord)
         case node(Int, isUp: Bool, time: Double)
     }
@@ -28,7 +29,7 @@ package struct ClientJournal: Sendable {
 
     package init() {}
 
-    /// Reads what has happened since the last call.
+    /// Reads the entries that were appended since the last call.
     package mutating func update(from relay: ClientRelayControl) throws(LocalFailure) {
         let answer = try relay.ask(.list)
         open = answer.connections

@@ -1,7 +1,7 @@
 import Glibc
 
-/// A client port of a node, which the client relay has. It is open only while the node listens behind it, so that a
-/// node that is down refuses connections.
+/// A node's client port on which the client relay listens. The port is open only while the node listens behind the
+/// relay, so that a node that is down refuses connections.
 struct ClientListener {
     let node: Int
     let port: Int
@@ -9,7 +9,7 @@ struct ClientListener {
     let key: NodeConfiguration.Listener
     private(set) var file: Int32?
 
-    /// The ports that a node's configuration still has as the cluster wrote them, except that of the HTTP API.
+    /// Returns the node's listeners, except the HTTP API and those whose address the user has changed.
     static func all(of node: ClusterNode) -> [ClientListener] {
         let contents = Files.bytes(node.configuration) ?? []
         return NodeConfiguration.listeners.compactMap { listener in
@@ -29,7 +29,7 @@ struct ClientListener {
         }
     }
 
-    /// The line of the configuration that moves the node's listener behind the relay.
+    /// The setting that moves the node's own listener behind the relay.
     var setting: String {
         let host = "127.0.0.\(ClientRelayControl.host(of: node))"
         return key.addressKey.map { "\($0)=\(host)" } ?? "\(key.key)=\(host):\(port)"

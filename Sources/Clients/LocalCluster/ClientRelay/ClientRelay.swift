@@ -2,14 +2,14 @@ import ClientObserver
 import Foundation
 import Primitives
 
-/// The process that forwards the clients' connections, observes them and injects their faults. It is not the process
-/// that relays between the nodes, so that a busy client cannot delay their heartbeats.
+/// A TCP proxy process that observes client connections and injects faults into them. It is separate from the relay
+/// between the nodes, so that a busy client cannot delay their heartbeats.
 package final class ClientRelay {
     private struct WatchedNode {
         var process: Int32?
         var listeners: [ClientListener] = []
         var isUp = false
-        /// The fault that the relay has noticed by itself, because no command has announced it.
+        /// The ID of a node fault that the relay detected itself, because no command announced it.
         var fault: Int?
     }
 
@@ -19,14 +19,14 @@ package final class ClientRelay {
     private let control: ClientRelayControl
     private var nodes: [Int: WatchedNode] = [:]
     private var connections: [TappedConnection] = []
-    /// Two for each connection.
+    /// The poll entries, two for each connection.
     private var interests: [pollfd] = []
-    /// Those that have not ended.
+    /// The faults that are in effect.
     private var faults: [FaultRecord] = []
     private var accepted = 0
     /// Keeps descriptors free for requests, and bounds the memory of all buffers.
     private var connectionLimit = 100_000
-    /// Only a temporary cluster has one, because it grows with every connection.
+    /// The journal's file descriptor. Only a temporary cluster has a journal, because it grows with every connection.
     private var journal: Int32?
     private var ledger: MessageLedger?
     private var buffer = [UInt8](repeating: 0, count: 64 << 10)
@@ -91,7 +91,7 @@ package final class ClientRelay {
         if events[events.count - 1].revents != 0 { RequestSocket.serve(requests, answer) }
     }
 
-    /// Passes on the data that has become due, and returns the milliseconds until more is.
+    /// Forwards delayed data that is now due, and returns the milliseconds until more is due.
     private func advanceSlowedConnections() -> Int32 {
         var timeout = Self.tickMilliseconds
         for index in connections.indices where connections[index].isSlowed {
@@ -149,7 +149,7 @@ package final class ClientRelay {
     /// A second call with the same fault extends it to the connections that have opened since.
     @discardableResult
     private func begin(_ fault: FaultRecord) -> [TappedConnection] {
-        // A run announces its fault, and then calls the command for it, which would announce it again.
+        // Avoid a duplicate: `warren chaos run` announces its fault, and the command that it calls does so again.
         let isAnnounced = faults.contains { $0.isPlanned && fault.nodes.allSatisfy($0.covers(node:)) }
         guard fault.connectionFault != nil || fault.isPlanned || !isAnnounced else { return [] }
         if !faults.contains(where: { $0.id == fault.id }) {
@@ -161,7 +161,7 @@ package final class ClientRelay {
         return chosen
     }
 
-    /// For a connection that opened between the announcement of a fault and the fault itself.
+    /// Applies node faults to a connection that opened between a fault's announcement and its injection.
     private func applyNodeFaults(to connection: TappedConnection) {
         for fault in faults where fault.connectionFault == nil && fault.covers(node: connection.node) {
             if connection.isInUse && nodes[connection.node]?.isUp == false { connection.begin(fault) }
@@ -170,8 +170,8 @@ package final class ClientRelay {
 
     /// - Returns: the number of ended faults that the relay had injected itself.
     @discardableResult
-    private func end(resets: Bool = false, where isMeant: (FaultRecord) -> Bool) -> Int {
-        let ending = faults.filter(isMeant)
+    private func end(resets: Bool = false, where predicate: (FaultRecord) -> Bool) -> Int {
+        let ending = faults.filter(predicate)
         for var fault in ending {
             faults.removeAll { $0.id == fault.id }
             for connection in connections { connection.end(fault, resets: resets) }
@@ -181,7 +181,7 @@ package final class ClientRelay {
         return ending.count { $0.connectionFault != nil }
     }
 
-    /// Opens or closes a node's ports, and notices when it goes down or is paused.
+    /// Opens or closes a node's ports, and records a fault when the node goes down or is paused.
     private func watch(_ number: Int) {
         let node = cluster.node(number)
         var watched = nodes[number] ?? WatchedNode()

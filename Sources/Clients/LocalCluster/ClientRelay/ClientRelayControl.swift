@@ -2,7 +2,7 @@ package import ClientObserver
 import Glibc
 import Primitives
 
-/// Starts and instructs a cluster's client relay.
+/// Starts a cluster's client relay and sends it requests.
 package struct ClientRelayControl: Sendable {
     enum Request: Codable {
         /// Opens the ports of the nodes that are up.
@@ -18,7 +18,7 @@ package struct ClientRelayControl: Sendable {
         var connections: [ConnectionRecord] = []
         var ended = 0
         var messages: MessageSummary?
-        /// The journal up to here has every connection that a list omits.
+        /// The journal's size in bytes. Up to there, it holds every connection that has left `connections`.
         var journalLength = 0
     }
 
@@ -30,7 +30,7 @@ package struct ClientRelayControl: Sendable {
         directory = cluster.directory + "/client-relay"
     }
 
-    /// The last byte of the address on which a node listens while the relay has its client ports.
+    /// The last byte of the loopback address on which a node listens behind the relay.
     static func host(of node: Int) -> Int { 100 + node }
 
     var process: BackgroundProcess { BackgroundProcess(name: "the client relay", stem: directory + "/relay") }
@@ -58,7 +58,7 @@ package struct ClientRelayControl: Sendable {
 
     package var isOn: Bool { Files.exists(directory + "/on") }
 
-    /// A node follows the mode when it starts.
+    /// Turns the client relay on or off. Each node applies the change when it next starts.
     func setMode(isOn: Bool) throws(LocalFailure) {
         guard isOn else { return try Files.remove(directory + "/on") }
         try Files.makeDirectory(directory)
@@ -71,7 +71,7 @@ package struct ClientRelayControl: Sendable {
 
     func hasPorts(of node: ClusterNode) -> Bool { Files.exists(marker(of: node.number)) }
 
-    /// Gives a stopped node's client ports to the relay or takes them back, and returns the server's arguments.
+    /// Assigns a stopped node's client ports to the relay or to the node, and returns the server's arguments.
     func settings(forStarting node: ClusterNode) throws(LocalFailure) -> [String] {
         guard isOn else {
             guard hasPorts(of: node) else { return [] }
@@ -89,7 +89,7 @@ package struct ClientRelayControl: Sendable {
         return settings.flatMap { ["--set", $0] }
     }
 
-    /// Returns when the relay runs and listens for every node that is up, unless no node uses it.
+    /// Starts the relay if any node uses it, and returns once it listens for every node that is up.
     func openPorts() throws(LocalFailure) {
         guard !relayedNodes.isEmpty else { return }
         try Files.exclusively(in: directory) { () throws(LocalFailure) in
@@ -98,7 +98,7 @@ package struct ClientRelayControl: Sendable {
         try ask(.watch)
     }
 
-    /// For a cluster whose nodes no longer use the relay. The mode is kept.
+    /// Stops the relay once no node uses it. The mode is kept.
     func stop() throws(LocalFailure) {
         try process.stop()
         for file in relayedNodes.map(marker) + [process.log, socket.path] { unlink(file) }
@@ -117,7 +117,7 @@ package struct ClientRelayControl: Sendable {
                 + "\(Invocation.local("up --relay-clients")) before your clients connect")
     }
 
-    /// - Parameter resets: also resets the connections that have had nothing to lose.
+    /// - Parameter resets: also resets the connections that had no traffic for the fault to drop.
     package func end(_ fault: FaultRecord, resets: Bool = false) throws(LocalFailure) {
         if process.isRunning { try ask(.end(fault.id, resets: resets)) }
     }

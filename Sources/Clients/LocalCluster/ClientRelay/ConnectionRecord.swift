@@ -2,21 +2,21 @@ package import ClientObserver
 
 /// What the client relay has seen of one connection. Times are seconds on the monotonic clock.
 package struct ConnectionRecord: Codable, Sendable {
-    /// A fault that reached the connection, and what was in flight then.
+    /// A fault that affected the connection, and the messages in flight at that time.
     package struct Hit: Codable, Sendable {
         package let fault: Int
         package let time: Double
         package let unconfirmed: Int
         package let unacknowledged: Int
-        /// The longest time without a message, up to the first one after the fault; nil until that has come.
+        /// The longest gap between messages, up to the first message after the fault; nil until that message arrives.
         package var pause: Double?
     }
 
     package struct End: Codable, Sendable {
         package let time: Double
-        /// The fault that the connection was under.
+        /// The ID of the fault that affected the connection when it ended.
         package let fault: Int?
-        /// Whether the client closed it, or had begun to.
+        /// Whether the client closed the connection, or had begun to close it.
         package var isByClient: Bool
     }
 
@@ -24,7 +24,7 @@ package struct ConnectionRecord: Codable, Sendable {
     package let node: Int
     /// The title of the listener, such as "MQTT".
     package let listener: String
-    /// The port by which the node knows the connection.
+    /// The client port that the node sees, which is the relay's source port.
     package var peerPort = 0
     /// The port of the client's own socket.
     package var clientPort: Int?
@@ -38,21 +38,21 @@ package struct ConnectionRecord: Codable, Sendable {
 /// A fault that the client relay injects into a connection.
 package enum ConnectionFault: String, Codable, Sendable {
     case reset
-    /// Nothing passes in either direction.
+    /// Forwards nothing in either direction.
     case silence
-    /// What the node sends is lost from its next confirm or delivery on, and a reset follows.
+    /// Drops the node's output from its next confirm or delivery on, and then resets the connection.
     case loseConfirms = "lose-confirms"
-    /// What the client sends is lost from its next acknowledgement or publish on, and a reset follows.
+    /// Drops the client's output from its next acknowledgement or publish on, and then resets the connection.
     case loseAcks = "lose-acks"
-    /// The client gets `connection.blocked`, and is not read from its next publish on.
+    /// Sends the client `connection.blocked`, and stops reading from it at its next publish.
     case block
-    /// Everything takes longer in each direction.
+    /// Delays the data in both directions.
     case latency
-    /// Only so many bytes pass per second in each direction.
+    /// Limits the bytes per second in each direction.
     case bandwidth
     /// The client's process is killed right after its next acknowledgement.
     case crashAfterAck = "crash-after-ack"
-    /// The same, but the acknowledgement is lost, as if the process had died just before it.
+    /// Like `crashAfterAck`, but the acknowledgement is dropped, as if the process had died just before sending it.
     case crashBeforeAck = "crash-before-ack"
 
     package var text: String {
@@ -70,25 +70,25 @@ package enum ConnectionFault: String, Codable, Sendable {
     }
 }
 
-/// A fault of the clients' connections, or one of their nodes that the relay only takes note of.
+/// A connection fault that the relay injects, or a node fault that it only records.
 package struct FaultRecord: Codable, Sendable {
     package let id: Int
-    /// Its name in `--faults`.
+    /// The fault's name in `--faults`.
     package let kind: String
     package let text: String
-    /// Empty for all nodes.
+    /// The affected nodes; empty for all nodes.
     package let nodes: [Int]
-    /// Part of the name of the clients that it is meant for; nil for all.
+    /// A substring of the names of the affected clients; nil for all clients.
     package let client: String?
-    /// Whether it is a fault of nodes that `warren chaos run` is about to inject.
+    /// Whether this is a node fault that `warren chaos run` is about to inject.
     let isPlanned: Bool
     package var began: Double
     package var ended: Double?
     /// Milliseconds of latency, or bytes per second.
     package var amount: Int?
-    /// For a crash: the process group to kill, and the ports of its sockets.
+    /// For a crash fault: the worker's process group, which is killed.
     package var worker: Int32?
-    /// The worker's connections, with the processes that hold them. These may have left its group.
+    /// For each local port of the worker, the processes that have the socket open. They may have left its group.
     package var workerPorts: [Int: [Int32]]?
 
     package init(kind: String, text: String, nodes: [Int] = [], client: String? = nil, isPlanned: Bool = false) {

@@ -7,26 +7,26 @@ import Primitives
 final class TappedConnection {
     /// `POLLRDHUP`, which Glibc's module does not export.
     private static let peerClosed: Int16 = 0x2000
-    /// The seconds for which data is lost before the reset.
+    /// How many seconds data is dropped before the reset.
     private static let lossTime = 0.2
     private static let heartbeatInterval = 0.5
 
     private let sockets: RelayedConnection
     private var network = RelayNetwork()
     private var tap: ClientTap
-    private var history: ConnectionRecord
+    private var recorded: ConnectionRecord
     /// The faults that have not ended, oldest first.
     private var faults: [FaultRecord] = []
-    /// By the index of a hit: the longest time without a message so far.
+    /// The longest gap between messages so far, by index in `hits`.
     private var pauses: [Int: Double] = [:]
     private var resetTime: Double?
-    /// A node's reaction to a fault, such as to missed heartbeats, may be read only after that fault.
+    /// The fault that ended last. A node's reaction, such as to missed heartbeats, may be read only afterwards.
     private var lastEnded: (fault: Int, time: Double)?
     private var lastHeartbeat = 0.0
     private var bytesPerSecond: Int?
-    /// By sender: when the limit on the bandwidth allows the next read.
+    /// For each sender, when the bandwidth limit allows the next read.
     private var nextReads = [Instant.zero, .zero]
-    /// Whether a fault has ever delayed its data, which then needs a timer.
+    /// Whether a fault has ever delayed the connection's data, which then needs a timer.
     private(set) var isSlowed = false
     private var hasCrashed = false
 
@@ -34,36 +34,36 @@ final class TappedConnection {
         tap = ClientTap(ledger: ledger, connection: id)
         let direction = Direction(from: 1, to: ClientRelayControl.host(of: listener.node))
         sockets = RelayedConnection(accepted: file, direction, targetPort: listener.port, capacity: 128 << 10)
-        history = ConnectionRecord(id: id, node: listener.node, listener: listener.title)
+        recorded = ConnectionRecord(id: id, node: listener.node, listener: listener.title)
         sockets.forward(&network)
-        (history.peerPort, history.clientPort) = (sockets.sourcePort, sockets.originPort)
+        (recorded.peerPort, recorded.clientPort) = (sockets.sourcePort, sockets.originPort)
         if ledger != nil { sockets.onUnread = { [unowned self] in tap.discard($0, at: ClientJournal.now) } }
     }
 
-    /// Call it once the sockets are closed.
+    /// Call once the sockets are closed.
     func finish() {
         recordEnd(isByClient: false)
         tap.end(isExcused: hasCrashed, at: ClientJournal.now)
     }
 
     var record: ConnectionRecord {
-        var record = history
+        var record = recorded
         record.activity = tap.activity
         // The client's own close may have been held back by a fault.
         if tap.observer.isClosing { record.end?.isByClient = true }
         return record
     }
 
-    var node: Int { history.node }
+    var node: Int { recorded.node }
     var isClosed: Bool { sockets.isClosed }
     var hasFaults: Bool { !faults.isEmpty }
-    var isInUse: Bool { tap.activity.opened != nil && history.end == nil && !tap.observer.isClosing }
+    var isInUse: Bool { tap.activity.opened != nil && recorded.end == nil && !tap.observer.isClosing }
 
     private func has(_ kind: ConnectionFault) -> Bool { faults.contains { $0.connectionFault == kind } }
 
     func isUnder(_ id: Int) -> Bool { faults.contains { $0.id == id } }
 
-    /// What is not read waits in the kernel, as it would in the network.
+    /// Whether the relay reads from this sender. Unread data waits in the kernel, as it would in the network.
     private func reads(_ sender: ClientTap.Sender) -> Bool { !has(.silence) && (sender == .node || !tap.isHolding) }
 
     /// The events to poll for, by sender.
@@ -77,12 +77,12 @@ final class TappedConnection {
         for sender in ClientTap.Sender.allCases where !reads(sender) {
             let index = sender.rawValue
             interests[index].events = interests[index].events & Int16(POLLOUT) | Self.peerClosed
-            if sender == .node || history.end != nil { interests[index].fd = -1 }
+            if sender == .node || recorded.end != nil { interests[index].fd = -1 }
         }
         return interests
     }
 
-    /// When `advance` has something to do.
+    /// When `advance(to:)` has to be called next.
     var nextDue: Instant? { (nextReads.filter { $0 != .zero } + [sockets.nextDue(network)].compactMap(\.self)).min() }
 
     func advance(to now: Instant) {
@@ -90,7 +90,7 @@ final class TappedConnection {
         if !isClosed { sockets.forward(&network) }
     }
 
-    /// - Parameter nodeClosed: called before the end of a connection that the client did not close is recorded.
+    /// - Parameter nodeClosed: called if the node has closed the connection, before the end is recorded.
     func handle(_ events: Int16, of sender: ClientTap.Sender, _ buffer: inout [UInt8], nodeClosed: () -> Void) {
         guard !isClosed else { return }
         if reads(sender) {
@@ -104,14 +104,14 @@ final class TappedConnection {
             }
         } else {
             sockets.resumeOutput(to: sender.rawValue)
-            // A client that gives up has lost its connection. With other protocols, it may just have finished.
+            // An AMQP client that hangs up here has lost its connection. Other clients may just have finished.
             if sender == .client && events & ~Int16(POLLOUT | POLLIN) != 0 {
                 recordEnd(isByClient: !tap.activity.isDecoded)
             }
         }
-        // A failed write ends both directions, so the order of these checks decides whose end it was.
+        // A failed write ends both directions, so the order of these checks decides which side closed.
         for ended in [sender, sender == .client ? .node : .client] {
-            if history.end == nil && sockets.hasEnded(ended.rawValue) {
+            if recorded.end == nil && sockets.hasEnded(ended.rawValue) {
                 let isByNode = ended == .node || tap.observer.isClosedByNode
                 if isByNode && !tap.observer.isClosing { nodeClosed() }
                 recordEnd(isByClient: !isByNode)
@@ -132,8 +132,8 @@ final class TappedConnection {
         if !hasCrashed, let fault = faults.last(where: \.isCrash), let worker = fault.worker, worker > 1 {
             let hasSettled = tap.activity.acknowledged + tap.activity.autoAcknowledged > settled
             if tap.isLosing && tap.awaitsAcknowledgement || hasSettled && !tap.isLosing {
-                let holders = history.clientPort.flatMap { fault.workerPorts?[$0] } ?? []
-                for process in [-worker] + holders.filter({ $0 > 1 }) { kill(process, SIGKILL) }
+                let processes = recorded.clientPort.flatMap { fault.workerPorts?[$0] } ?? []
+                for process in [-worker] + processes.filter({ $0 > 1 }) { kill(process, SIGKILL) }
                 hasCrashed = true
                 recordHit(fault)
                 recordEnd(isByClient: true)
@@ -143,18 +143,18 @@ final class TappedConnection {
             resetTime = now + Self.lossTime
             recordHit(fault)
         }
-        guard tap.activity.lastMessage != previous, history.end == nil else { return passed }
+        guard tap.activity.lastMessage != previous, recorded.end == nil else { return passed }
         for (index, longest) in pauses {
-            let hit = history.hits[index]
+            let hit = recorded.hits[index]
             pauses[index] = max(longest, now - max(hit.time, previous ?? 0))
-            if !isUnder(hit.fault) { history.hits[index].pause = pauses.removeValue(forKey: index) }
+            if !isUnder(hit.fault) { recorded.hits[index].pause = pauses.removeValue(forKey: index) }
         }
         return passed
     }
 
     func begin(_ fault: FaultRecord) {
         guard !isUnder(fault.id), !(fault.isLoss && tap.isLosing) else { return }
-        // A crash waits until the connection has no other fault, and gives way to the next one.
+        // A crash fault applies only to a connection without other faults, and any later fault replaces it.
         guard !hasCrashed, !(fault.isCrash && hasFaults) else { return }
         if faults.contains(where: \.isCrash) { (tap.loses, tap.awaitsAcknowledgement) = (nil, false) }
         faults.removeAll(where: \.isCrash)
@@ -183,9 +183,9 @@ final class TappedConnection {
         isSlowed = isSlowed || network.base.delay > 0 || bytesPerSecond != nil
     }
 
-    /// - Parameter resets: a connection that has had nothing to lose is reset all the same.
+    /// - Parameter resets: also resets a connection that had no traffic for the fault to drop.
     func end(_ fault: FaultRecord, resets: Bool) {
-        // A stream with a gap cannot continue.
+        // Once bytes have been dropped, the connection cannot continue, so the pending reset stays.
         guard isUnder(fault.id), !(fault.isLoss && tap.isLosing), !hasCrashed else { return }
         if resets && isInUse {
             recordHit(fault)
@@ -206,7 +206,7 @@ final class TappedConnection {
 
     func tick(at now: Double) {
         if let resetTime, now >= resetTime { return reset() }
-        // A node expects no heartbeats from a connection that it has blocked, but it does not know of this block.
+        // Send heartbeats for the blocked client: the node does not know of the block, and would time it out.
         guard tap.isHolding, tap.activity.isDecoded, now >= lastHeartbeat + Self.heartbeatInterval else { return }
         lastHeartbeat = now
         sockets.insert(FrameFormat.heartbeat, from: ClientTap.Sender.client.rawValue, &network)
@@ -226,26 +226,26 @@ final class TappedConnection {
 
     private func recordHit(_ fault: FaultRecord) {
         let now = ClientJournal.now
-        // The wait of an idle client says nothing about the fault.
-        if now - (tap.activity.lastMessage ?? 0) < 1 || tap.activity.unconfirmed > 0 { pauses[history.hits.count] = 0 }
-        history.hits.append(
+        // Measure the gap only for an active client, because an idle one has gaps without any fault.
+        if now - (tap.activity.lastMessage ?? 0) < 1 || tap.activity.unconfirmed > 0 { pauses[recorded.hits.count] = 0 }
+        recorded.hits.append(
             ConnectionRecord.Hit(
                 fault: fault.id, time: now, unconfirmed: tap.activity.unconfirmed,
                 unacknowledged: tap.activity.unacknowledged))
     }
 
     func recordEnd(isByClient: Bool) {
-        guard history.end == nil else { return }
+        guard recorded.end == nil else { return }
         let now = ClientJournal.now
         let recent = lastEnded.flatMap { !isByClient && now < $0.time + 1 ? $0.fault : nil }
-        history.end = ConnectionRecord.End(
-            time: now, fault: history.hits.last { isUnder($0.fault) }?.fault ?? recent,
+        recorded.end = ConnectionRecord.End(
+            time: now, fault: recorded.hits.last { isUnder($0.fault) }?.fault ?? recent,
             isByClient: isByClient || tap.observer.isClosing)
     }
 }
 
 extension FaultRecord {
-    /// Whether it waits for a message before it hits.
+    /// Whether the fault drops data, which starts only at the next matching message.
     package var isLoss: Bool { connectionFault == .loseAcks || connectionFault == .loseConfirms }
     package var isCrash: Bool { connectionFault == .crashAfterAck || connectionFault == .crashBeforeAck }
 }

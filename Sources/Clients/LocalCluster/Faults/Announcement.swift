@@ -1,18 +1,18 @@
 package import Primitives
 
-/// What a command tells the running measurements just before it does something to the cluster.
+/// A notice that a command sends to the running measurements just before it injects or repairs a fault.
 package struct Announcement: Codable, Sendable {
     package enum Kind: String, Codable, Sendable {
-        /// Something that happens at one moment, such as a kill.
+        /// An instantaneous fault, such as a kill.
         case fault
-        /// It lasts until its `end`, or until `heal`.
+        /// A fault that lasts until its `end`, or until `heal`.
         case lastingFault = "lasting-fault"
         /// The end of the lasting fault with the same text.
         case end
         case repair
         /// The end of all faults.
         case heal
-        /// A user's name for something that Warren's commands do not do.
+        /// A user's label for an event that no Warren command caused.
         case mark
     }
 

@@ -1,4 +1,4 @@
-/// The state of a cluster's processes and the faults of its network, whoever has caused them. No node is asked.
+/// The state of a cluster's processes and its network faults, read locally without querying any node.
 package struct ClusterCondition: Sendable {
     package struct Connection: Sendable {
         /// The nodes' names, in ascending order.

@@ -1,7 +1,7 @@
 import Glibc
 import Primitives
 
-/// Damages the log segments of a stopped node, and says where.
+/// Damages the log segments of a stopped node, and prints each change.
 package struct Corruption {
     package struct Segment {
         let number: UInt64
@@ -76,7 +76,7 @@ package struct Corruption {
         return sealed[choose(below: sealed.count)]
     }
 
-    /// Cuts in the first half. The next segment lists the last records, so a cut near the end could be repaired.
+    /// Truncates in the first half: the next segment lists the last records, so a cut near the end could be repaired.
     package mutating func truncateSegment() throws(LocalFailure) {
         let segment = try chooseSealed()
         let size = Files.status("\(node.data)/\(segment.name)")?.st_size ?? 0

@@ -1,12 +1,12 @@
 import Glibc
 
-/// Ends the faults of a local cluster, including those whose commands were killed, and says what it did.
+/// Ends the faults of a local cluster, including those whose commands were killed, and prints each step.
 package struct Healing {
     private let cluster: Cluster
 
     package init(_ cluster: Cluster) { self.cluster = cluster }
 
-    /// Whether a partition or a delay has been injected and not healed. The nodes cannot tell it from a real one.
+    /// Whether an injected partition or delay is still in effect. The nodes cannot tell it from a real one.
     package var hasNetworkFault: Bool { PacketFilter(cluster).mayHaveRules || !RelayControl(cluster).faults.isEmpty }
 
     /// - Returns: whether there was a fault.
@@ -31,7 +31,7 @@ package struct Healing {
         }
         let filterRules = try PacketFilter(cluster).removeAll()
         if filterRules > 0 { say("Ended the network partition (removed \(filterRules) packet filter rules).") }
-        // Held faults and filter rules can outlast their cluster.
+        // Only held faults and filter rules can outlast their cluster.
         guard cluster.exists else { return hasHealed }
         let relay = RelayControl(cluster)
         if try relay.restartIfNeeded() { say("Restarted the relay.") }
@@ -46,9 +46,9 @@ package struct Healing {
         return hasHealed
     }
 
-    /// Also restarts the nodes that were killed or have crashed, unless the whole cluster has been shut down.
+    /// Ends all faults, and with `restarts` starts killed or crashed nodes, unless the whole cluster was shut down.
     ///
-    /// - Parameter isQuiet: it prints nothing unless it heals something.
+    /// - Parameter isQuiet: prints nothing unless something is healed.
     package func run(restarts: Bool, isQuiet: Bool) async throws(LocalFailure) {
         let hasHealed = try endFaults()
         try await cluster.refreshMembership()
@@ -56,7 +56,7 @@ package struct Healing {
         let down = members.filter { !$0.isRunning }
         let killed = restarts && !members.allSatisfy(\.wasEnded) ? down.filter(\.shouldRun) : []
         let stopped = down.filter { node in !killed.contains { $0.number == node.number } }
-        // All are started before any is awaited, because each needs a majority to become ready.
+        // Start all nodes before waiting for any, because each needs a majority to become ready.
         for node in killed { try node.launch() }
         var failures: [(node: ClusterNode, failure: LocalFailure)] = []
         for node in killed {

@@ -1,18 +1,18 @@
 import Glibc
 package import Primitives
 
-/// A fault that lasts for as long as this process holds it. The process leaves a note, so that healing can end it.
+/// A fault that lasts while this process runs. A marker file names the process, so that healing can end the fault.
 package struct HeldFault {
     private let began = Instant.current
 
     package var elapsed: Interval { Instant.current - began }
     package var seconds: UInt64 { elapsed.nanoseconds / 1_000_000_000 }
-    /// Whole seconds, or tenths below one.
+    /// Whole seconds, or tenths of a second below one second.
     package var elapsedText: String { seconds > 0 ? "\(seconds)" : "0.\(elapsed.nanoseconds / 100_000_000)" }
 
     /// Runs `body`, and then `cleanUp` even after an error or a signal.
     ///
-    /// - Parameter target: what the fault is aimed at, if running measurements are to be told.
+    /// - Parameter target: the fault's target, for the announcement to running measurements; nil for no announcement.
     package static func hold(
         _ name: String, on target: String? = nil, in cluster: Cluster, _ body: (HeldFault) throws -> Void,
         cleanUp: (HeldFault) throws -> Void
@@ -48,7 +48,7 @@ package struct HeldFault {
         return lines
     }
 
-    /// The note of a script of release 0.2.0 contains only the path by which the script was called.
+    /// The marker file of a script of release 0.2.0 contains only the path by which the script was called.
     private static func script(ofMarker file: String, text: String?) -> ProcessStatus? {
         guard let process = pid_t(file.dropFirst(6)).flatMap({ ProcessStatus($0) }) else { return nil }
         return process.arguments.contains { $0 + "\n" == text } ? process : nil

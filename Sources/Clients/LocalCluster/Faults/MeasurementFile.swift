@@ -10,21 +10,21 @@ package final class MeasurementFile: Sendable {
         fileprivate let identity: String
         /// The name of the measuring command.
         package let command: String
-        /// Whether it injects its own faults, which any other command then disturbs.
+        /// Whether the measurement injects its own faults, so that faults of other commands disturb it.
         package let injectsFaults: Bool
-        /// False if it measures another cluster, which only marks and its own script concern.
+        /// False if another cluster is measured. Only marks and faults of its own script are then announced to it.
         package let isOfCluster: Bool
-        /// The queue whose leader and followers the faults mean, and its virtual host.
+        /// The queue, and its virtual host, to which the fault targets `leader` and `follower` refer.
         package let queue: String?
         package let vhost: String
 
-        /// Whether this command's `leader` and `follower` may mean its queue.
+        /// Whether `leader` and `follower` in the current command may refer to this measurement's queue.
         package var namesRoles: Bool { isOfCluster || process == Invocation.variable(MeasurementFile.variable) }
         package var process: String { String(identity.prefix { $0 != " " }) }
     }
 
     fileprivate static let prefix = "measurement-"
-    /// Tells a command which measurement has started it. A name that begins with `WARREN_` would be a node's setting.
+    /// Tells a child command which measurement started it. Nodes would take a `WARREN_` variable for a setting.
     fileprivate static let variable = "CHAOS_MEASUREMENT"
 
     private let path: String
@@ -83,7 +83,7 @@ package final class MeasurementFile: Sendable {
 }
 
 extension Cluster {
-    /// The running measurements, beginning with the one that has started this command. Files of others are removed.
+    /// The running measurements, with the one that started this command first. Stale files are removed.
     package var measurements: [MeasurementFile.Header] {
         let own = Invocation.variable(MeasurementFile.variable)
         let names = Files.names(in: directory).filter { Int($0.trimmingPrefix(MeasurementFile.prefix)) != nil }
@@ -100,23 +100,24 @@ extension Cluster {
         return headers.filter { $0.process == own } + headers.filter { $0.process != own }
     }
 
-    /// Tells the running measurements, except one that has caused this itself. A failure must not stop the fault.
+    /// Announces an event to the running measurements, except one that injected it. Errors are ignored, so that they
+    /// cannot prevent the fault.
     ///
-    /// - Parameter node: the node that goes down, or starts again.
-    /// - Returns: whether any was told.
+    /// - Parameter node: the node that goes down or starts again.
+    /// - Returns: whether any measurement was notified.
     @discardableResult
     package func announce(_ kind: Announcement.Kind, _ text: String, node: Int? = nil) -> Bool {
         let own = Invocation.variable(MeasurementFile.variable)
-        var isHeard = false
+        var wasNotified = false
         for header in measurements
         where header.process == own ? !header.injectsFaults : header.isOfCluster || kind == .mark {
             let file = open("\(directory)/\(MeasurementFile.prefix)\(header.process)", O_WRONLY | O_APPEND | O_CLOEXEC)
             guard file >= 0 else { continue }
             defer { close(file) }
             if Files.write(MeasurementFile.line(Announcement(kind, text, node: node, at: .current)), to: file) {
-                isHeard = true
+                wasNotified = true
             }
         }
-        return isHeard
+        return wasNotified
     }
 }

@@ -1,4 +1,4 @@
-/// What one node sends to another, on connections that either of them has opened.
+/// The traffic from one node to another, whichever of them opened the connection.
 package struct Direction: Hashable, Sendable {
     let from: Int
     let to: Int
@@ -14,7 +14,7 @@ package struct Direction: Hashable, Sendable {
 /// The traffic that a network fault affects.
 package struct NetworkScope {
     package enum TrafficDirection: String, CaseIterable, Sendable {
-        /// What the node sends.
+        /// The traffic that the node sends.
         case out
         case `in`
     }
@@ -24,7 +24,7 @@ package struct NetworkScope {
     let directions: [Direction]
     /// The subject of a sentence, such as "Packets from node 1 to its peers".
     package let traffic: String
-    /// A sentence about a cut of all of it, without the full stop.
+    /// A sentence that describes cutting this traffic, without the full stop.
     package let cut: String
 
     /// - Parameters:

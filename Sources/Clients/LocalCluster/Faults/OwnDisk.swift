@@ -1,7 +1,7 @@
 import Glibc
 import Primitives
 
-/// A file system that holds only one node's data, so that a fault can fill, freeze or cut off nothing else.
+/// A file system that holds only one node's data, so that filling, freezing or cutting it off affects nothing else.
 ///
 /// It is a loop-mounted ext4 image, unless the user has mounted a file system at the node's data directory.
 package struct OwnDisk {
@@ -9,12 +9,12 @@ package struct OwnDisk {
 
     private var image: String { node.directory + "/disk.img" }
     /// The image has another name and mount point until it is complete, so that an interruption changes nothing.
-    private var draft: String { image + ".new" }
-    private var draftMount: String { node.directory + "/disk.mount" }
-    private var ballast: String { node.data + "/.ballast" }
-    /// Says that the disk may be frozen, which nobody but root can find out.
+    private var newImage: String { image + ".new" }
+    private var newMount: String { node.directory + "/disk.mount" }
+    private var fillerFile: String { node.data + "/.ballast" }
+    /// A marker file: the disk may be frozen. Only root could check that directly.
     private var frozenMarker: String { node.directory + "/frozen" }
-    /// Says that the file system has been shut down, and has to be mounted again.
+    /// A marker file: a power cut has shut the file system down, so it has to be mounted again.
     private var unpoweredMarker: String { node.directory + "/unpowered" }
 
     var isUnpowered: Bool { Files.exists(unpoweredMarker) }
@@ -22,15 +22,15 @@ package struct OwnDisk {
     package var isUsers: Bool {
         MountTable().device(at: node.data).map { !OwnDisk.isImage($0, in: node.directory) } ?? false
     }
-    /// An image may exist without being mounted, as after a reboot.
+    /// Whether the image is mounted. It may exist without being mounted, as after a reboot.
     var isOnImage: Bool { isMounted && !isUsers }
     var hasImage: Bool { Files.exists(image) }
-    /// Whether root has anything to undo.
+    /// Whether there is an image or a mount, which only root can remove.
     var isInUse: Bool { hasImage || hasMounts }
-    private var hasMounts: Bool { [node.data, draftMount].contains(where: MountTable().isMountPoint) }
+    private var hasMounts: Bool { [node.data, newMount].contains(where: MountTable().isMountPoint) }
 
     package var isMounted: Bool { MountTable().isMountPoint(node.data) }
-    /// The user has mounted a file system that other programs use too, which no fault may touch.
+    /// Whether the user has mounted a file system that other programs use too. Faults must not touch it.
     private var isShared: Bool { isUsers && MountTable().isShared(node.data) }
 
     /// Whether a device, given as `major:minor`, is the loop device of the image in a node's directory.
@@ -42,7 +42,7 @@ package struct OwnDisk {
     // MARK: Mounting
 
     /// The mount points in the node's directory that `unmount` would leave.
-    var otherMounts: [String] { MountTable().points(within: node.directory, except: [node.data, draftMount]) }
+    var otherMounts: [String] { MountTable().points(within: node.directory, except: [node.data, newMount]) }
 
     /// Fails if `unmount` could not make the node's directory safe to delete.
     func checkDeletion() throws(LocalFailure) {
@@ -52,7 +52,7 @@ package struct OwnDisk {
 
     package func mount() throws(LocalFailure) { try Files.exclusively(in: node.directory, mountWhileLocked) }
 
-    /// Nothing stays in the directory below, because a node that starts without the mount must find no older data.
+    /// Empties the mount point first, so that a node that starts without the mount cannot find stale data.
     func mountWhileLocked() throws(LocalFailure) {
         if isUnpowered && !node.isRunning {
             if isOnImage { try unmount() }
@@ -72,9 +72,9 @@ package struct OwnDisk {
 
     /// Also removes what an interrupted `create` has left.
     func unmount() throws(LocalFailure) {
-        try unmount(draftMount)
-        rmdir(draftMount)
-        unlink(draft)
+        try unmount(newMount)
+        rmdir(newMount)
+        unlink(newImage)
         while isMounted { try unmount(node.data) }
     }
 
@@ -89,7 +89,7 @@ package struct OwnDisk {
 
     // MARK: Moving the data
 
-    /// The copy is the latest state. Without its stamp, the node does not wait for all others to verify that.
+    /// Removes the copy's stamp file, so that the node does not wait for all peers to rule out a rollback.
     private func copyData(to directory: String) throws(LocalFailure) {
         try Privileges.tool("cp", ["-a", node.data + "/.", directory], package: "coreutils")
             .run(to: "copy the data of node \(node.number)")
@@ -97,7 +97,7 @@ package struct OwnDisk {
         try Privileges.tool("sync", ["-f", directory], package: "coreutils").run(to: "write \(directory)")
     }
 
-    /// Two commands that moved the data at once would delete each other's copies, and a node must not start meanwhile.
+    /// Runs `change` under the node's lock, so that no other command deletes the copy or starts the node meanwhile.
     private func exclusively(_ change: () throws(LocalFailure) -> Void) throws(LocalFailure) {
         try Files.exclusively(in: node.directory) { () throws(LocalFailure) in
             guard !node.isRunning else { throw .failed("another command has started node \(node.number)") }
@@ -114,7 +114,7 @@ package struct OwnDisk {
         try result.get()
     }
 
-    /// Fails if the node cannot have a file system of its own.
+    /// Fails if the node cannot get a dedicated file system.
     package func check() throws(LocalFailure) {
         try Privileges.requireRoot("a node's disk can be mounted")
         guard !isMounted else { return try requireUnshared() }
@@ -128,7 +128,7 @@ package struct OwnDisk {
         try mount()
         guard !isMounted else { return }
         let format = try Privileges.tool(
-            "mkfs.ext4", ["-q", "-F", "-m", "0", "-E", "root_owner=\(geteuid()):\(getegid())", draft],
+            "mkfs.ext4", ["-q", "-F", "-m", "0", "-E", "root_owner=\(geteuid()):\(getegid())", newImage],
             package: "e2fsprogs")
         try await whileStopped { () throws(LocalFailure) in
             guard !isMounted else { return }
@@ -137,16 +137,16 @@ package struct OwnDisk {
             try Files.makeDirectory(node.data)
             let usage = try Privileges.tool("du", ["-sm", node.data], package: "coreutils").run(to: "read \(node.data)")
             let mebibytes = max(1_024, 4 * (Int(usage.prefix(while: \.isNumber)) ?? 0))
-            try Files.write("", to: draft)
-            guard truncate(draft, mebibytes << 20) == 0 else { throw .system("create \(draft)") }
-            try format.run(to: "format \(draft)")
-            try mount(draft, at: draftMount)
-            rmdir(draftMount + "/lost+found")
-            let copy = Result { () throws(LocalFailure) in try copyData(to: draftMount) }
-            try unmount(draftMount)
-            rmdir(draftMount)
+            try Files.write("", to: newImage)
+            guard truncate(newImage, mebibytes << 20) == 0 else { throw .system("create \(newImage)") }
+            try format.run(to: "format \(newImage)")
+            try mount(newImage, at: newMount)
+            rmdir(newMount + "/lost+found")
+            let copy = Result { () throws(LocalFailure) in try copyData(to: newMount) }
+            try unmount(newMount)
+            rmdir(newMount)
             try copy.get()
-            guard rename(draft, image) == 0 else { throw .system("create \(image)") }
+            guard rename(newImage, image) == 0 else { throw .system("create \(image)") }
             try mountWhileLocked()
             Output.say("Moved the data of node \(node.number) to its own file system (\(mebibytes) MiB, \(image)).")
         }
@@ -160,7 +160,7 @@ package struct OwnDisk {
         guard hasImage else { return try unmount() }
         let copy = node.directory + "/data.new"
         try thaw()
-        // The user may have mounted something else in its place, which must not be taken for the image's data.
+        // Remount the image, so that another file system that the user mounted here is not copied instead.
         try unmount()
         try mountWhileLocked()
         try node.reclaimFiles()
@@ -177,7 +177,7 @@ package struct OwnDisk {
         try Files.remove(image)
     }
 
-    /// Undoes `create`, and restarts the node for that if it is running.
+    /// Undoes `create`. A running node is restarted.
     package func remove() async throws(LocalFailure) {
         guard isOnImage else { return }
         try await whileStopped(moveDataBackWhileLocked)
@@ -190,7 +190,7 @@ package struct OwnDisk {
         throw .failed("the file system at \(node.data) is mounted elsewhere too, so Warren does not fill or freeze it")
     }
 
-    /// A fault must never reach the file system below, as it would once another command has moved the data back.
+    /// Runs `fault` only while the disk is mounted. Otherwise it would hit the underlying file system.
     private func whileMounted(_ fault: () throws(LocalFailure) -> Void) throws(LocalFailure) {
         try Files.exclusively(in: node.directory) { () throws(LocalFailure) in
             guard isMounted else { throw .failed("node \(node.number) no longer has its own file system") }
@@ -227,7 +227,7 @@ package struct OwnDisk {
         }
         var result = attempt()
         guard Files.exists(frozenMarker) else { return result?.status == 0 }
-        // sudo forgets the password during a long fault.
+        // sudo's cached credentials may have expired during a long fault.
         if result == nil && Privileges.askForRoot("a disk can be thawed") { result = attempt() }
         guard let result else {
             throw .failed("the disk of node \(node.number) stays frozen until root runs \(Invocation.chaos("heal"))")
@@ -236,7 +236,7 @@ package struct OwnDisk {
         return result.status == 0
     }
 
-    /// Loses all writes that were not synced, and fails all further ones until the node has exited.
+    /// Discards all unsynced writes, and fails all further writes until the node has exited.
     func discardUnsynced() throws(LocalFailure) {
         let tool = try Privileges.asRoot([Invocation.executable, "local", "shut-down-disk", node.data])
         try whileMounted { () throws(LocalFailure) in
@@ -250,12 +250,12 @@ package struct OwnDisk {
         return statvfs(node.data, &status) == 0 ? Int(status.f_bavail) * Int(status.f_frsize) : 0
     }
 
-    package func fill() throws(LocalFailure) { try whileMounted(growBallast) }
+    package func fill() throws(LocalFailure) { try whileMounted(growFillerFile) }
 
-    /// Grows the ballast file by one large piece, and then block by block until a write fails.
-    private func growBallast() throws(LocalFailure) {
-        let file = open(ballast, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o666)
-        guard file >= 0 else { throw .system("write \(ballast)") }
+    /// Preallocates the free space for the filler file, and then appends blocks until a write fails.
+    private func growFillerFile() throws(LocalFailure) {
+        let file = open(fillerFile, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o666)
+        guard file >= 0 else { throw .system("write \(fillerFile)") }
         defer { close(file) }
         if freeBytes > 0 { posix_fallocate(file, lseek(file, 0, SEEK_END), freeBytes) }
         let block = [UInt8](repeating: 0, count: 4_096)
@@ -264,8 +264,8 @@ package struct OwnDisk {
 
     /// - Returns: whether there was a ballast file.
     package func removeBallast() throws(LocalFailure) -> Bool {
-        guard Files.exists(ballast) else { return false }
-        try Files.remove(ballast)
+        guard Files.exists(fillerFile) else { return false }
+        try Files.remove(fillerFile)
         return true
     }
 }

@@ -1,27 +1,26 @@
 import Glibc
 
-/// Drops the packets between two nodes' peer addresses where they arrive.
+/// Partitions nodes with iptables rules that drop inbound packets between their peer addresses.
 ///
-/// The comment of each rule names its cluster and its cut, so that clusters side by side, and several cuts of one
-/// cluster, are healed separately.
+/// Each rule's comment names its cluster and its cut, so that clusters and cuts can be healed separately.
 struct PacketFilter {
     private let cluster: Cluster
 
     init(_ cluster: Cluster) { self.cluster = cluster }
 
-    /// Root in a container may lack the privilege, so only an attempt tells.
+    /// Tries to read the rules, because root in a container may lack the capability.
     static var isAvailable: Bool {
         Privileges.path(of: "iptables-restore") != nil && Privileges.hasRoot && (try? savedRules()) != nil
     }
 
-    /// Tells a user who is not root that there may be rules to remove.
+    /// A marker file, which tells a user who is not root that there may be rules to remove.
     private var marker: String { cluster.directory + "/filtered" }
     var mayHaveRules: Bool { Files.status(marker)?.st_size == 0 }
 
-    /// Each cut leaves a note of its directions, because only root can read the rules.
+    /// The file that records a cut's directions, because only root can read the rules.
     private func note(of name: String) -> String { marker + "-" + name.map { $0 == "/" ? "-" : $0 } }
 
-    /// The directory may have files of the user's whose names begin in the same way.
+    /// The files of all cuts. Their content is checked, because the user's files may have the same prefix.
     private var notes: [String] {
         Files.names(in: cluster.directory).filter { $0.hasPrefix("filtered-") }.map { "\(cluster.directory)/\($0)" }
             .filter { !NetworkCondition.parse(Files.tail($0, lines: 1).joined()).isEmpty }
@@ -31,10 +30,10 @@ struct PacketFilter {
         mayHaveRules ? NetworkCondition.parse(notes.compactMap(Files.text).joined()) : [:]
     }
 
-    /// The same for every spelling of the directory.
+    /// The prefix of this cluster's rule comments. It is the same for every path to the directory.
     private var prefix: String { prefix(for: Files.resolved(cluster.directory) ?? cluster.directory) }
 
-    /// A comment has room for 255 characters.
+    /// Shortens the path, because an iptables comment is limited to 255 characters.
     private func prefix(for directory: String) -> String {
         let path = directory.map { $0.isASCII && ($0.isLetter || $0.isNumber || "/._+-".contains($0)) ? $0 : "_" }
         return "warren +\(cluster.ports.offset) \(String(path.suffix(180))) "
@@ -45,7 +44,7 @@ struct PacketFilter {
             .run(to: "read the packet filter").split(separator: "\n")
     }
 
-    /// Returns the step that applies all changes together.
+    /// Starts `iptables-restore`, and returns a closure that commits all changes together.
     private func begin(_ changes: [String]) throws(LocalFailure) -> () throws(LocalFailure) -> Void {
         let tool = try Privileges.rootTool("iptables-restore", ["-w", "--noflush"], package: "iptables").open()
         tool.send((["*filter"] + changes).map { $0 + "\n" }.joined())
@@ -89,7 +88,7 @@ struct PacketFilter {
 
     /// - Returns: the number of rules.
     func removeAll() throws(LocalFailure) -> Int {
-        // The scripts of release 0.2.0 leave no marker, and rules outlast a deleted directory.
+        // As root, check even without a marker: release 0.2.0 wrote none, and rules outlast a deleted directory.
         guard mayHaveRules || Privileges.hasRoot else { return 0 }
         guard Privileges.askForRoot("a partition can be ended") else {
             Output.warn("root may have left a partition; to end it, run sudo \(Invocation.chaos("heal"))")

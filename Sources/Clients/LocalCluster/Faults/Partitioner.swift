@@ -1,4 +1,4 @@
-/// Cuts the network between nodes: in the relay if they use it or the kernel's packet filter is out of reach.
+/// Cuts the network between nodes. It uses the relay if that is on, or if the kernel's packet filter is unavailable.
 package struct Partitioner {
     private let cluster: Cluster
     package let usesRelay: Bool
@@ -8,16 +8,16 @@ package struct Partitioner {
         usesRelay = RelayControl(cluster).mode != .off || !PacketFilter.isAvailable
     }
 
-    /// Restarts the nodes if they do not use the relay yet and have to.
+    /// Restarts the nodes behind the relay if the relay is needed and not in use yet.
     package func prepare() async throws(LocalFailure) {
         if usesRelay { try await RelayControl(cluster).insert() }
     }
 
     package func cut(_ scope: NetworkScope) throws(LocalFailure) { try arm(scope)() }
 
-    /// Does what takes time, and returns the step that makes the cut. An unused step has no effect.
+    /// Does the slow preparation, and returns a closure that makes the cut. Until it is called, nothing changes.
     ///
-    /// - Parameter name: keeps the cut apart from others with the same scope.
+    /// - Parameter name: distinguishes the cut from others with the same scope.
     package func arm(_ scope: NetworkScope, name: String? = nil) throws(LocalFailure) -> () throws(LocalFailure) -> Void
     {
         let name = name ?? scope.name

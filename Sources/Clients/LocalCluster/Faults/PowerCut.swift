@@ -1,7 +1,7 @@
 import Glibc
 import Primitives
 
-/// A power failure of nodes that have their data on an image: they fall silent, and lose what they had not synced.
+/// Simulates a power failure: nodes with their data on an image stop responding and lose their unsynced writes.
 package struct PowerCut {
     private let nodes: [ClusterNode]
 
@@ -18,23 +18,23 @@ package struct PowerCut {
         }
     }
 
-    /// Moves each node's data to an image, and restarts the node for that unless it has one.
+    /// Moves each node's data to an image unless it is on one. This restarts the node.
     package func prepare() async throws(LocalFailure) {
         try check()
         for node in nodes { try await node.disk.create() }
     }
 
-    /// The processes are stopped and not killed, because a machine without power closes no connection. All stop before
-    /// any disk fails, so that none can react to an error of its disk.
+    /// Sends SIGSTOP instead of SIGKILL, because a machine without power closes no connections. All nodes stop before
+    /// any disk fails, so that none can react to a disk error.
     package func strike() throws(LocalFailure) {
         for node in nodes { try node.send(SIGSTOP) }
         for node in nodes { try node.disk.discardUnsynced() }
     }
 
-    /// Ends the processes and mounts what their disks have kept. The nodes then count as killed.
+    /// Kills the processes and remounts their disks. The nodes then count as killed.
     package func restore() throws(LocalFailure) {
         for node in nodes where node.disk.isUnpowered { try node.kill(isFault: true) }
-        // A cut that has failed halfway leaves nodes that were only stopped.
+        // Resume the nodes that a partly failed power cut has only paused.
         for node in nodes { if node.isRunning { try node.send(SIGCONT) } else { try node.disk.mount() } }
     }
 

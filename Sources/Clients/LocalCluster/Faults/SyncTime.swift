@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Makes every sync of every node take longer. The nodes read the time from a file, so none has to restart.
+/// Adds a delay to every disk sync of every node. The nodes read the delay from a file, so none has to restart.
 package struct SyncTime {
     private static let setting = "sync_delay_file"
 
@@ -10,13 +10,13 @@ package struct SyncTime {
 
     package init(_ cluster: Cluster) { self.cluster = cluster }
 
-    /// The server's arguments with which a node follows the file.
+    /// The server arguments that make a node read the delay file.
     var settings: [String] { NodeConfiguration(cluster).serverKnows(SyncTime.setting) ? ["--set", argument] : [] }
 
     package func add(_ time: Interval) throws(LocalFailure) {
         for node in cluster.members {
-            let isFollowed = node.process?.arguments.contains { $0.hasPrefix(SyncTime.setting + "=") } ?? true
-            guard !isFollowed else { continue }
+            let readsFile = node.process?.arguments.contains { $0.hasPrefix(SyncTime.setting + "=") } ?? true
+            guard !readsFile else { continue }
             throw .failed("node \(node.number) was started by an older release, and cannot slow down its syncs")
         }
         try Files.write("\(time.nanoseconds / 1_000)\n", to: file)

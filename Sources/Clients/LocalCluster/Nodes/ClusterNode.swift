@@ -6,14 +6,14 @@ import Primitives
 package struct ClusterNode: Sendable {
     package enum State: String, Sendable {
         case running, paused, stopped
-        /// Also after a crash.
+        /// Killed or crashed.
         case killed
     }
 
-    /// The contents of `endFile` after a graceful stop that healing undoes.
+    /// The contents of `endFile` after a fault has stopped the node gracefully. Healing restarts such a node.
     private static let stoppedByFault = "fault\n"
 
-    /// Part of the reason of a node that serves clients, but will never be ready.
+    /// A substring of the not-ready reason of a node that serves clients but can never vote again.
     package static let votelessReason = " never votes again"
 
     package let number: Int
@@ -24,13 +24,13 @@ package struct ClusterNode: Sendable {
     var configuration: String { directory + "/warren.conf" }
     package var log: String { directory + "/log" }
     package var data: String { directory + "/data" }
-    /// Says that a command has stopped or killed the node, which decides whether healing restarts it.
+    /// A marker file: a command has stopped or killed the node. Its contents decide whether healing restarts the node.
     private var endFile: String { directory + "/ended" }
-    /// Says that a fault has killed the node, which tells that from a crash.
+    /// A marker file: a fault has killed the node, which therefore has not crashed.
     private var killFile: String { directory + "/killed" }
-    /// Says that the node was restarted after a crash.
+    /// A marker file: the node was restarted after a crash.
     private var crashFile: String { directory + "/crashed" }
-    /// Says that the node is no longer a member, so that it is skipped even while the cluster is down.
+    /// A marker file: the node is no longer a member. It is then skipped even while the cluster is down.
     var removalFile: String { directory + "/removed" }
 
     var isConfigured: Bool { Files.exists(configuration) }
@@ -46,7 +46,7 @@ package struct ClusterNode: Sendable {
     var process: ProcessStatus? {
         let id = Files.text(directory + "/pid").flatMap { pid_t($0.prefix(while: \.isNumber)) }
         guard let status = id.flatMap({ ProcessStatus($0) }) else { return nil }
-        // The ID may have been reused, even by an editor of the node's configuration.
+        // Check the arguments: the PID may have been reused, even by an editor of the node's configuration.
         let isOwn = status.arguments.drop { $0 != "server" }.contains { argument in
             guard argument.hasSuffix("/warren.conf") else { return false }
             let path = argument.hasPrefix("/") ? argument : "/proc/\(status.id)/cwd/\(argument)"
@@ -64,12 +64,12 @@ package struct ClusterNode: Sendable {
         return shouldRun && Files.text(endFile) != ClusterNode.stoppedByFault ? .killed : .stopped
     }
 
-    /// Whether a command has ended it, as opposed to a fault or a crash.
+    /// Whether a command has stopped or killed the node, as opposed to a fault or a crash.
     var wasEnded: Bool { Files.exists(endFile) && Files.text(endFile) != ClusterNode.stoppedByFault }
-    /// Whether it has been started, and has not been asked to stop since.
+    /// Whether the node has been started, and has not been asked to stop since.
     var shouldRun: Bool { Files.exists(directory + "/pid") && Files.text(endFile) != "stop\n" }
 
-    /// Whether it has been told to stop, which it may not have done yet.
+    /// Whether the node has been told to stop. It may still be running.
     var isEnding: Bool { Files.exists(endFile) }
 
     private var hasCrashed: Bool {
@@ -77,14 +77,14 @@ package struct ClusterNode: Sendable {
         return !isRunning
     }
 
-    /// Whether it has ever exited without a command or a fault that told it to.
+    /// Whether the node has ever exited without being stopped by a command or a fault.
     package var hasEverCrashed: Bool {
         var found = Files.exists(crashFile)
         try? Files.exclusively(in: directory) { () throws(LocalFailure) in found = found || hasCrashed }
         return found
     }
 
-    /// A kill has to work on a full disk too.
+    /// Records that a fault kills the node. Errors are ignored, because a kill has to work on a full disk too.
     func noteKill() { if isRunning { try? Files.write("", to: killFile) } }
 
     var hasRunSinceBoot: Bool {
@@ -100,7 +100,7 @@ package struct ClusterNode: Sendable {
 
     package func send(_ signal: Int32) throws(LocalFailure) { try process?.send(signal, as: "node \(number)") }
 
-    /// Returns when the process has stopped.
+    /// Sends SIGSTOP, and waits until the process is paused.
     package func pause() throws(LocalFailure) {
         try send(SIGSTOP)
         Interruption.poll(for: .seconds(1)) { process?.isPaused != false }
@@ -134,11 +134,11 @@ package struct ClusterNode: Sendable {
         cluster.announce(.repair, "start node \(number)", node: number)
         let id = try server.startDaemon(log: log)
         try Files.write("\(id)\n", to: directory + "/pid")
-        // The new process may not have its arguments yet, and must not pass for one that has exited.
+        // Until the new process has its arguments, `isRunning` is false, and the node would seem to have exited.
         Interruption.poll(for: .seconds(10)) { isRunning || ProcessStatus(id) == nil }
     }
 
-    /// Earlier releases ran a node as root when `sudo` restarted it.
+    /// Gives files of root to the cluster's owner. Earlier releases ran a node as root when `sudo` restarted it.
     package func reclaimFiles() throws(LocalFailure) {
         guard Privileges.isSetAside else { return }
         let paths = [directory, log, data] + Files.names(in: data).map { "\(data)/\($0)" }
@@ -154,7 +154,7 @@ package struct ClusterNode: Sendable {
         for name in hasMounts ? Files.entries(of: path) ?? [] : [] { try reclaim("\(path)/\(name)", around: mounts) }
     }
 
-    /// Like `reclaimFiles`, but only for a node on an image. A file system of the user's own keeps its owners.
+    /// Like `reclaimFiles`, but only for a node on an image. A file system that the user mounted keeps its owners.
     package func reclaimDisk() throws(LocalFailure) { if disk.isOnImage { try reclaimFiles() } }
 
     package func start() async throws(LocalFailure) {
@@ -177,7 +177,7 @@ package struct ClusterNode: Sendable {
             do throws(LocalFailure) {
                 try Files.write(isFault ? ClusterNode.stoppedByFault : "stop\n", to: endFile)
             } catch {
-                // A node is killed in order to delete it, which has to work on a full disk too.
+                // Ignore the error for SIGKILL: it precedes a deletion, which has to work on a full disk too.
                 guard signal == SIGKILL else { throw error }
             }
             if id != nil { cluster.announce(.fault, "stop node \(number)", node: number) }
@@ -202,7 +202,7 @@ package struct ClusterNode: Sendable {
         if !isRunning { try awaitRelease() }
     }
 
-    /// A process that has exited holds the node's data until its last write has returned.
+    /// Waits for the data directory's lock, which an exited process holds until its last write has returned.
     package func awaitRelease() throws(LocalFailure) {
         let file = open(data + "/lock", O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return }
@@ -234,11 +234,11 @@ package struct ClusterNode: Sendable {
         var deadline = began + limit
         var progress = ""
         while let reason = await notReadyReason(timeout: 10) {
-            // A node that restarts itself has no arguments for a moment.
+            // Poll, because a node that re-executes itself has no arguments for a moment.
             guard Interruption.poll(for: .milliseconds(200), until: { isRunning }) else {
                 throw .notReady("node \(number) exited during startup; see \(log)", log: Files.tail(log, lines: 5))
             }
-            // A node that has lost its data reports how many queues it has restored.
+            // Extend the deadline while a node that has lost its data reports progress in restoring its queues.
             if reason.contains(" rejoin") && reason != progress {
                 deadline = Instant.current + limit
                 progress = reason

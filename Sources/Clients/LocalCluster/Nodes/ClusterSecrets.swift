@@ -17,12 +17,12 @@ struct ClusterSecrets {
     var certificate: String { directory + "/tls/cluster.pem" }
     var key: String { directory + "/tls/cluster.key" }
 
-    /// Whether the file has something else than a secret that `createIfMissing` has generated.
+    /// Whether the user has replaced the secret that `createIfMissing` generates.
     var isSecretUsers: Bool {
         Files.text(peerSecret).map { $0.count != 64 || !$0.allSatisfy(\.isHexDigit) } ?? false
     }
 
-    /// They are written before the first node, and deleted after the last.
+    /// Whether all generated files exist. They are written before the first node, and deleted after the last.
     var wereGenerated: Bool { [peerSecret, certificate, key].allSatisfy(Files.exists) && !isSecretUsers }
 
     func createIfMissing() throws(LocalFailure) {
@@ -54,7 +54,7 @@ struct ClusterSecrets {
         try Files.write(certificateText, to: certificate)
     }
 
-    /// Makes a certificate the self-signed one of `localhost`.
+    /// Fills in the fields of a self-signed certificate for `localhost`.
     private func describe(_ x509: OpaquePointer, key: OpaquePointer?) -> Bool {
         let name = X509_get_subject_name(x509)
         guard X509_set_version(x509, 2) == 1,

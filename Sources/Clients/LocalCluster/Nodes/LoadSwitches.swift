@@ -1,13 +1,13 @@
 import Glibc
 package import Primitives
 
-/// The files with which other commands pause the checked load, or keep it from ending.
+/// Marker files with which other commands pause the background load, or keep it running.
 package struct LoadSwitches {
-    /// A load that the user has not asked for ends after this long without a viewer.
+    /// A load that was started implicitly ends after this long without a viewer.
     package static let unwatchedLimit = Interval.seconds(600)
 
     let pauseFile: String
-    /// Exists if the load needs a viewer. Its time of modification is that of the last look.
+    /// Exists if the load needs a viewer. Its modification time is that of the viewer's last request.
     let viewerFile: String
 
     package init(_ cluster: Cluster) {

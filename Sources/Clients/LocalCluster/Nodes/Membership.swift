@@ -2,10 +2,10 @@ import ManagementClient
 import ManagementFormat
 import Primitives
 
-// What the nodes know about their cluster.
+// Membership and leadership, as the nodes' HTTP API reports them.
 extension Cluster {
     func client(of nodes: [ClusterNode], timeout seconds: Int) -> ManagementClient {
-        // The scripts have always used this variable. For `warren local`, it may be meant for another cluster.
+        // Only the scripts use `WARREN_TOKEN`. Under `warren local`, it may be meant for another cluster.
         let token = Invocation.script == nil ? nil : Invocation.variable("WARREN_TOKEN")
         return ManagementClient(
             nodes: nodes.compactMap { NodeAddress($0.httpURL) }, user: "guest", password: "guest",
@@ -14,22 +14,22 @@ extension Cluster {
 
     /// Asks a running node for the members, and records which nodes `warren cluster forget` has removed.
     package func refreshMembership() async throws(LocalFailure) {
-        for asked in members {
-            guard let process = asked.process, !process.isPaused else { continue }
-            let rows = await asked.listNodes()
+        for member in members {
+            guard let process = member.process, !process.isPaused else { continue }
+            let rows = await member.listNodes()
             var numbers = Set(rows.compactMap { $0["id"]?.integer }.map(Int.init))
             if numbers == Set(members.map(\.number)) { return }
-            // The address may be another cluster's, and a node that is starting or partitioned may know old members.
+            // Do not trust a node of another cluster at this address, or an unready one, whose members may be stale.
             guard rows.contains(where: { $0["os_pid"]?.text == "\(process.id)" }),
-                await asked.notReadyReason(timeout: 3) == nil
+                await member.notReadyReason(timeout: 3) == nil
             else { continue }
-            numbers = await asked.memberNumbers()
+            numbers = await member.memberNumbers()
             guard !numbers.isEmpty else { continue }
             for node in configuredNodes {
-                // A process that is not a member is about to join, or about to exit.
+                // A running node that is not a member is about to join or to exit, so wait up to two seconds.
                 for _ in 0..<20 where !numbers.contains(node.number) && node.isRunning {
                     try Interruption.wait(.milliseconds(100))
-                    numbers.formUnion(await asked.memberNumbers())
+                    numbers.formUnion(await member.memberNumbers())
                 }
                 if numbers.contains(node.number) {
                     try Files.remove(node.removalFile)
@@ -54,7 +54,7 @@ extension Cluster {
         return leader
     }
 
-    /// Returns a queue's leader and its running followers. It waits for an election that an earlier fault has caused.
+    /// Returns a queue's leader and its running followers, waiting for an election in progress.
     package func roles(
         in queue: String, vhost: String
     ) async throws(LocalFailure) -> (leader: ClusterNode, followers: [ClusterNode]) {
@@ -107,7 +107,7 @@ extension ClusterNode {
 
     /// Waits for up to a minute until no queue would lose its majority without this node.
     ///
-    /// - Returns: nil then, and otherwise the reason.
+    /// - Returns: nil on success, and otherwise why the node is still needed.
     func awaitSpareReplicas() async throws(LocalFailure) -> String? {
         let deadline = Instant.current + .seconds(60)
         while true {

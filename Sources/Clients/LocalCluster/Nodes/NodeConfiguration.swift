@@ -3,7 +3,7 @@ struct NodeConfiguration {
     struct Listener {
         let service: Ports.Service
         let key: String
-        /// The name in the list of ports; nil for those in the table of nodes. A node does not start without these.
+        /// The protocol's name in the startup summary; nil for the listeners without which a node does not start.
         var title: String?
 
         /// A listener for WebSockets or HTTP has separate keys for its address and its port.
@@ -28,28 +28,28 @@ struct NodeConfiguration {
     private static let memberKey = "cluster_formation.classic_config.nodes."
 
     private let cluster: Cluster
-    /// The user's own lines, which come last.
+    /// The user's own lines, which are appended to each file.
     private let extra: [UInt8]
-    /// What an older server says about the keys that it refuses. It ignores those of STOMP and MQTT.
-    private let refusals: String
+    /// An older server's errors for the keys that it does not know. It ignores unknown STOMP and MQTT keys.
+    private let unknownKeyErrors: String
 
     init(_ cluster: Cluster, extra: [UInt8] = []) {
         self.cluster = cluster
         self.extra = extra
         guard Files.resolved(cluster.executable) != Invocation.executable else {
-            refusals = ""
+            unknownKeyErrors = ""
             return
         }
         let settings = [
             "web_amqp.tcp.port=15678", "shards=1", "cluster.bind_port=1", "segment_size=8MiB", "sync_delay_file=none",
         ].flatMap { ["--set", $0] }
         let check = Subprocess([cluster.executable, "config", "check", "--config", "/dev/null"] + settings)
-        refusals = (try? check.run())?.output ?? ""
+        unknownKeyErrors = (try? check.run())?.output ?? ""
     }
 
-    func serverKnows(_ key: String) -> Bool { !refusals.contains("unknown key '\(key)") }
+    func serverKnows(_ key: String) -> Bool { !unknownKeyErrors.contains("unknown key '\(key)") }
 
-    /// The key came with the release that allows more than seven nodes.
+    /// `segment_size` was added in the release that first allowed more than seven nodes.
     var allowsLargeClusters: Bool { serverKnows("segment_size") }
 
     func memberLine(_ node: Int) -> String {
@@ -73,21 +73,21 @@ struct NodeConfiguration {
         // The nodes share this machine's cores.
         lines += ["event_loops = 1"] + (serverKnows("shards") ? ["shards = 1"] : [])
         if members.count > 7 {
-            // With the defaults, each node would preallocate 128 MiB and count on most of the machine's memory.
+            // With the defaults, each node would preallocate 128 MiB and assume that it has most of the memory.
             lines += ["segment_size = 8MiB", "vm_memory_high_watermark = \(Double(100 / members.count) / 100)"]
         }
         if let zone = cluster.assignedZone(of: node.number) { lines.append("\(Zone.key) = \(zone)") }
         return Array((lines + members.map(memberLine)).map { $0 + "\n" }.joined().utf8) + extra
     }
 
-    /// Only a path that needs quotes gets them, because users and scripts read these lines.
+    /// Quotes a path only if necessary, because users and scripts read these lines.
     private func quoted(_ path: String) -> String { path.contains("#") ? "'\(path)'" : path }
 
     /// Fails if the server would refuse the user's lines, before they can keep a node from restarting.
     func checkExtra(from file: String, for node: ClusterNode, members: [Int]) throws(LocalFailure) {
         let draft = cluster.directory + "/checked.conf"
         let contents = contents(for: node, members: members)
-        // A full disk must not prevent the deletion that frees it.
+        // Skip the check on a full disk, so that it cannot prevent the deletion that frees the space.
         guard (try? Files.write(contents, to: draft, mode: 0o600)) != nil else { return }
         defer { try? Files.remove(draft) }
         var check = Subprocess([cluster.executable, "config", "check", "--config", draft])
@@ -150,7 +150,7 @@ struct NodeConfiguration {
         return nil
     }
 
-    /// Nil if the directory has no cluster. The first HTTP port decides, because the user may choose other peer ports.
+    /// Derives the ports from the first HTTP port, because the user may change peer ports. Nil if there is no cluster.
     static func ports(ofClusterIn directory: String) -> Ports? {
         for node in Cluster.numbers(in: directory) {
             guard let contents = Files.bytes("\(directory)/node-\(node)/warren.conf"),

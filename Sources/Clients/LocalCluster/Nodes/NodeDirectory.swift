@@ -1,6 +1,6 @@
 import Glibc
 
-/// Decides which files in a node's directory are the node's: all, unless the user had files there first.
+/// Creates and deletes a node's directory. If the user had files there first, only the node's own files are deleted.
 struct NodeDirectory {
     /// The configuration and the marker come last, so that an interrupted deletion can be repeated.
     private static let ownNames = [
@@ -13,7 +13,7 @@ struct NodeDirectory {
     private var marker: String { node.directory + "/adopted" }
     private var ownFiles: [String] { NodeDirectory.ownNames.map { "\(node.directory)/\($0)" } }
 
-    /// The first file that `delete` would remove from a directory without a node. A mounted disk keeps its files.
+    /// The first file that `delete` would remove, if the directory has no node. Files on a mounted disk are kept.
     var firstOwnFile: String? {
         if Files.exists(node.directory) && Files.entries(of: node.directory) == nil { return node.directory }
         let hasNoData = node.disk.isMounted || Files.entries(of: node.data) == []

@@ -1,11 +1,11 @@
 import Primitives
 
-/// Finds the taken ports that would keep nodes from starting, so that a command can refuse before it stops one.
+/// Finds ports in use that would keep nodes from starting, so that a command can fail before it stops any node.
 package struct PortCheck {
     private let cluster: Cluster
     private let sockets = ListeningSockets()
 
-    // The cluster as it will be when the nodes start.
+    // The cluster's size and relay modes at the time when the nodes start.
     var size: Int
     var usesRelay: Bool
     var usesClientRelay: Bool
@@ -42,7 +42,7 @@ package struct PortCheck {
     func runForRelay(of node: ClusterNode) throws(LocalFailure) {
         guard usesRelay else { return }
         let behind = size > 1 ? [(node.number, cluster.ports[.behindRelay, node.number])] : []
-        // The relay may be starting for another node.
+        // Do not bind as a test, because the relay may be starting for another node.
         for (host, port) in [(1, cluster.ports.relayControl)] + behind
         where isTaken(host: host, port: port, for: node, mayBind: false) {
             throw .failed(
@@ -51,7 +51,7 @@ package struct PortCheck {
         }
     }
 
-    /// Describes the taken ports of the protocols without which a node still starts.
+    /// Describes the ports in use of the optional protocols, without which a node still starts.
     func missingProtocols(of node: ClusterNode, contents: [UInt8]) -> [String] {
         NodeConfiguration.listeners.compactMap { listener in
             guard let title = listener.title, let port = NodeConfiguration.port(listener.key, in: contents) else {
@@ -61,14 +61,14 @@ package struct PortCheck {
         }
     }
 
-    /// The end of a message about a taken port.
+    /// A hint that ends a message about a port in use.
     var advice: String {
         guard let free = Ports.findFree(nodes: max(1, size), keepsClaim: false) else { return "" }
         let fresh = cluster.members.isEmpty ? "" : " with \(Invocation.local("up --fresh")), which deletes this cluster"
         return "; to use free ports, export WARREN_PORT_OFFSET=\(free.offset)\(fresh)"
     }
 
-    /// The processes whose ports the node can have.
+    /// The cluster's processes whose ports do not conflict with the node's start.
     private func predecessors(of node: ClusterNode) -> [ProcessStatus] {
         let helpers = [RelayControl(cluster).process, ClientRelayControl(cluster).process]
         let all = replacesCluster ? cluster.configuredNodes.map(\.process) + [cluster.ui.process] : [node.process]
@@ -76,8 +76,8 @@ package struct PortCheck {
     }
 
     /// - Parameters:
-    ///   - mayBind: also tries a port on which nobody listens, which could get in the way of a starting process.
-    ///   - timeout: the sockets of a process that has just been killed close one after another.
+    ///   - mayBind: also test-binds a port without a listener, which could make a starting process fail.
+    ///   - timeout: how long to retry, because the sockets of a killed process close one by one.
     private func isTaken(
         host: Int, port: Int, for node: ClusterNode, mayBind: Bool = true, timeout: Interval = .seconds(1)
     ) -> Bool {

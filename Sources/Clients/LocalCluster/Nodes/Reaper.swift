@@ -3,12 +3,12 @@ import Primitives
 
 /// A process that ends a temporary cluster if its owner is killed, as by the timeout of a CI job.
 package struct Reaper {
-    /// The processes of a worker have the cluster's directory in this variable. The signals of a CI job miss them.
+    /// Marks worker processes with the cluster's directory, because the signals of a CI job do not reach them.
     package static let workerVariable = "WARREN_CHAOS_WORKER"
 
     private let id: Int32
 
-    /// The process reads from a pipe that only this program keeps open.
+    /// Starts the reaper with a pipe that only this process keeps open, so that the reaper sees EOF when it exits.
     package init(of cluster: Cluster, keepsData: Bool) throws(LocalFailure) {
         var ends: [Int32] = [-1, -1]
         let nowhere = open("/dev/null", O_WRONLY | O_CLOEXEC)
@@ -36,14 +36,14 @@ package struct Reaper {
         do {
             _ = try await Shutdown(cluster).erase()
         } catch {
-            // The nodes must not outlive the run, even if their files have to.
+            // Stop the nodes even if their files cannot be deleted.
             try? await Shutdown(cluster).stop()
             throw error
         }
         try Files.removeTree(keepsLogs ? cluster.temporaryMarker : cluster.directory)
     }
 
-    /// The work of the process. It tries several times, because a command for a fault may still be at work.
+    /// The reaper's main function. It cleans up several times, because a fault command may still be running.
     package static func serve(_ cluster: Cluster, keepsData: Bool) async throws(LocalFailure) {
         guard Files.exists(cluster.temporaryMarker) else { throw .failed("\(cluster.directory) is not temporary") }
         while try Interruption.awaitLine() {}

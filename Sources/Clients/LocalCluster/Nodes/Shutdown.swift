@@ -1,6 +1,6 @@
 import Glibc
 
-/// Stops or deletes a local cluster, whatever faults it has.
+/// Stops or deletes a local cluster, even with faults in effect.
 package struct Shutdown {
     private let cluster: Cluster
 
@@ -35,7 +35,7 @@ package struct Shutdown {
         for (node, id) in zip(nodes, ids) { try node.awaitExit(of: id) }
     }
 
-    /// The files beside the nodes that a new cluster must not inherit.
+    /// The cluster-wide state files, which a new cluster must not inherit.
     private var stateFiles: [String] {
         let switches = LoadSwitches(cluster)
         return [cluster.loadTotals, cluster.loadCheckpoint, switches.pauseFile, switches.viewerFile]
@@ -45,7 +45,7 @@ package struct Shutdown {
     ///
     /// - Parameter nextSize: the number of nodes that replace them, whose directories have to be empty.
     package func delete(nextSize: Int = 0) async throws(LocalFailure) {
-        // An interrupted deletion may have taken a node's configuration and left its data.
+        // An interrupted deletion may have removed a node's configuration and left its data.
         let nodes = Cluster.numbers(in: cluster.directory).map(cluster.node).filter {
             $0.isConfigured || Cluster.sizes.prefix(nextSize).contains($0.number)
         }
@@ -65,7 +65,7 @@ package struct Shutdown {
         if !secrets.isSecretUsers { try Files.remove(secrets.peerSecret) }
     }
 
-    /// Readies a directory without a cluster for new nodes. It fails if there is anything that `delete` would delete.
+    /// Prepares a directory without a cluster for new nodes. Fails instead of deleting files of the user.
     private func vacate(_ nodes: [ClusterNode]) throws(LocalFailure) {
         let files = nodes.compactMap { NodeDirectory(node: $0).firstOwnFile } + stateFiles.filter(Files.exists)
         if let path = files.first {
@@ -76,13 +76,13 @@ package struct Shutdown {
         try Healing(cluster).endFaults()
         for node in nodes {
             try node.disk.unmount()
-            // Root may have created them for the mount.
+            // Root may have created the directories as mount points.
             try node.reclaimFiles()
             for directory in [node.data, node.directory] { rmdir(directory) }
         }
     }
 
-    /// Deletes all of the cluster's files, and its directory unless that has others.
+    /// Deletes all of the cluster's files, and its directory if that is then empty.
     ///
     /// - Returns: whether the directory is gone.
     package func erase() async throws(LocalFailure) -> Bool {

@@ -2,7 +2,7 @@
 package struct Startup {
     private static let defaultSize = 3
 
-    /// The number of nodes; nil for the present number, or three for a new cluster.
+    /// The number of nodes; nil for the current number, or three for a new cluster.
     package var size: Int?
     /// The number of zones; nil leaves the zones as they are.
     package var zones: Int?
@@ -28,7 +28,7 @@ package struct Startup {
         try checkSize(of: existing)
         var cluster = existing
         if isFresh {
-            // For the scripts, a missing variable has always meant the default ports.
+            // For the scripts, an unset `WARREN_PORT_OFFSET` means the default ports.
             let ports = try Cluster.requestedPorts() ?? (Invocation.script == nil ? existing.ports : Ports(offset: 0))
             cluster = existing.successor(on: ports)
         }
@@ -134,18 +134,18 @@ package struct Startup {
                 try NodeDirectory(node: node).delete()
             }
             try configuration.write(for: node, members: members.map(\.number) + added)
-            // A node that knows no other would found a second cluster after losing its disk.
+            // Without a peer in its configuration, the node would form a second cluster after losing its disk.
             if members.count == 1 { try configuration.add(member: node.number, to: members[0]) }
         }
         return added
     }
 
-    /// Starts all members before it waits for any, because each needs a majority to become ready.
+    /// Starts all members before waiting for any, because each needs a majority to become ready.
     ///
-    /// - Parameter former: the nodes that can turn out to have been removed. Any other that exits has failed.
+    /// - Parameter former: the nodes that may have been removed while they were down. Any other exit is a failure.
     private func startMembers(of cluster: Cluster, former: Set<Int>) async throws(LocalFailure) {
         let members = cluster.members
-        // The faults of a cluster that is down entirely are left over from before a reboot.
+        // If all nodes are down, any recorded faults are left over from before a reboot.
         if !members.contains(where: \.isRunning) {
             try RelayControl(cluster).removeAll()
             try SyncTime(cluster).end()
@@ -198,7 +198,7 @@ package struct Startup {
 }
 
 extension Cluster {
-    /// The nodes with their addresses, for the end of a start.
+    /// The table of nodes and addresses that is printed after a start.
     package var summary: [String] {
         func row(_ cells: String...) -> String {
             zip(cells, [5, 8, 16, 16, 23, 0]).map { $0 + String(repeating: " ", count: max(0, $1 - $0.count)) }

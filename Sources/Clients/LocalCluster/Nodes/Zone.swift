@@ -7,7 +7,7 @@ package struct Zone {
     package let name: String
     package let nodes: [ClusterNode]
 
-    /// Returns the step that kills the running nodes together and waits for their exit. Healing restarts them.
+    /// Returns a closure that kills the running nodes together and waits for their exit. Healing restarts them.
     package func armKill() -> () throws(LocalFailure) -> Void {
         let running = nodes.compactMap { node in node.process.map { (node: node, process: $0) } }
         for node in nodes { node.noteKill() }
@@ -26,7 +26,7 @@ extension Cluster {
     /// Records the number of zones, so that nodes which are added later get one too.
     var zoneCountFile: String { directory + "/zones" }
 
-    /// The nodes take the zones in turn. Nil if the cluster has none.
+    /// Assigns zones round-robin. Returns nil if the cluster has no zones.
     func assignedZone(of node: Int) -> String? {
         guard let count = Files.text(zoneCountFile).flatMap({ Int($0.prefix(while: \.isNumber)) }), count > 0 else {
             return nil
@@ -34,7 +34,7 @@ extension Cluster {
         return "zone-\((node - 1) % count + 1)"
     }
 
-    /// In the order of their lowest nodes.
+    /// Ordered by the lowest node number in each zone.
     package var zones: [Zone] {
         let members = members.map { (node: $0, zone: $0.zone) }
         var seen: Set<String> = []

@@ -1,10 +1,10 @@
 package import Primitives
 
-/// What is on its way in one direction of a relayed connection. Everything leaves in order, and none of it early.
+/// The data in flight in one direction of a relayed connection. Items leave in order, and not before they are due.
 package struct DelayLine {
     package enum Item: Equatable {
         case bytes(ArraySlice<UInt8>)
-        /// The sender has closed its side in order.
+        /// The sender has closed its side gracefully.
         case end
         /// The sender's side has failed.
         case reset
@@ -12,12 +12,12 @@ package struct DelayLine {
 
     /// The size at which the sender has to wait, as it would for its TCP window.
     package static let capacity = 4 << 20
-    /// What an item takes besides its bytes.
+    /// The bytes that an item counts for besides its data.
     private static let overhead = 64
 
     private var items = Ring<(due: Instant, item: Item)>()
     private var size = 0
-    /// Whether the sender can send nothing more.
+    /// Whether the sender has closed or reset its side.
     package private(set) var hasEnded = false
 
     private let capacity: Int
@@ -25,9 +25,9 @@ package struct DelayLine {
     package init(capacity: Int = DelayLine.capacity) { self.capacity = capacity }
 
     package var acceptsInput: Bool { !hasEnded && size < capacity }
-    /// When the first item may leave; nil if there is none.
+    /// When the first item is due; nil if there is none.
     package var nextDue: Instant? { items.first?.due }
-    /// Whether the end has left too.
+    /// Whether the sender has ended and all items have been forwarded.
     package var isFinished: Bool { hasEnded && items.isEmpty }
 
     package mutating func append(_ item: Item, due: Instant) {

@@ -1,17 +1,17 @@
 package import Primitives
 
-/// What the relay does to the traffic of one direction.
+/// The cut, delay and loss that the relay applies to one direction.
 package struct NetworkCondition: Equatable, Sendable {
-    /// Linux repeats a lost segment no earlier than this, unless later segments reveal the loss.
+    /// Linux's minimum retransmission timeout in milliseconds. It applies unless later segments reveal the loss.
     private static let retransmissionTimeout: UInt64 = 200
-    private static let mostRetransmissions: UInt64 = 6
+    private static let maximumRetransmissions: UInt64 = 6
 
     package static let cut = NetworkCondition(isCut: true)
 
     package var isCut = false
     /// In milliseconds.
     package var delay: UInt32 = 0
-    /// The most by which a delay is longer or shorter, in milliseconds.
+    /// The maximum deviation from `delay`, in milliseconds.
     package var jitter: UInt32 = 0
     /// The probability that a transmission is lost.
     package var loss = 0.0
@@ -30,19 +30,19 @@ package struct NetworkCondition: Equatable, Sendable {
             jitter: UInt32(clamping: UInt64(jitter) + UInt64(other.jitter)), loss: 1 - (1 - loss) * (1 - other.loss))
     }
 
-    /// Draws the time that some bytes take. TCP repeats what is lost, so a loss is a delay that doubles each time.
+    /// Draws a random transit time. TCP retransmits, so each loss adds a delay that doubles each time.
     package func drawDelay(using random: inout SeededRandom) -> Interval {
         let spread = UInt64(jitter) * 1_000
         let drawn = UInt64(delay) * 1_000 + random.next(below: 2 * spread + 1)
         var result = Interval.microseconds(drawn - min(drawn, spread))
-        for attempt in 0..<NetworkCondition.mostRetransmissions {
+        for attempt in 0..<NetworkCondition.maximumRetransmissions {
             guard loss > 0, Double.random(in: 0..<1, using: &random) < loss else { break }
             result = result + .milliseconds(NetworkCondition.retransmissionTimeout << attempt)
         }
         return result
     }
 
-    /// A rule file has one such line for each direction.
+    /// Returns the line for this direction in a rule file.
     package func line(for direction: Direction) -> String {
         "\(direction.from) \(direction.to) \(isCut ? "cut" : "open") \(delay) \(jitter) \(loss)\n"
     }

@@ -56,9 +56,9 @@ package struct Relay {
         connections.removeAll(where: \.isClosed)
     }
 
-    /// A request carries nothing. It only makes the relay read its files, so it gives other users no control.
+    /// Rereads the mode and the rule files. A request has no content, so it gives other local users no control.
     ///
-    /// - Returns: what went wrong.
+    /// - Returns: an error description, or nil on success.
     private mutating func reload() -> String? {
         network.base.delay = control.mode.latency ?? 0
         network.faults = control.faults

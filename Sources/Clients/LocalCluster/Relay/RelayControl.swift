@@ -10,7 +10,7 @@ package enum RelayMode: Equatable, Sendable {
     package var latency: UInt32? { if case .on(let latency) = self { latency } else { nil } }
 }
 
-/// Starts and instructs a cluster's relay. All instructions are files, so a restarted relay finds them again.
+/// Starts and configures a cluster's relay. All settings are files, so a restarted relay finds them again.
 package struct RelayControl {
     private static let setting = "cluster.bind_port"
 
@@ -23,7 +23,7 @@ package struct RelayControl {
     }
 
     var process: BackgroundProcess { BackgroundProcess(name: "the relay", stem: directory + "/relay") }
-    /// The answer of this cluster's relay, and of no other.
+    /// The relay's reply to a reload. It includes the directory, to detect another cluster's relay on the port.
     var acknowledgement: String { "ok \(Files.resolved(directory) ?? directory)" }
 
     /// Makes the relay read its files, and waits until it has.
@@ -63,7 +63,7 @@ package struct RelayControl {
         throw .failed("the relay needs a newer release than \(cluster.executable)")
     }
 
-    /// A node follows the mode when it starts. A new latency applies at once.
+    /// Each node applies the mode when it next starts. A new latency applies at once.
     func setMode(_ mode: RelayMode) throws(LocalFailure) {
         guard let latency = mode.latency else { return try Files.remove(directory + "/mode") }
         try Files.makeDirectory(directory)
@@ -71,12 +71,12 @@ package struct RelayControl {
         if process.isRunning { try reload() }
     }
 
-    /// The nodes whose peer ports the relay has.
+    /// The nodes on whose peer ports the relay listens.
     var relayedNodes: [Int] { Cluster.numbers(in: directory) }
 
     func hasPort(of node: ClusterNode) -> Bool { relayedNodes.contains(node.number) }
 
-    /// Gives a stopped node's peer port to the relay or takes it back, and returns the server's arguments for that.
+    /// Assigns a stopped node's peer port to the relay or to the node, and returns the server's arguments.
     func settings(forStarting node: ClusterNode) throws(LocalFailure) -> [String] {
         let marker = "\(directory)/node-\(node.number)"
         guard mode != .off else {
@@ -91,7 +91,7 @@ package struct RelayControl {
         return ["--set", "\(RelayControl.setting)=\(cluster.ports[.behindRelay, node.number])"]
     }
 
-    /// The running nodes that do not follow these modes of the relay and of the client relay.
+    /// The running nodes that were started with other modes of the relay or the client relay.
     func nodesToRestart(isOn: Bool, forClients: Bool) -> [ClusterNode] {
         let clients = ClientRelayControl(cluster)
         return cluster.members.filter {
@@ -104,7 +104,7 @@ package struct RelayControl {
         throw .failed("the relay needs a restart of the nodes, but node \(paused.number) is paused")
     }
 
-    /// Restarts the running nodes that do not follow the modes of both relays, one at a time.
+    /// Restarts the running nodes that were started with other relay modes, one at a time.
     func restartNodesForMode(isQuiet: Bool = false) async throws(LocalFailure) {
         let isOn = mode != .off
         let clients = ClientRelayControl(cluster)
@@ -117,10 +117,10 @@ package struct RelayControl {
                 isOn ? "with the relay, which stays until \(Invocation.local("up --no-relay"))" : "without the relay"
         }
         if !isQuiet { Output.warn("restarting the nodes one at a time \(purpose)") }
-        let isWhole = cluster.members.count > 2 && cluster.members.allSatisfy(\.isRunning)
+        let toleratesRestart = cluster.members.count > 2 && cluster.members.allSatisfy(\.isRunning)
         for node in nodes {
             try node.stop()
-            if isWhole { try await node.start() } else { try node.launch() }
+            if toleratesRestart { try await node.start() } else { try node.launch() }
         }
         let running = cluster.members.filter(\.isRunning)
         for node in running where 2 * running.count > cluster.members.count { _ = try await node.waitUntilReady() }
@@ -132,7 +132,7 @@ package struct RelayControl {
         check.usesRelay = true
         try check.run(for: nodesToRestart(isOn: true, forClients: check.usesClientRelay))
         if mode == .off {
-            // The mode also applies to the nodes that are down, and to every later start.
+            // Check stopped nodes too, because the mode applies to every later start.
             for node in cluster.members { try check.runForRelay(of: node) }
             try requireSupport(NodeConfiguration(cluster))
             try requireNonePaused()
@@ -151,12 +151,12 @@ package struct RelayControl {
         return true
     }
 
-    /// For a cluster whose nodes no longer use the relay. The mode is kept.
+    /// Stops the relay once no node uses it. The mode is kept.
     func stop() throws(LocalFailure) { try stop(keepingMode: true) }
 
     func delete() throws(LocalFailure) { try stop(keepingMode: false) }
 
-    /// A user may have chosen a directory for the cluster in which `relay` has other files.
+    /// Deletes only the relay's own files, because the user may have other files in `relay`.
     private func stop(keepingMode: Bool) throws(LocalFailure) {
         try process.stop()
         let markers = relayedNodes.map { "\(directory)/node-\($0)" }
@@ -201,7 +201,7 @@ package struct RelayControl {
         if process.isRunning { try reload() }
     }
 
-    /// Takes this traffic out of every cut, and leaves the rest of each cut in effect.
+    /// Removes this traffic from every cut, and leaves the rest of each cut in effect.
     package func reconnect(_ scope: NetworkScope) throws(LocalFailure) {
         guard !PacketFilter(cluster).faults.keys.contains(where: scope.directions.contains) else {
             throw .failed("this connection is cut in the packet filter; \(Invocation.chaos("heal")) restores it")

@@ -1,23 +1,23 @@
 import Glibc
 import Primitives
 
-/// One connection to a node, from a peer or a client, of which a relay holds both ends.
+/// One connection from a peer or a client to a node, which a relay proxies with two sockets.
 final class RelayedConnection {
-    /// One of the two parties, and what it has sent.
+    /// One endpoint of the connection, and the data in flight from it.
     private struct Side {
         /// Negative until the relay has connected to the node.
         var file: Int32 = -1
         let direction: Direction
         var sent: DelayLine
-        /// Whether its socket has to accept more output first.
+        /// Whether the socket's send buffer is full.
         var isFull = false
     }
 
-    /// The party that has opened the connection, and then the node.
+    /// The initiator, and then the node.
     private var sides: [Side]
     private let targetPort: Int
     private(set) var isClosed = false
-    /// Gets what the opening party has sent and nobody has read when the connection is closed.
+    /// Called at the close with the bytes from the initiator that the relay has not read.
     var onUnread: ((ArraySlice<UInt8>) -> Void)?
 
     init(accepted file: Int32, _ direction: Direction, targetPort: Int, capacity: Int = DelayLine.capacity) {
@@ -32,7 +32,7 @@ final class RelayedConnection {
         isClosed = true
         if let onUnread = onUnread.take() {
             var buffer = [UInt8](repeating: 0, count: 64 << 10)
-            // A sender that keeps writing must not hold the relay up.
+            // Bound the reads, so that a sender that keeps writing cannot block the relay.
             for _ in 0..<128 {
                 guard case let count = recv(sides[0].file, &buffer, buffer.count, 0), count > 0 else { break }
                 onUnread(buffer[..<count])
@@ -58,15 +58,15 @@ final class RelayedConnection {
             .compactMap { sides[$0].sent.nextDue }.min()
     }
 
-    /// The port from which the node sees the connection come.
+    /// The source port that the node sees.
     var sourcePort: Int { LoopbackSocket.port(of: sides[1].file) }
 
-    /// The port of the party that has opened the connection.
+    /// The initiator's port.
     var originPort: Int { LoopbackSocket.port(of: sides[0].file, getpeername) }
 
     func hasEnded(_ index: Int) -> Bool { sides[index].sent.hasEnded }
 
-    /// For a side whose socket may accept output again.
+    /// Call when a side's socket may be writable again.
     func resumeOutput(to index: Int) { sides[index].isFull = false }
 
     /// Passes on bytes as if this side had sent them.
@@ -98,11 +98,11 @@ final class RelayedConnection {
         sides[1 - index].sent.discard()
     }
 
-    /// Passes on what is due. A cut holds data back instead of losing it, because TCP would repeat it afterwards.
+    /// Forwards the data that is due. A cut holds data back instead of dropping it, because TCP would retransmit it.
     func forward(_ network: inout RelayNetwork) {
         let isCut = sides.contains { network[$0.direction].isCut }
         if sides[1].file < 0 {
-            // A handshake needs both directions.
+            // A TCP handshake needs both directions, so do not connect during a cut.
             guard !isCut else { return sides[0].sent.hasEnded ? close(resets: true) : () }
             connect(&network)
         }
@@ -115,14 +115,15 @@ final class RelayedConnection {
         if sides.allSatisfy({ isCut ? $0.sent.hasEnded : $0.sent.isFinished }) { close(resets: false) }
     }
 
-    /// The connection leaves from the dialling node's address, so that the other one sees no difference.
+    /// Connects from the initiator's address, so that the node sees the same peer address as without the relay.
     private func connect(_ network: inout RelayNetwork) {
         let file = LoopbackSocket.make(blocks: false)
         let direction = sides[0].direction
         guard file >= 0 else { return close(resets: true) }
         sides[1].file = file
         LoopbackSocket.set(TCP_NODELAY, Int32(1), of: file, level: Int32(IPPROTO_TCP))
-        // A port that `bind` has chosen cannot be reused during TIME_WAIT, so brief connections would exhaust them.
+        // A port that `bind` has chosen cannot be reused during TIME_WAIT, so short connections would exhaust the
+        // ports.
         LoopbackSocket.set(IP_BIND_ADDRESS_NO_PORT, Int32(1), of: file, level: Int32(IPPROTO_IP))
         let isConnecting =
             LoopbackSocket.bind(file, host: direction.from, port: 0)
@@ -157,7 +158,7 @@ struct RelayNetwork {
 
     subscript(direction: Direction) -> NetworkCondition { faults[direction]?.combined(with: base) ?? base }
 
-    /// Draws the time at which something arrives that is sent now.
+    /// Draws the arrival time of data that is sent now.
     mutating func arrival(of direction: Direction) -> Instant {
         Instant.current + self[direction].drawDelay(using: &random)
     }

@@ -1,17 +1,17 @@
 import Glibc
 import Primitives
 
-/// A helper of a cluster that is this program again, such as its relay.
+/// A helper process of a cluster, such as its relay, which runs this same executable.
 package struct BackgroundProcess {
     let name: String
-    /// The path of its files without their extensions.
+    /// The path of its log and PID files, without the extension.
     let stem: String
 
     package var log: String { stem + ".log" }
     var process: ProcessStatus? { ProcessStatus(identity: Files.text(stem + ".pid")) }
     package var isRunning: Bool { process != nil }
 
-    /// Whether this program has not been replaced or lost its cluster.
+    /// Whether the PID file names the current process. It does not after a replacement or the cluster's deletion.
     package var isThisProcess: Bool { process?.id == getpid() }
 
     package func start(_ arguments: [String], in cluster: Cluster) throws(LocalFailure) {
@@ -22,7 +22,7 @@ package struct BackgroundProcess {
         try Files.write(status.identity + "\n", to: stem + ".pid")
     }
 
-    /// Waits until it has exited and its ports are free.
+    /// Stops the process, and waits until it has exited and its ports are free.
     package func stop() throws(LocalFailure) {
         if let process {
             try process.send(SIGTERM, as: name)

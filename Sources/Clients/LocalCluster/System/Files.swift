@@ -68,30 +68,30 @@ package enum Files {
         return true
     }
 
-    /// Replaces a file in one step, so that no reader sees a part of it. The file gains no permissions.
+    /// Replaces a file atomically. The new file gets no permissions that the old one lacked.
     package static func write(_ text: String, to path: String, mode: UInt32 = 0o666) throws(LocalFailure) {
         try write(Array(text.utf8), to: path, mode: mode)
     }
 
     static func write(_ bytes: [UInt8], to path: String, mode: mode_t = 0o666) throws(LocalFailure) {
-        let draft = "\(parent(of: path))/.new-\(getpid())"
-        unlink(draft)
-        let file = open(draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode & (status(path)?.st_mode ?? mode))
+        let temporary = "\(parent(of: path))/.new-\(getpid())"
+        unlink(temporary)
+        let file = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode & (status(path)?.st_mode ?? mode))
         guard file >= 0 else { throw .system("write \(path)") }
         defer { close(file) }
-        guard write(bytes, to: file), rename(draft, path) == 0 else {
+        guard write(bytes, to: file), rename(temporary, path) == 0 else {
             let failure = LocalFailure.system("write \(path)")
-            unlink(draft)
+            unlink(temporary)
             throw failure
         }
     }
 
-    /// Nil if it is not a readable directory.
+    /// Returns nil if the path is not a readable directory.
     static func entries(of directory: String) -> [String]? {
         try? FileManager.default.contentsOfDirectory(atPath: directory)
     }
 
-    /// Leaves out hidden files.
+    /// The sorted entries of a directory, without hidden files.
     static func names(in directory: String) -> [String] {
         (entries(of: directory) ?? []).filter { !$0.hasPrefix(".") }.sorted()
     }
@@ -102,7 +102,7 @@ package enum Files {
         guard mkdir(path, 0o777) == 0 || errno == EEXIST else { throw .system("create \(path)") }
     }
 
-    /// Runs `body` while no other process does so for this directory. Calls for one directory must not be nested.
+    /// Runs `body` with an exclusive `flock` on the directory. Calls for one directory must not be nested.
     static func exclusively(in directory: String, _ body: () throws(LocalFailure) -> Void) throws(LocalFailure) {
         let file = open(directory, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { throw .system("open \(directory)") }
@@ -111,7 +111,7 @@ package enum Files {
         try body()
     }
 
-    /// Deletes a file, if it exists. A directory of that name is somebody else's, and stays.
+    /// Deletes a file, if it exists. A directory of that name belongs to the user, and is kept.
     package static func remove(_ path: String) throws(LocalFailure) {
         guard unlink(path) == 0 || errno == ENOENT || errno == EISDIR else { throw .system("delete \(path)") }
     }

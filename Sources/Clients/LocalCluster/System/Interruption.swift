@@ -6,19 +6,19 @@ import Synchronization
 package enum Interruption {
     private static let received = Atomic<Int32>(0)
 
-    /// From now on, these signals only end the waits of this type.
+    /// Catches these signals from now on. They then only make `check`, `wait` and `awaitLine` throw.
     package static func trap() {
         _ = received.load(ordering: .relaxed)
         var hangup = sigaction()
         sigaction(SIGHUP, nil, &hangup)
-        // Under `nohup`, SIGHUP is ignored and has to stay so. The default action is a null pointer.
+        // Keep SIGHUP ignored under `nohup`. A null handler means the default action.
         for number in [SIGINT, SIGTERM] + (hangup.__sigaction_handler.sa_handler == nil ? [SIGHUP] : []) {
             signal(number) { Interruption.received.store($0, ordering: .relaxed) }
         }
         signal(SIGPIPE, SIG_IGN)
     }
 
-    /// Returns the last signal once.
+    /// Returns the last signal received, and clears it.
     package static func take() -> Int32? {
         let number = received.exchange(0, ordering: .relaxed)
         return number == 0 ? nil : number

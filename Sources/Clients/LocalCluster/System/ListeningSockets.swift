@@ -18,7 +18,7 @@ package struct ListeningSockets {
         }
     }
 
-    /// - Parameter host: selects the sockets that have 127.0.0.N or all addresses; nil for any address.
+    /// - Parameter host: selects the sockets bound to 127.0.0.`host` or to the wildcard address; nil selects all.
     package func names(onPort port: Int, host: Int? = nil) -> Set<String> {
         let found = sockets.filter { socket in
             guard let host, socket.port == port else { return socket.port == port }

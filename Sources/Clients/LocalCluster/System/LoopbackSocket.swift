@@ -21,7 +21,7 @@ package enum LoopbackSocket {
 
     static func bind(_ file: Int32, host: Int, port: Int) -> Bool { call(Glibc.bind, file, host: host, port: port) }
 
-    /// A socket that does not block reports a refusal at its first use.
+    /// A non-blocking socket reports a refused connection only at its first use.
     static func connect(_ file: Int32, host: Int, port: Int) -> Bool {
         call(Glibc.connect, file, host: host, port: port) || errno == EINPROGRESS
     }
@@ -39,7 +39,7 @@ package enum LoopbackSocket {
         return file
     }
 
-    /// Unlike `isTaken`, it cannot get in the way of a process that is about to listen.
+    /// Tests the port by connecting. Unlike `isTaken`, this cannot make a starting process fail to bind.
     package static func accepts(host: Int, port: Int) -> Bool {
         let file = make(blocks: true)
         defer { close(file) }

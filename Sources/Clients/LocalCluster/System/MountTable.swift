@@ -35,7 +35,7 @@ struct MountTable {
     /// The device that is mounted at this mount point, as `major:minor`.
     func device(at path: String) -> String? { mount(at: path).map { String($0.device) } }
 
-    /// The mount points at and below a path, through which a recursive change would reach other files.
+    /// The mount points at and below a path, where a recursive change would cross into another file system.
     func points(within path: String, except allowed: [String] = []) -> [String] {
         guard let top = MountTable.canonical(path) else { return [] }
         let allowed = allowed.compactMap(MountTable.canonical)

@@ -1,23 +1,22 @@
 import Foundation
 
-/// Keeps a cluster its owner's while single steps run as root.
+/// Keeps a cluster's files owned by its user, while individual steps run as root.
 ///
-/// Under `sudo`, this program works with the owner's effective IDs, so every file that it creates is the owner's. Its
-/// real user stays root, which the tools for packet filters and mounts get back. Nodes lose it for good.
+/// Under `sudo`, this program takes the owner's effective IDs, so the files that it creates belong to the owner. Its
+/// real user stays root, so packet filter and mount tools can run as root. Nodes drop root permanently.
 package enum Privileges {
-    /// The user whom `sudo` was called by. A root shell has the variable too, and there this program may lie in a
-    /// directory that is closed to that user.
+    /// The user who called `sudo`. Nil if that user cannot reach this executable, as can happen in a root shell.
     static var caller: uid_t? {
         guard getuid() == 0, let user = Invocation.variable("SUDO_UID").flatMap({ uid_t($0) }) else { return nil }
         let paths = Files.ancestors(of: Invocation.executable)
         return paths.compactMap(Files.status).allSatisfy { $0.st_uid == user || $0.st_mode & S_IXOTH != 0 } ? user : nil
     }
 
-    /// Whether this program runs as root on behalf of another user.
+    /// Whether the real user is root and the effective user is not.
     static var isSetAside: Bool { getuid() == 0 && geteuid() != 0 }
 
-    /// Acts as the owner of a cluster's directory from now on, if this program runs as root. It stays root if nobody
-    /// else can reach the directory or this program, as in root's home.
+    /// As root, switches to the owner of a cluster's directory. Stays root if no other user can reach the directory or
+    /// this executable, as in root's home.
     static func becomeOwner(of directory: String) throws(LocalFailure) {
         let paths = [Files.resolved(directory) ?? "/", Invocation.executable].flatMap { Files.ancestors(of: $0) }
         guard paths.compactMap(Files.status).allSatisfy({ $0.st_uid != 0 || $0.st_mode & (S_IXGRP | S_IXOTH) != 0 })
@@ -33,7 +32,7 @@ package enum Privileges {
         try become(caller, group: Invocation.variable("SUDO_GID").flatMap { gid_t($0) } ?? caller)
     }
 
-    /// - Parameter group: counts only for a user without an account.
+    /// - Parameter group: used only for a user without an account.
     private static func become(_ user: uid_t, group: gid_t) throws(LocalFailure) {
         guard geteuid() == 0, user != 0 else { return }
         var group = group
@@ -46,8 +45,8 @@ package enum Privileges {
         guard setegid(group) == 0, seteuid(user) == 0 else { throw .system("act as user \(user)") }
     }
 
-    /// Gives those of the files that are root's to the owner, without the contents of directories. It skips a path
-    /// with a symbolic link, which could lead out of the cluster.
+    /// Changes the owner of those files that belong to root, without descending into directories. Skips a path with a
+    /// symbolic link, which could lead out of the cluster.
     static func reclaim(_ paths: [String]) throws(LocalFailure) {
         let owned = paths.filter { Files.status($0)?.st_uid == 0 && Files.resolved($0) == $0 }
         guard isSetAside, !owned.isEmpty else { return }
@@ -55,13 +54,13 @@ package enum Privileges {
             .run(to: "return \(owned[0]) to its owner")
     }
 
-    /// Returns a command that starts as root, and runs `arguments` without any way back to it.
+    /// Returns a command that starts as root, drops root permanently, and runs `arguments`.
     static func commandAsOwner(_ arguments: [String]) -> [String] {
         guard isSetAside else { return arguments }
         return [Invocation.executable, "local", "run-as", "\(geteuid())", "\(getegid())", "--"] + arguments
     }
 
-    /// Replaces this program. It is the other half of `commandAsOwner`.
+    /// Implements `local run-as` for `commandAsOwner`: drops root and executes `arguments` in place of this program.
     package static func execute(_ arguments: [String], user: UInt32, group: UInt32) throws(LocalFailure) {
         guard !arguments.isEmpty else { throw .failed("there is no command to run") }
         guard setgid(group) == 0, setuid(user) == 0 else { throw .system("act as user \(user)") }
@@ -127,7 +126,7 @@ package enum Privileges {
 extension Subprocess {
     /// Runs a tool that has to succeed.
     ///
-    /// - Parameter action: what cannot be done otherwise.
+    /// - Parameter action: completes the error message "cannot …".
     @discardableResult
     func run(to action: String) throws(LocalFailure) -> String {
         let result = try run()

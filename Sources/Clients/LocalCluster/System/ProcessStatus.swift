@@ -5,7 +5,7 @@ struct ProcessStatus {
     let id: pid_t
     let isPaused: Bool
     private let parent: pid_t?
-    /// Tells it from later processes with the same ID.
+    /// Distinguishes the process from later ones with the same ID.
     private let startTime: Substring
 
     init?(_ id: pid_t) {
@@ -18,7 +18,7 @@ struct ProcessStatus {
         startTime = fields[20]
     }
 
-    /// Finds the process whose `identity` begins a text.
+    /// Finds a process from a text that starts with its `identity`.
     init?(identity: String?) {
         let words = identity?.split(whereSeparator: \.isWhitespace) ?? []
         guard words.count >= 2, let found = pid_t(words[0]).flatMap({ ProcessStatus($0) }), found.startTime == words[1]
@@ -26,10 +26,10 @@ struct ProcessStatus {
         self = found
     }
 
-    /// The first thread exits before the others, which keep the process's sockets open until then.
+    /// Whether any thread is left. The main thread exits first, and the others keep the sockets open.
     var hasThreads: Bool { ProcessStatus(identity: identity) != nil || Files.names(in: "/proc/\(id)/task").count > 1 }
 
-    /// A process, those that have this entry in their environment, and the descendants of all of them.
+    /// Returns a process, all processes with `variable` in their environment, and the descendants of both.
     static func family(of id: pid_t, orWith variable: String?) -> [ProcessStatus] {
         let all = Files.names(in: "/proc").compactMap { pid_t($0).flatMap { ProcessStatus($0) } }
         var children = Dictionary(grouping: all, by: \.parent)
@@ -51,7 +51,7 @@ struct ProcessStatus {
         (Files.bytes("/proc/\(id)/cmdline") ?? []).split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// A process that has exited in the meantime is no error.
+    /// Sends a signal. It is not an error if the process has exited.
     func send(_ signal: Int32, as name: String) throws(LocalFailure) {
         guard kill(id, signal) != 0, errno != ESRCH else { return }
         guard errno == EPERM else { throw .system("signal \(name)") }

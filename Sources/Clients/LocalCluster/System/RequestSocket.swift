@@ -34,7 +34,7 @@ struct RequestSocket {
     }
 
     private func open(with call: (Int32, UnsafePointer<sockaddr>?, socklen_t) -> Int32) -> Int32? {
-        // An address has room for only 107 bytes, so it names the directory by a descriptor.
+        // A socket path is limited to 107 bytes, so refer to the directory by a file descriptor.
         let parent = Glibc.open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard parent >= 0 else { return nil }
         defer { close(parent) }

@@ -4,11 +4,11 @@ import Primitives
 /// A program to run, without a shell.
 package struct Subprocess: Sendable {
     package enum Attachment {
-        /// It shares this program's terminal, and gets its Ctrl-C.
+        /// The child shares this program's terminal, and gets its Ctrl-C.
         case foreground
-        /// It does not get Ctrl-C, so that it can finish a step or a clean-up.
+        /// The child does not get Ctrl-C, so that it can finish a step or a clean-up.
         case ownGroup
-        /// It outlives this program and its terminal.
+        /// The child outlives this program and its terminal.
         case daemon
     }
 
@@ -17,16 +17,16 @@ package struct Subprocess: Sendable {
 
     let arguments: [String]
     package var environment = ProcessInfo.processInfo.environment
-    /// Whether it keeps the privileges that this program has set aside; see ``Privileges``.
+    /// Whether the child can regain root when this program runs under `sudo`; see ``Privileges``.
     package var keepsRoot = false
-    /// Whether it blocks and ignores the same signals as the thread that starts it.
+    /// Whether the child blocks and ignores the same signals as the thread that starts it.
     package var inheritsSignals = false
 
     package init(_ arguments: [String]) { self.arguments = arguments }
 
     /// - Parameters:
-    ///   - input: nil for no input, unless it runs in the foreground.
-    ///   - output: takes both output streams; nil for those of this program.
+    ///   - input: standard input; nil for /dev/null, or for this program's input in the foreground.
+    ///   - output: standard output and standard error; nil for those of this program.
     package func start(
         _ attachment: Attachment, input: Int32? = nil, output: Int32? = nil
     ) throws(LocalFailure) -> Int32 {
@@ -43,7 +43,7 @@ package struct Subprocess: Sendable {
             posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO)
             posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO)
         }
-        // A daemon that kept a caller's pipe open would keep that caller waiting.
+        // Close inherited descriptors: a daemon that kept a caller's pipe open would keep that caller waiting.
         for file in Files.names(in: "/proc/self/fd").compactMap({ Int32($0) }) where file > STDERR_FILENO {
             posix_spawn_file_actions_addclose(&actions, file)
         }
@@ -53,7 +53,7 @@ package struct Subprocess: Sendable {
         let words = command.map { strdup($0) } + [nil]
         let variables = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
         defer { for text in words + variables { free(text) } }
-        // A node reloads its certificates at SIGHUP, and must survive one that comes before it is ready for that.
+        // Start daemons with SIGHUP ignored, because it would kill a node that has not installed its handler yet.
         var ignoring = sigaction()
         var previous = sigaction()
         ignoring.__sigaction_handler.sa_handler = SIG_IGN
@@ -79,7 +79,7 @@ package struct Subprocess: Sendable {
         return attributes
     }
 
-    /// Starts it as a daemon whose output is appended to a file.
+    /// Starts the program as a daemon whose output is appended to a file.
     func startDaemon(log: String) throws(LocalFailure) -> pid_t {
         let file = Glibc.open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o666)
         guard file >= 0 else { throw .system("write \(log)") }
@@ -87,7 +87,7 @@ package struct Subprocess: Sendable {
         return try start(.daemon, output: file)
     }
 
-    /// Starts it with pipes for its input and its output.
+    /// Starts the program with pipes for its input and its output.
     package func open() throws(LocalFailure) -> PipedProcess {
         var input: [Int32] = [-1, -1]
         var output: [Int32] = [-1, -1]
@@ -95,15 +95,16 @@ package struct Subprocess: Sendable {
         guard pipe(&input) == 0, pipe(&output) == 0 else { throw .system("create a pipe") }
         signal(SIGPIPE, SIG_IGN)
         let id = try start(.ownGroup, input: input[0], output: output[1])
-        // The ends that are removed here stay open.
+        // Remove these ends from the arrays, so that the `defer` does not close them.
         return PipedProcess(id: id, input: input.removeLast(), output: output.removeFirst())
     }
 
     func run() throws(LocalFailure) -> PipedProcess.Result { try open().finish() }
 
-    /// Ends a child and its descendants with SIGTERM, and with SIGKILL if they are still there after five seconds.
+    /// Ends a child and its descendants with SIGTERM, and with SIGKILL after five seconds.
     ///
-    /// - Parameter variable: `NAME=value` that only the child was given. It finds orphaned descendants.
+    /// - Parameter variable: a `NAME=value` entry of only the child's environment, which identifies orphaned
+    ///   descendants.
     package static func terminate(_ child: Int32, markedBy variable: String?) {
         let family = ProcessStatus.family(of: child, orWith: variable)
         var remaining: [ProcessStatus] { family.compactMap { ProcessStatus(identity: $0.identity) } }
@@ -123,7 +124,7 @@ package struct Subprocess: Sendable {
     }
 }
 
-/// A running program that reads from this one.
+/// A child process with pipes to its input and from its output.
 package struct PipedProcess {
     struct Result {
         let status: Int32
@@ -138,7 +139,7 @@ package struct PipedProcess {
 
     func send(_ text: String) { Files.write(Array(text.utf8), to: input) }
 
-    /// Ends its input and waits for its exit. It must be called once.
+    /// Closes the child's input and waits for its exit. Call exactly once.
     func finish() -> Result {
         close(input)
         defer { close(output) }
