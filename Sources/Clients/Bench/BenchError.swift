@@ -1,4 +1,4 @@
-/// Why a measurement could not be made. It says nothing about the broker's answers: those are in the reports.
+/// Why a measurement could not run. Violations by the broker are not errors; they appear in the reports.
 package enum BenchError: Error, Hashable, Sendable {
     case invalidOption(String)
     /// Declaring, connecting or the other preparations failed.
@@ -6,7 +6,7 @@ package enum BenchError: Error, Hashable, Sendable {
     /// A command given as an option failed; its output is in the text.
     case commandFailed(String)
     case faultFailed(String)
-    /// Another node has taken the lead of a trial's queue: the fault would hit one that does not lead.
+    /// The queue's leader changed before a trial's fault, which would therefore hit a follower.
     case leaderMoved(String)
     case fileFailed(String)
 }

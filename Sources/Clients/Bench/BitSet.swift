@@ -1,4 +1,4 @@
-/// A set of small numbers, one bit each. It grows to the largest.
+/// A set of small numbers, one bit each. Its size is proportional to the largest number.
 package struct BitSet: Hashable, Sendable {
     package private(set) var words: [UInt64] = []
     package private(set) var count: UInt64 = 0
@@ -10,7 +10,7 @@ package struct BitSet: Hashable, Sendable {
         return word < words.count && words[word] >> (number & 63) & 1 != 0
     }
 
-    /// Adds `number`; false when it was there.
+    /// Adds `number`, and returns false if it was already present.
     package mutating func insert(_ number: UInt64) -> Bool {
         let word = Int(number >> 6)
         if word >= words.count {

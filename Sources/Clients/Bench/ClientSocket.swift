@@ -109,7 +109,7 @@ package class ClientSocket: ChannelInboundHandler, @unchecked Sendable {
         }.get()
     }
 
-    /// Sends what `write` buffers on an open connection, and waits like `awaitReply`.
+    /// Calls `write` to buffer a request, sends it, and waits like `awaitReply`.
     final func sendRequest(
         _ name: String, timeout: TimeAmount = .seconds(30), _ write: @escaping @Sendable () -> Void
     ) async throws {

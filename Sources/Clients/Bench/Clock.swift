@@ -8,7 +8,6 @@ extension Instant {
 }
 
 extension WallClock {
-    /// Reads the system's clocks.
     package init() {
         self.init(
             monotonic: Instant.now,
@@ -35,7 +34,6 @@ package func wait(
     }
 }
 
-/// - Throws: `CancellationError`.
 package func pause(seconds: Double) async throws {
     try await Task.sleep(nanoseconds: Interval(inSeconds: seconds).nanoseconds)
 }

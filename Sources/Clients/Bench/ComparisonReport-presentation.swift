@@ -3,13 +3,12 @@ import Primitives
 extension ComparisonReport {
     private var runs: Int { rows.first?.reports.first?.count ?? 0 }
 
-    /// The brokers' names, which differ even if both run the same product.
+    /// The brokers' names. The second gets a suffix if both run the same product.
     private var brokers: [String] {
         let names = rows.first?.reports.map { $0.last?.server.name ?? "" } ?? []
         return names.count == 2 && names[0] == names[1] ? [names[0], names[1] + " (compared)"] : names
     }
 
-    /// The result in one sentence.
     package var result: String {
         for row in rows {
             for (broker, reports) in zip(brokers, row.reports) {
@@ -36,22 +35,22 @@ extension ComparisonReport {
 
     private func table(_ row: ComparisonRow) -> [[String]] {
         var table = [["figure"] + brokers + (brokers.count == 2 ? ["ratio"] : [])]
-        for figure in ComparisonRow.Figure.all {
-            let medians = row.reports.indices.map { row.median(figure, of: $0) }
-            let isSupported = row.reports.joined().allSatisfy { $0.confirmLatency.count >= figure.samples }
+        for metric in ComparisonRow.Figure.all {
+            let medians = row.reports.indices.map { row.median(metric, of: $0) }
+            let isSupported = row.reports.joined().allSatisfy { $0.confirmLatency.count >= metric.samples }
             guard isSupported, medians.contains(where: { $0 != nil }) else { continue }
-            var cells = [figure.title]
+            var cells = [metric.title]
             for median in medians {
-                cells.append(median.map { figure.digits == 0 ? $0.grouped : $0.fixed(figure.digits) } ?? "–")
+                cells.append(median.map { metric.digits == 0 ? $0.grouped : $0.fixed(metric.digits) } ?? "–")
             }
-            if brokers.count == 2 { cells.append(row.ratio(figure).map { "× \($0.fixed($0 < 0.995 ? 3 : 1))" } ?? "–") }
+            if brokers.count == 2 { cells.append(row.ratio(metric).map { "× \($0.fixed($0 < 0.995 ? 3 : 1))" } ?? "–") }
             table.append(cells)
         }
         return table
     }
 
     private var servers: [String] { rows.first?.reports.map { $0.last?.server.text ?? "" } ?? [] }
-    /// About the broker under test. `servers` names the other's kind of build.
+    /// Remarks on the build of the broker under test. The other broker's build appears only in `servers`.
     private var buildRemarks: [String] { rows.first?.reports.first?.last?.server.benchmarkRemarks ?? [] }
 
     package var text: String {
@@ -66,15 +65,15 @@ extension ComparisonReport {
         return parts.joined(separator: "\n\n")
     }
 
-    private func chart(_ caption: String, _ figure: ComparisonRow.Figure, unit: String) -> [Chart] {
+    private func chart(_ caption: String, _ metric: ComparisonRow.Figure, unit: String) -> [Chart] {
         var bars: [Chart.Bar] = []
         for row in rows {
             for (index, broker) in brokers.enumerated() {
-                guard let value = row.median(figure, of: index) else { continue }
+                guard let value = row.median(metric, of: index) else { continue }
                 bars.append(
                     Chart.Bar(
                         index == 0 ? row.scenario.name : "", [Chart.Segment(broker, index == 0 ? .blue : .grey, value)],
-                        note: figure.digits == 0 ? value.grouped : value.fixed(figure.digits)))
+                        note: metric.digits == 0 ? value.grouped : value.fixed(metric.digits)))
             }
         }
         return bars.isEmpty ? [] : [.bars(caption, bars, unit: unit)]

@@ -1,10 +1,10 @@
 import ManagementFormat
 import Primitives
 
-/// What one load showed, with each broker.
+/// The results of one load on each broker.
 package struct ComparisonRow: Sendable {
     let scenario: LoadScenario
-    /// By broker, then by run; none is empty.
+    /// Indexed by broker, then by run. Each broker has at least one run.
     let reports: [[LoadReport]]
 
     package init(scenario: LoadScenario, reports: [[LoadReport]]) {
@@ -16,7 +16,7 @@ package struct ComparisonRow: Sendable {
         let name: String
         let title: String
         let digits: Int
-        /// The fewest confirms for which the figure means anything.
+        /// The minimum number of confirms for which the metric is meaningful.
         var samples: UInt64 = 0
         let value: @Sendable (LoadReport) -> Double?
 
@@ -57,33 +57,33 @@ package struct ComparisonRow: Sendable {
         }
     }
 
-    /// The median over a broker's runs; nil when they have no such figure.
-    func median(_ figure: Figure, of broker: Int) -> Double? {
-        let values = reports[broker].compactMap(figure.value).sorted()
+    /// The median over a broker's runs; nil if they lack this metric.
+    func median(_ metric: Figure, of broker: Int) -> Double? {
+        let values = reports[broker].compactMap(metric.value).sorted()
         guard !values.isEmpty else { return nil }
         let upper = values[values.count / 2]
         return values.count % 2 == 1 ? upper : (upper + values[values.count / 2 - 1]) / 2
     }
 
-    /// The first broker's median over the second's.
-    func ratio(_ figure: Figure) -> Double? {
-        guard reports.count == 2, let own = median(figure, of: 0), let other = median(figure, of: 1), other > 0 else {
+    /// The first broker's median divided by the second's.
+    func ratio(_ metric: Figure) -> Double? {
+        guard reports.count == 2, let own = median(metric, of: 0), let other = median(metric, of: 1), other > 0 else {
             return nil
         }
         return own / other
     }
 }
 
-/// Loads and their figures: medians over the runs and, with two brokers, the first one's as multiples of the second's.
+/// The results of all loads: medians over the runs and, with two brokers, the ratios of the first to the second.
 package struct ComparisonReport: Sendable {
     let rows: [ComparisonRow]
 
     package init(rows: [ComparisonRow]) { self.rows = rows }
 
-    /// No load was lost, duplicated or reordered anywhere.
+    /// Whether no message was lost, duplicated or reordered in any run.
     package var isClean: Bool { rows.allSatisfy { $0.reports.allSatisfy { $0.allSatisfy(\.isClean) } } }
 
-    /// All of it, the single runs included, as a JSON document on one line.
+    /// The whole report, including the individual runs, as one line of JSON.
     package var json: String {
         let document: JSON = [
             "ok": .bool(isClean),
@@ -101,8 +101,8 @@ package struct ComparisonReport: Sendable {
 
     private func broker(_ row: ComparisonRow, _ index: Int) -> JSON {
         var medians: [String: JSON] = [:]
-        for figure in ComparisonRow.Figure.all {
-            medians[figure.name] = row.median(figure, of: index).map { .rounded($0) } ?? .null
+        for metric in ComparisonRow.Figure.all {
+            medians[metric.name] = row.median(metric, of: index).map { .rounded($0) } ?? .null
         }
         return [
             "server": .string(row.reports[index].last?.server.name ?? ""), "medians": .object(medians),
@@ -112,7 +112,7 @@ package struct ComparisonReport: Sendable {
 
     private func ratios(_ row: ComparisonRow) -> [String: JSON] {
         var ratios: [String: JSON] = [:]
-        for figure in ComparisonRow.Figure.all { ratios[figure.name] = row.ratio(figure).map { .rounded($0) } }
+        for metric in ComparisonRow.Figure.all { ratios[metric.name] = row.ratio(metric).map { .rounded($0) } }
         return ratios
     }
 }

@@ -1,32 +1,32 @@
-/// What was delivered of one publisher's messages, on any number of subscriptions.
+/// The deliveries of one publisher's messages, on any number of subscriptions.
 package struct DeliveryLog: Sendable {
     /// Sequence numbers further than this above the highest seen are rejected, to bound memory.
     static let maximumJump: UInt64 = 1 << 24
-    /// How many late messages are remembered one by one; more are only counted.
+    /// The maximum number of out-of-order messages that are recorded individually; the rest are only counted.
     static let maximumLate = 1 << 16
 
     /// Messages delivered at least once.
     package private(set) var seen = BitSet()
     /// Messages delivered at least once without the redelivered flag.
     private var seenUnflagged = BitSet()
-    /// Further deliveries without the flag, by message; few.
+    /// The number of unflagged duplicates, by sequence number; usually empty.
     package private(set) var repeatedUnflagged: [UInt64: UInt64] = [:]
     package private(set) var count: UInt64 = 0
-    /// Those with the redelivered flag.
+    /// The number of deliveries with the redelivered flag.
     package private(set) var flaggedCount: UInt64 = 0
-    /// First deliveries, unflagged, behind a later message of the same publisher on the same subscription.
+    /// Unflagged first deliveries that arrived after a later message on the same subscription.
     package private(set) var late: [UInt64] = []
-    /// Late ones beyond `maximumLate`.
+    /// The number of such out-of-order deliveries that did not fit into `late`.
     package private(set) var lateBeyond: UInt64 = 0
     /// Out-of-order first deliveries with the redelivered flag. Requeued messages may arrive in any order.
     package private(set) var lateFlagged: UInt64 = 0
-    /// By subscription: all first deliveries had numbers below it.
+    /// For each subscription, one more than the highest sequence number among its first deliveries.
     private var ends: [UInt64] = []
     private var end: UInt64 = 0
 
     package init() {}
 
-    /// A message arrived; false when no publisher can have sent that number.
+    /// Records a delivery. Returns false if the sequence number is implausibly high.
     package mutating func deliver(_ sequence: UInt64, redelivered: Bool, subscription: Int = 0) -> Bool {
         guard sequence < end + Self.maximumJump else { return false }
         end = max(end, sequence + 1)

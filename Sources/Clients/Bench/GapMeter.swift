@@ -4,7 +4,7 @@ package import Primitives
 package struct GapMeter: Hashable, Sendable {
     package struct Gap: Hashable, Sendable {
         package var length = Interval.zero
-        /// The event before it.
+        /// The time of the event that started the gap.
         package var began = Instant.zero
 
         package init() {}
@@ -16,12 +16,12 @@ package struct GapMeter: Hashable, Sendable {
     }
 
     package private(set) var last: Instant?
-    /// Of the phase under way.
+    /// The longest gap of the current phase.
     package private(set) var longest = Gap()
 
     package init() {}
 
-    /// An event. Times never go back.
+    /// Records an event. `now` must not decrease between calls.
     package mutating func event(at now: Instant) {
         if let last, now - last > longest.length {
             longest.length = now - last
@@ -30,7 +30,6 @@ package struct GapMeter: Hashable, Sendable {
         last = now
     }
 
-    /// Ends the phase and returns its longest gap.
     package mutating func endPhase() -> Gap {
         defer { longest = Gap() }
         return longest

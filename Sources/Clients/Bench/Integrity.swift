@@ -1,8 +1,8 @@
 package import ManagementFormat
 
-/// What became of the messages of a measurement.
+/// The message counts of a measurement, including losses, duplicates and reorderings.
 package struct Integrity: Hashable, Sendable {
-    /// Messages, each counted once.
+    /// The number of distinct messages sent.
     package var sent: UInt64 = 0
     /// Sends beyond the first of each message.
     package var resent: UInt64 = 0
@@ -11,19 +11,19 @@ package struct Integrity: Hashable, Sendable {
     package var deliveries: UInt64 = 0
     /// Messages confirmed and never delivered: the broker lost them.
     package var lost: UInt64 = 0
-    /// The number of the first of them, as the publisher counts from 0.
+    /// The sequence number of the first lost message.
     package var firstLost: UInt64?
-    /// Repeated deliveries that said so with the redelivered flag.
+    /// Duplicates with the redelivered flag.
     package var duplicatesFlagged: UInt64 = 0
-    /// Repeated deliveries without the flag, of which the publisher's own resends explain some.
+    /// Duplicates without the redelivered flag. The publisher's resends may explain some of them.
     package var duplicatesUnflagged: UInt64 = 0
-    /// Deliveries without the flag beyond the number of sends: the broker made them.
+    /// Unflagged deliveries beyond the number of sends, which the broker must have duplicated.
     package var duplicatesUnexplained: UInt64 = 0
-    /// First deliveries behind a later message of the same publisher, without the redelivered flag.
+    /// Unflagged first deliveries that arrived after a later message of the same publisher.
     package var reordered: UInt64 = 0
-    /// The same with the flag, which AMQP allows.
+    /// Out-of-order first deliveries with the redelivered flag, which AMQP allows.
     package var reorderedFlagged: UInt64 = 0
-    /// Bodies that are not what was sent.
+    /// Bodies that differ from what was sent.
     package var corrupt: UInt64 = 0
     /// Intact messages that do not belong to this run.
     package var foreign: UInt64 = 0

@@ -29,7 +29,7 @@ package struct Latencies: Sendable {
 }
 
 package struct LatencySummary: Hashable, Sendable {
-    /// How many were measured; the rest is zero without any.
+    /// The number of samples. If it is 0, so are all other fields.
     package var count: UInt64 = 0
     package var mean = Interval.zero
     package var p50 = Interval.zero
@@ -40,8 +40,8 @@ package struct LatencySummary: Hashable, Sendable {
 
     package init() {}
 
-    /// The percentiles that the sample is large enough for, and the maximum. In a smaller sample a percentile is only
-    /// the maximum under another name.
+    /// The percentiles that the sample is large enough for, and the maximum. In a smaller sample, a percentile would
+    /// just equal the maximum.
     package var supported: [(name: String, value: Interval)] {
         let all: [(String, Interval, UInt64)] = [
             ("median", p50, 1), ("p90", p90, 10), ("p99", p99, 100), ("p99.9", p999, 1_000), ("max", maximum, 1),
@@ -69,7 +69,7 @@ extension Interval {
     package var inMilliseconds: Double { Double(nanoseconds) / 1e6 }
     package var inSeconds: Double { Double(nanoseconds) / 1e9 }
 
-    /// That many seconds, none below zero.
+    /// Negative values are clamped to zero.
     package init(inSeconds seconds: Double) { self.init(nanoseconds: UInt64(max(0, min(seconds, 1e9)) * 1e9)) }
 
     /// Milliseconds, with two decimals below 10 and one otherwise.

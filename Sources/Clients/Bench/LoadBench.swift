@@ -14,9 +14,9 @@ package struct LoadBench: Sendable {
         self.options = options
     }
 
-    /// Runs it once. The queues are deleted before this returns, also when the task is cancelled.
+    /// Runs the load once. The queues are deleted before this returns, even if the task is cancelled.
     ///
-    /// - Throws: `BenchError` when it cannot be prepared, `CancellationError`. What the load showed is in the report.
+    /// - Throws: `BenchError` if the setup fails, `CancellationError`. Violations are in the report.
     package func run() async throws -> LoadReport {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
         let run = LoadRun(options: options, publisherLoop: group.next(), consumerLoop: group.next())
@@ -41,7 +41,7 @@ private final class LoadRun: @unchecked Sendable {
         var delivered: UInt64 = 0
         var distinct: UInt64 = 0
         var arePublishersDone = false
-        /// Every reader of a stream has received what the others have.
+        /// Whether all readers of each stream have reached the same offset.
         var areReadersCaughtUp = true
         var failure: String?
 
@@ -97,13 +97,13 @@ private final class LoadRun: @unchecked Sendable {
         } catch let error as ClientError {
             throw BenchError.setupFailed("\(error)")
         }
-        if options.backlog == 0 { try await drive() } else { try await fillAndDrain() }
-        await judge()
+        if options.backlog == 0 { try await runSteadyLoad() } else { try await fillAndDrain() }
+        await collectResults()
         return report
     }
 
     /// Seconds between the last declaration and the memory sample.
-    private static let settling = 30.0
+    private static let memorySampleDelay = 30.0
 
     private func declare() async throws {
         let began = Instant.now()
@@ -111,7 +111,7 @@ private final class LoadRun: @unchecked Sendable {
         report.measured = Instant.now() - began
         report.declareMilliseconds = report.measured.inMilliseconds / Double(queues.count)
         guard let before = report.idleResidentBytes else { return }
-        try await pause(seconds: LoadRun.settling)
+        try await pause(seconds: LoadRun.memorySampleDelay)
         guard let after = ProcessUsage.total(options.processes) else { return }
         report.serverResidentBytes = after.residentBytes
         report.residentBytesPerQueue =
@@ -121,7 +121,7 @@ private final class LoadRun: @unchecked Sendable {
     // MARK: Preparation
 
     /// Assigns queues to one of `count` clients. Every queue gets a client and every client a queue, shared if needed.
-    private func share(of index: Int, among count: Int) -> [String] {
+    private func queueNames(of index: Int, among count: Int) -> [String] {
         count >= queues.count
             ? [queues[index % queues.count]] : stride(from: index, to: queues.count, by: count).map { queues[$0] }
     }
@@ -166,7 +166,7 @@ private final class LoadRun: @unchecked Sendable {
         for number in 0..<options.consumers {
             let consumer = try await connectConsumer(number)
             consumers.append(consumer)
-            try await consumer.consume(options.usesStreams ? queues : share(of: number, among: options.consumers))
+            try await consumer.consume(options.usesStreams ? queues : queueNames(of: number, among: options.consumers))
         }
         guard options.acknowledgeEvery > 1, !options.noAck else { return }
         let all = consumers
@@ -178,7 +178,7 @@ private final class LoadRun: @unchecked Sendable {
 
     private func connectPublishers() async throws {
         for number in 0..<options.publishers {
-            let queues = share(of: number, among: options.publishers)
+            let queues = queueNames(of: number, among: options.publishers)
             let connection = try await options.connectPublisher(number, queues: queues, keys: keys, on: publisherLoop)
             publishers.append(
                 LoadPublisher(
@@ -189,19 +189,19 @@ private final class LoadRun: @unchecked Sendable {
 
     // MARK: Load
 
-    private func drive() async throws {
+    private func runSteadyLoad() async throws {
         try await publisherLoop.submit { [publisherSide, publishers] in
             publisherSide.start = .now()
             for publisher in publishers { publisher.begin() }
         }.get()
-        guard try await pass(options.warmup) else { return }
+        guard try await keepRunning(options.warmup) else { return }
         let cpuBefore = ProcessUsage.total(options.processes)
         let ownCPUBefore = ProcessUsage.ownCPUSeconds
         let began = Instant.now()
         try await publisherLoop.submit { self.publisherSide.isMeasuring = true }.get()
         try await consumerLoop.submit { self.consumerSide.isMeasuring = true }.get()
         let first = try await counts()
-        _ = try await pass(options.seconds, sampling: first)
+        _ = try await keepRunning(options.seconds, sampling: first)
         let last = try await counts()
         report.measured = Instant.now() - began
         rates(from: first, to: last)
@@ -253,15 +253,15 @@ private final class LoadRun: @unchecked Sendable {
 
     /// Waits until `isDone` holds, a client fails, or progress stalls.
     private func progress(
-        until isDone: (Counts) -> Bool, of figure: (Counts) -> UInt64
+        until isDone: (Counts) -> Bool, of counter: (Counts) -> UInt64
     ) async throws -> Counts {
         var last: UInt64 = 0
         var quietSince = Instant.now()
         while true {
             let now = try await counts()
             if now.failure != nil || isDone(now) { return now }
-            if figure(now) != last {
-                last = figure(now)
+            if counter(now) != last {
+                last = counter(now)
                 quietSince = .now()
             } else if Instant.now() - quietSince > Interval(inSeconds: options.drainTimeout) {
                 return now
@@ -271,7 +271,7 @@ private final class LoadRun: @unchecked Sendable {
     }
 
     /// Waits, and returns false if a client failed meanwhile. With `start`, it samples the counters every second.
-    private func pass(_ seconds: Double, sampling start: Counts? = nil) async throws -> Bool {
+    private func keepRunning(_ seconds: Double, sampling start: Counts? = nil) async throws -> Bool {
         let end = Instant.now() + Interval(inSeconds: seconds)
         var previous = start
         var nextSample = Instant.now() + .seconds(1)
@@ -325,9 +325,9 @@ private final class LoadRun: @unchecked Sendable {
         return counts
     }
 
-    // MARK: Afterwards
+    // MARK: Results and cleanup
 
-    private func judge() async {
+    private func collectResults() async {
         try? await publisherLoop.submit { [publisherSide] in
             self.report.confirmLatency = publisherSide.latencies.summary
             self.report.longestConfirmGap = publisherSide.gaps.longest.length

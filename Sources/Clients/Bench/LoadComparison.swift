@@ -1,6 +1,6 @@
 package import AMQPClient
 
-/// A broker that is measured beside another.
+/// The addresses and processes of one broker in a comparison.
 package struct ComparedBroker: Sendable {
     package let addresses: [ClientSettings]
     package let stompAddresses: [ClientSettings]
@@ -29,7 +29,7 @@ package struct LoadComparison: Sendable {
     private let seconds: Double?
 
     /// - Parameters:
-    ///   - other: what ratios refer to.
+    ///   - other: the broker to compare with, which is the denominator of the ratios.
     ///   - seconds: how long each load is measured; nil leaves it to the scenario.
     /// - Throws: as `LoadOptions.validate`.
     package init(

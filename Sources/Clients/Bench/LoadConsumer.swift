@@ -2,7 +2,7 @@ import AMQPClient
 import NIOCore
 import Primitives
 
-/// What all consumers of a load count together, on their event loop.
+/// The counters that all consumers of a load share on their event loop.
 final class ConsumerSide: @unchecked Sendable {
     let run: UInt32
     let body: MessageBody
@@ -15,9 +15,9 @@ final class ConsumerSide: @unchecked Sendable {
     var foreign: UInt64 = 0
     var latencies = Latencies()
     var gaps = GapMeter()
-    /// By publisher.
+    /// Indexed by publisher.
     var logs: [DeliveryLog]
-    /// By stream; empty for queues.
+    /// Indexed by stream; empty for queues.
     var streams: [OffsetChecker] = []
     var subscriptionCount = 0
     /// If this is not 0, order is checked for each key over all subscriptions.
@@ -35,21 +35,21 @@ final class ConsumerSide: @unchecked Sendable {
 
     func receive(_ message: UnsafeRawBufferPointer, redelivered: Bool, subscription: Int) {
         delivered += 1
-        account(body.read(message), redelivered: redelivered, subscription: subscription)
+        countDelivery(body.read(message), redelivered: redelivered, subscription: subscription)
     }
 
-    /// Takes a message of a stream. Only the first reader of an offset counts towards losses, duplicates and order.
+    /// Records a message of a stream. Only the first reader of an offset counts towards losses, duplicates and order.
     func receive(_ message: UnsafeRawBufferPointer, offset: UInt64, stream: Int, reader: Int) {
         delivered += 1
         let stamp = body.read(message)
         if streams[stream].record(stamp, offset: offset, reader: reader, now: .now()) {
-            account(stamp, redelivered: false, subscription: stream)
+            countDelivery(stamp, redelivered: false, subscription: stream)
         } else if let stamp {
             measure(stamp)
         }
     }
 
-    private func account(_ stamp: MessageStamp?, redelivered: Bool, subscription: Int) {
+    private func countDelivery(_ stamp: MessageStamp?, redelivered: Bool, subscription: Int) {
         guard let stamp else {
             corrupt += 1
             return
@@ -60,8 +60,8 @@ final class ConsumerSide: @unchecked Sendable {
         }
         let publisher = Int(stamp.publisher)
         let before = logs[publisher].seen.count
-        let line = keys == 0 ? subscription : LoadKeys.key(of: stamp, among: keys)
-        guard logs[publisher].deliver(stamp.sequence, redelivered: redelivered, subscription: line) else {
+        let orderingGroup = keys == 0 ? subscription : LoadKeys.key(of: stamp, among: keys)
+        guard logs[publisher].deliver(stamp.sequence, redelivered: redelivered, subscription: orderingGroup) else {
             corrupt += 1
             return
         }
@@ -77,7 +77,7 @@ final class ConsumerSide: @unchecked Sendable {
     }
 }
 
-/// What a run controls of a consumer. Deliveries do not pass through this protocol.
+/// The interface through which a run controls a consumer of any protocol. Deliveries go directly to `ConsumerSide`.
 protocol LoadConsumer: Sendable {
     func consume(_ queues: [String]) async throws
     /// Acknowledges an incomplete batch, so that the last messages do not wait forever. Call it on the event loop.

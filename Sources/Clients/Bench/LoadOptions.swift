@@ -2,13 +2,13 @@ package import AMQPClient
 import MQTT
 import NIOCore
 
-/// A load: how many clients, what they send, for how long.
+/// The options of a load: its clients, their messages, and its duration.
 package struct LoadOptions: Hashable, Sendable {
     /// The nodes' AMQP addresses, assigned round-robin to queues, publishers and consumers.
     package var addresses: [ClientSettings]
-    /// Where publishers connect, if elsewhere.
+    /// The publishers' addresses; empty to use `addresses`.
     package var publisherAddresses: [ClientSettings] = []
-    /// Where consumers connect, if elsewhere.
+    /// The consumers' addresses; empty to use `addresses`.
     package var consumerAddresses: [ClientSettings] = []
     /// Whether publishers and consumers speak AMQP 1.0. Queues are still declared and deleted with AMQP 0-9-1.
     package var usesAMQP10 = false
@@ -21,41 +21,41 @@ package struct LoadOptions: Hashable, Sendable {
     package var mqttAddresses: [ClientSettings] = []
     /// Whether MQTT messages with confirms have QoS 2 instead of QoS 1. Without confirms they have QoS 0.
     package var isExactlyOnce = false
-    /// Queues; 1 to 10,000. They are declared for the run and deleted after it.
+    /// The number of queues; 1 to 10,000. They are declared for the run and deleted after it.
     package var queues = 1
     /// The queues' `x-queue-type`; empty for none.
     package var queueType = "quorum"
     /// The number of random routing keys, within each of which order is checked; 0 for none. See `LoadKeys`.
     package var keys = 0
-    /// Publishers, each with its connection; 1 to 1,000. With fewer than queues, each goes round several queues.
+    /// The number of publisher connections; 1 to 1,000. If there are more queues, each publishes to several in turn.
     package var publishers = 1
-    /// Consumers, each with its connection; 0 to 1,000. With fewer than queues, each consumes from several. Every
+    /// The number of consumer connections; 0 to 1,000. If there are more queues, each consumes from several. Every
     /// consumer reads every stream. Without consumers, losses cannot be detected.
     package var consumers = 1
-    /// Bytes of a body; at least 16.
+    /// The body size in bytes; at least 16.
     package var bodySize = 1024
-    /// `delivery_mode` 2.
+    /// Whether messages have `delivery_mode` 2.
     package var isPersistent = true
-    /// Unconfirmed messages of a publisher; 0 is no confirms at all.
+    /// The maximum number of unconfirmed messages per publisher; 0 turns confirms off.
     package var confirmWindow = 100
-    /// Messages per second of all publishers together, each due at its time; 0 is as fast as the window allows.
+    /// Messages per second over all publishers, on a fixed schedule; 0 is as fast as the window allows.
     package var rate = 0.0
-    /// Unacknowledged messages of each subscription; 0 is no limit.
+    /// The prefetch count of each subscription; 0 is no limit.
     package var prefetch: UInt16 = 1_000
-    /// Deliveries per `basic.ack`; 1 acknowledges each on its own.
+    /// The number of deliveries per `basic.ack`.
     package var acknowledgeEvery = 1
-    /// The server takes deliveries as acknowledged.
+    /// Whether consumers use automatic acknowledgements.
     package var noAck = false
-    /// Messages that are published, and confirmed, before the first consumer comes; then these are drained, and the run
-    /// ends. 0 is publishers and consumers at the same time, for `seconds`.
+    /// The number of messages to publish and confirm before any consumer starts; the run ends once they are drained.
+    /// With 0, publishers and consumers run concurrently for `seconds`.
     package var backlog: UInt64 = 0
     /// Consumers drain the backlog with `basic.get`, one message at a time from each of their queues.
     package var usesGet = false
-    /// Only declares the queues, one after the other, and looks at the servers' memory before and half a minute later.
+    /// Only declares the queues sequentially, and samples the servers' memory before and 30 seconds afterwards.
     package var declaresOnly = false
-    /// Measured seconds.
+    /// The duration of the measurement.
     package var seconds = 10.0
-    /// Seconds before them, left out of rates, latencies and CPU; not out of the integrity counts.
+    /// The warm-up in seconds. It is excluded from rates, latencies and CPU, but not from the integrity counts.
     package var warmup = 2.0
     /// After this many seconds without progress in the final drain, missing messages count as lost.
     package var drainTimeout = 15.0
@@ -114,7 +114,6 @@ package struct LoadOptions: Hashable, Sendable {
         return parts.joined(separator: ", ")
     }
 
-    /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         guard !addresses.isEmpty else { throw .invalidOption("no AMQP address was given") }
         guard stompAddresses.isEmpty || publisherAddresses.isEmpty && consumerAddresses.isEmpty else {

@@ -1,30 +1,30 @@
 import NIOCore
 import Primitives
 
-/// What all publishers of a load count together, on their event loop.
+/// The counters that all publishers of a load share on their event loop.
 final class PublisherSide: @unchecked Sendable {
     /// False during the warm-up.
     var isMeasuring = false
     var isStopped = false
-    /// The time that open-loop messages are due from.
+    /// The start of the open-loop schedule.
     var start = Instant.zero
     var published: UInt64 = 0
     var confirmed: UInt64 = 0
     var nacked: UInt64 = 0
     var latencies = Latencies()
     var gaps = GapMeter()
-    /// How late, at most, a due message was written.
+    /// The longest delay between a message's scheduled time and its write.
     var worstLag = Interval.zero
     var blockedCount = 0
     /// Why a connection ended unexpectedly.
     var failure: String?
 }
 
-/// One publisher: as fast as its window allows, or each message at its time. It lives on its event loop.
+/// One publisher, which sends as fast as its window allows or on a fixed schedule. It lives on its event loop.
 final class LoadPublisher: @unchecked Sendable {
-    /// Bytes that gather before they are written in the middle of a turn.
+    /// The number of buffered bytes that triggers a flush within an event loop turn.
     private static let writeSize = 256 << 10
-    /// Messages of one turn, so that a publisher without confirms does not keep the loop.
+    /// The maximum number of messages per turn, so that a publisher without confirms cannot starve the event loop.
     private static let turnLimit = 1024
 
     private let side: PublisherSide
@@ -40,12 +40,12 @@ final class LoadPublisher: @unchecked Sendable {
     /// Nanoseconds between due times; 0 in closed loop.
     private let interval: Double
     private let phase: Double
-    /// Messages in all.
+    /// The total number of messages to publish.
     private let limit: UInt64
 
     private(set) var log = PublishLog()
     private var nextRoute = 0
-    /// By confirm number modulo their count: since when the latency counts, or 0 when settled.
+    /// A ring indexed by confirm number: the time from which the latency counts, or 0 once the message is settled.
     private var sentAt: [UInt64]
     private var oldest: UInt64 = 1
     private var outstanding: UInt64 = 0
@@ -74,7 +74,7 @@ final class LoadPublisher: @unchecked Sendable {
 
     deinit { buffer.deallocate() }
 
-    /// Everything sent is confirmed, and nothing more is to come.
+    /// Whether publishing has ended and no confirm is outstanding.
     var isDone: Bool { (side.isStopped || log.count == limit) && outstanding == 0 }
 
     func begin() {
@@ -88,7 +88,7 @@ final class LoadPublisher: @unchecked Sendable {
 
     func publish() {
         var now = Instant.now()
-        var gathered = 0
+        var bufferedBytes = 0
         var turn = 0
         while !side.isStopped && log.count < limit && hasCapacity && connection.isWritable(route: nextRoute) {
             var time = now
@@ -110,10 +110,10 @@ final class LoadPublisher: @unchecked Sendable {
             }
             turn += 1
             write(time)
-            gathered += body.size
-            if gathered >= Self.writeSize {
+            bufferedBytes += body.size
+            if bufferedBytes >= Self.writeSize {
                 connection.flush()
-                gathered = 0
+                bufferedBytes = 0
             }
         }
     }

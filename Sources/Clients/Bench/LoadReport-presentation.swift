@@ -1,8 +1,8 @@
 import Primitives
 
 extension LoadReport {
-    /// The main figure as a predicate: `confirmed 1,000 messages per second`.
-    var achievement: String {
+    /// The main result as a verb phrase: `confirmed 1,000 messages per second`.
+    var mainResult: String {
         if let declareMilliseconds { return "declared a queue in \(declareMilliseconds.fixed(2)) ms" }
         guard options.confirmWindow > 0 else { return "accepted \(publishRate.grouped) messages per second" }
         return "confirmed \(confirmRate.grouped) messages per second"
@@ -16,10 +16,9 @@ extension LoadReport {
         return found
     }
 
-    /// The result in one sentence.
     package var result: String {
         guard isClean else { return "FAILED: the run on \(server.name) ended with \(violations.listed())." }
-        var sentence = "\(server.name) \(achievement)"
+        var sentence = "\(server.name) \(mainResult)"
         if confirmLatency.count > 0 { sentence += " with a median confirm latency of \(confirmLatency.p50.phrase)" }
         if options.declaresOnly { return sentence + "." }
         return sentence + (options.consumers > 0 ? ", and no message was lost." : "; no consumer checked for losses.")
@@ -27,14 +26,14 @@ extension LoadReport {
 
     /// One line for a run within a comparison, or the full text if the run failed.
     package var progressText: String {
-        isClean ? TerminalText.wrap("\(options.label): \(server.name) \(achievement)", indent: 2) : text
+        isClean ? TerminalText.wrap("\(options.label): \(server.name) \(mainResult)", indent: 2) : text
     }
 
-    /// The report for a terminal: the broker and the load, the result, the figures, and the verdict last.
+    /// The report for a terminal: the broker and the load, the result, the metrics, and the verdict last.
     package var text: String {
         var lines = [TerminalText.wrap("Broker: \(server.text)"), TerminalText.wrap("Load: \(options.summary)")]
         lines += server.benchmarkRemarks.map { TerminalText.wrap($0) }
-        lines += ["", TerminalText.wrap(result), "", TerminalText.table(figures, labels: 2)]
+        lines += ["", TerminalText.wrap(result), "", TerminalText.table(metricRows, labels: 2)]
         guard !options.declaresOnly else { return lines.joined(separator: "\n") }
         if latencyRows.count > 1 { lines += ["", TerminalText.table(latencyRows)] }
         lines += ["", MessageAccount(integrity).text, integrity.verdict]
@@ -42,7 +41,7 @@ extension LoadReport {
     }
 
     /// Rows of a name and a value with its unit.
-    private var figures: [[String]] {
+    private var metricRows: [[String]] {
         var rows: [[String]] = []
         func add(_ name: String, _ value: String?) { if let value { rows.append([name, value]) } }
         add("time per declaration", declareMilliseconds.map { "\($0.fixed(2)) ms" })
@@ -112,7 +111,7 @@ extension LoadReport {
         }
         for remark in server.benchmarkRemarks { page.paragraph(remark) }
         page.section("All figures", isOpen: options.declaresOnly)
-        page.table([["figure", "value"]] + figures)
+        page.table([["figure", "value"]] + metricRows)
         if !latencies.isEmpty {
             page.section("Latency distribution")
             let width = latencies.count == 1 ? Chart.wide : Chart.narrow

@@ -11,7 +11,7 @@ package struct LoadReport: Sendable {
     package var deliverRate = 0.0
     /// Deliveries per second while a complete backlog was consumed. For streams, this is the sum over all readers.
     package var drainRate: Double?
-    /// Of queues declared one by one: milliseconds for each.
+    /// The mean time per declaration, if queues were declared sequentially.
     package var declareMilliseconds: Double?
     /// Per server process; nil without processes.
     package var residentBytesPerQueue: Double?
@@ -20,24 +20,24 @@ package struct LoadReport: Sendable {
     /// Counts published messages if confirms are off.
     package var confirmedPerSecond: [UInt64] = []
     package var deliveredPerSecond: [UInt64] = []
-    /// From sent (with a rate: from due) to confirmed.
+    /// From the send until the confirm. With a fixed rate, it counts from the scheduled send time.
     package var confirmLatency = LatencySummary()
-    /// From sent (with a rate: from due) to delivered.
+    /// From the send until the delivery, counted like `confirmLatency`.
     package var deliveryLatency = LatencySummary()
     package var longestConfirmGap = Interval.zero
     package var longestDeliveryGap = Interval.zero
     /// The longest delay of this client in sending a due message. If it exceeds the latencies, the client caused them.
     package var worstLag = Interval.zero
-    /// User and system seconds of the server processes, from the end of the warm-up until all was consumed; nil
+    /// User and system time of the server processes, from the end of the warm-up until all messages were consumed; nil
     /// without processes.
     package var serverCPUSeconds: Double?
-    /// The same per million messages confirmed (published, without confirms) in that time.
+    /// `serverCPUSeconds` per million confirmed messages, or published ones if confirms are off.
     package var serverCPUPerMillion: Double?
     /// Bytes resident in the server processes at the end; with a backlog, when it was complete.
     package var serverResidentBytes: UInt64?
-    /// User and system seconds of this program in that time.
+    /// User and system time of this program in the same period.
     package var clientCPUSeconds = 0.0
-    /// The counts, warm-up included. Losses are judged only with consumers.
+    /// The message counts, including the warm-up. Losses are counted only if there are consumers.
     package var integrity = Integrity()
     package var nacked: UInt64 = 0
     /// The number of `connection.blocked` notifications.
@@ -47,7 +47,7 @@ package struct LoadReport: Sendable {
 
     package init(options: LoadOptions) { self.options = options }
 
-    /// Nothing was lost, invented, reordered or left unconfirmed, and nothing broke.
+    /// Whether no client failed, and no message was lost, fabricated, reordered or left unconfirmed.
     package var isClean: Bool { failure == nil && integrity.isClean && integrity.unconfirmed == nacked }
 
     package var json: String { document.description }

@@ -1,5 +1,5 @@
 package struct LoadScenario: Sendable {
-    /// One word.
+    /// A one-word name for the command line.
     package let name: String
     /// The description in tables.
     package let title: String
@@ -11,7 +11,7 @@ package struct LoadScenario: Sendable {
         self.change = change
     }
 
-    /// The load as these options say, and no other.
+    /// A scenario that runs exactly these options, with the addresses and processes of each broker.
     package init(_ options: LoadOptions) {
         self.init("load", options.summary) {
             let broker = $0
@@ -37,8 +37,8 @@ package struct LoadScenario: Sendable {
 
     package static var names: String { suite.map(\.name).joined(separator: ", ") }
 
-    /// One queue and many, small and large windows and bodies, clients elsewhere than the leader, an open loop, a
-    /// backlog, declarations.
+    /// The standard loads. They vary the number of queues, the window, the body size and the clients' nodes, and
+    /// include an open loop, a backlog and declarations.
     package static let suite = [
         LoadScenario("w1000", "1 queue, 1 publisher, 1 consumer, 1 KiB, window 1,000") { $0.confirmWindow = 1_000 },
         LoadScenario("w100", "1 queue, 1 publisher, 1 consumer, 1 KiB, window 100") { $0.confirmWindow = 100 },

@@ -1,14 +1,14 @@
 import Glibc
 package import Primitives
 
-/// What the head of a body says: whose message it is, its number, and since when its latency counts.
+/// The header of a message body: its publisher, its sequence number, and the time from which its latency counts.
 package struct MessageStamp: Hashable, Sendable {
-    /// Chosen for each run, so that leftovers of another are recognized.
+    /// A random ID of the run, which identifies messages left over from other runs.
     package var run: UInt32
     package var publisher: UInt32
-    /// Its number with that publisher, from 0.
+    /// The publisher's sequence number, from 0.
     package var sequence: UInt64
-    /// When it was due, or sent.
+    /// The scheduled or actual send time.
     package var time: Instant
 
     package init(run: UInt32, publisher: UInt32, sequence: UInt64, time: Instant) {
@@ -28,9 +28,9 @@ package struct MessageStamp: Hashable, Sendable {
 /// less than 32 bytes has the short stamp: sequence 36 bits, publisher 12, run 16, microseconds modulo 2^32 4 bytes,
 /// CRC32C of these 4.
 package struct MessageBody: Sendable {
-    /// Bytes of the short stamp, and so of the smallest body.
+    /// The size of the short stamp in bytes, which is also the smallest body size.
     package static let minimumSize = 16
-    /// Bytes of the stamp with every field in full.
+    /// The size of the full stamp in bytes.
     package static let fullSize = 32
     private static let checked = 24
     private static let shortChecked = 12
@@ -39,21 +39,20 @@ package struct MessageBody: Sendable {
         return (0..<1 << 19).map { _ in random.next() }
     }()
 
-    /// Bytes.
+    /// The body size in bytes.
     package let size: Int
 
-    /// The highest number of a run that the stamp has room for.
+    /// The highest run ID that fits into the stamp.
     package var highestRun: UInt32 { isShort ? UInt32(UInt16.max) : .max }
     private var isShort: Bool { size < Self.fullSize }
     private var stampSize: Int { isShort ? Self.minimumSize : Self.fullSize }
 
-    /// Bodies of `size` bytes, at least `minimumSize`.
     package init(size: Int) {
         precondition(size >= Self.minimumSize)
         self.size = size
     }
 
-    /// A buffer to stamp again and again; the caller deallocates it.
+    /// Allocates a reusable buffer for `stamp(_:into:)`. The caller deallocates it.
     package func makeBuffer() -> UnsafeMutableRawBufferPointer {
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: size, alignment: 8)
         buffer.initializeMemory(as: UInt8.self, repeating: 0)
@@ -88,8 +87,8 @@ package struct MessageBody: Sendable {
         fill(buffer, from: checksum)
     }
 
-    /// The stamp of a body, or nil when one byte of it is not what was sent.
-    /// - Parameter now: the present, within an hour of the stamp's time.
+    /// Returns the stamp of a body, or nil if any byte differs from what was sent.
+    /// - Parameter now: the current time, which must be within an hour of the stamp's time.
     package func read(_ body: UnsafeRawBufferPointer, now: @autoclosure () -> Instant = .now()) -> MessageStamp? {
         guard body.count == size else { return nil }
         if isShort { return readShort(body, now: now()) }

@@ -6,12 +6,11 @@ struct ProcessUsage: Hashable, Sendable {
     var cpuSeconds: Double
     var residentBytes: UInt64
 
-    /// Nil when there is no such process.
     init?(process: Int32) {
         guard let stat = ReportFile.read("/proc/\(process)/stat"), let name = stat.lastIndex(of: ")") else {
             return nil
         }
-        // Behind the name, state is field 3; utime and stime are 14 and 15.
+        // The fields after the name start with the state, field 3 in proc(5); utime and stime are 14 and 15.
         let fields = stat[stat.index(after: name)...].split(separator: " ")
         guard fields.count > 21, let user = Double(fields[11]), let system = Double(fields[12]),
             let pages = UInt64(fields[21])

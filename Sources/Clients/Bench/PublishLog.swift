@@ -1,17 +1,16 @@
-/// What one publisher sent and what of it was confirmed. Messages count from 0 in the order of their first sends.
+/// One publisher's sends and confirms. Messages are numbered from 0 in the order of their first sends.
 package struct PublishLog: Sendable {
-    /// Messages sent, each counted once.
+    /// The number of distinct messages sent.
     package private(set) var count: UInt64 = 0
     /// Sends beyond the first of each message.
     package private(set) var resends: UInt64 = 0
-    /// Those below `count` that were confirmed.
     package private(set) var confirmed = BitSet()
-    /// Everything below it is confirmed.
+    /// All lower sequence numbers are confirmed.
     package private(set) var oldestUnconfirmed: UInt64 = 0
     private var endOfConfirmed: UInt64 = 0
-    /// Sends beyond the first, by message; few.
+    /// The number of resends, by sequence number; usually empty.
     private var resendsByMessage: [UInt64: UInt64] = [:]
-    /// Messages sent again behind later ones: their position in the queue says nothing.
+    /// Messages that were resent after later ones, and so are exempt from the order check.
     private var sentBehind: Set<UInt64> = []
 
     package init() {}
@@ -22,7 +21,7 @@ package struct PublishLog: Sendable {
         return count
     }
 
-    /// A message is sent again. `behind`: later ones may be in the queue already.
+    /// Records a resend. Pass `behind` if later messages may be in the queue already.
     package mutating func resend(_ sequence: UInt64, behind: Bool) {
         precondition(sequence < count)
         resends += 1

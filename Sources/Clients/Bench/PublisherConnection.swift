@@ -19,7 +19,6 @@ protocol PublisherConnection: Sendable {
 }
 
 extension LoadOptions {
-    /// - Throws: `ClientError` or `BenchError`.
     func connectPublisher(
         _ number: Int, queues: [String], keys: LoadKeys?, on eventLoop: any EventLoop
     ) async throws -> any PublisherConnection {

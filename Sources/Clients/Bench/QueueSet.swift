@@ -3,13 +3,13 @@ package import AMQPClient
 package import NIOCore
 import Primitives
 
-/// Queues that a run declares, spread over the nodes by where they are declared, and deletes.
+/// The queues that a run declares and deletes. Declaring them through different nodes spreads their leaders.
 package struct QueueSet: Sendable {
     package var names: [String]
     let addresses: [ClientSettings]
-    /// Empty for none.
+    /// The `x-queue-type`; empty for none.
     let type: String
-    /// By queue name.
+    /// Further arguments, by queue name.
     package var arguments: [String: FieldTable]
 
     package init(
@@ -27,7 +27,7 @@ package struct QueueSet: Sendable {
     package func declare(on eventLoop: any EventLoop) async throws -> ServerIdentity {
         try await withThrowingTaskGroup(of: ServerIdentity.self) { tasks in
             for index in addresses.indices where index < names.count {
-                tasks.addTask { try await declare(share: index, on: eventLoop) }
+                tasks.addTask { try await declare(through: index, on: eventLoop) }
             }
             var server = ServerIdentity()
             while let identity = try await tasks.next() { server = identity }
@@ -35,16 +35,16 @@ package struct QueueSet: Sendable {
         }
     }
 
-    /// Declares them one after the other at the first address.
+    /// Declares the queues sequentially through the first address.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
     func declareOneByOne(on eventLoop: any EventLoop) async throws -> ServerIdentity {
         try await QueueSet(names: names, addresses: [addresses[0]], type: type, arguments: arguments).declare(
-            share: 0, on: eventLoop)
+            through: 0, on: eventLoop)
     }
 
     /// Declares the queues assigned to one address.
-    private func declare(share index: Int, on eventLoop: any EventLoop) async throws -> ServerIdentity {
+    private func declare(through index: Int, on eventLoop: any EventLoop) async throws -> ServerIdentity {
         let common: FieldTable = type.isEmpty ? [:] : ["x-queue-type": .string(type)]
         do {
             let connection = try await AMQPConnection.connect(

@@ -8,7 +8,7 @@ package struct Reconciliation: Sendable {
         self.deliveries = deliveries
     }
 
-    /// - Parameter withoutConfirms: nothing was to be confirmed; whatever was sent should have arrived.
+    /// - Parameter withoutConfirms: confirms were off, so every sent message is expected to arrive.
     package func integrity(withoutConfirms: Bool = false) -> Integrity {
         var counts = Integrity()
         counts.sent = publishes.count
@@ -16,31 +16,31 @@ package struct Reconciliation: Sendable {
         counts.confirmed = publishes.confirmed.count
         counts.unconfirmed = withoutConfirms ? 0 : publishes.unconfirmedCount
         counts.deliveries = deliveries.count
-        judgeLosses(withoutConfirms: withoutConfirms, into: &counts)
-        judgeRepetitions(into: &counts)
+        countLosses(withoutConfirms: withoutConfirms, into: &counts)
+        countDuplicates(into: &counts)
         counts.reordered =
             deliveries.lateBeyond + UInt64(deliveries.late.count { !publishes.wasSentBehind($0) })
         counts.reorderedFlagged = deliveries.lateFlagged
         return counts
     }
 
-    private func judgeLosses(withoutConfirms: Bool, into counts: inout Integrity) {
+    private func countLosses(withoutConfirms: Bool, into counts: inout Integrity) {
         for word in 0..<Int((publishes.count + 63) >> 6) {
-            var owed: UInt64
+            var missing: UInt64
             if withoutConfirms {
                 let rest = publishes.count - UInt64(word) << 6
-                owed = rest >= 64 ? .max : (1 << rest) - 1
+                missing = rest >= 64 ? .max : (1 << rest) - 1
             } else {
-                owed = word < publishes.confirmed.words.count ? publishes.confirmed.words[word] : 0
+                missing = word < publishes.confirmed.words.count ? publishes.confirmed.words[word] : 0
             }
-            if word < deliveries.seen.words.count { owed &= ~deliveries.seen.words[word] }
-            guard owed != 0 else { continue }
-            counts.lost += UInt64(owed.nonzeroBitCount)
-            if counts.firstLost == nil { counts.firstLost = UInt64(word) << 6 + UInt64(owed.trailingZeroBitCount) }
+            if word < deliveries.seen.words.count { missing &= ~deliveries.seen.words[word] }
+            guard missing != 0 else { continue }
+            counts.lost += UInt64(missing.nonzeroBitCount)
+            if counts.firstLost == nil { counts.firstLost = UInt64(word) << 6 + UInt64(missing.trailingZeroBitCount) }
         }
     }
 
-    private func judgeRepetitions(into counts: inout Integrity) {
+    private func countDuplicates(into counts: inout Integrity) {
         // The loop only computes sums, so the dictionary's order does not matter.
         for (sequence, repetitions) in deliveries.repeatedUnflagged {
             counts.duplicatesUnflagged += repetitions

@@ -1,7 +1,7 @@
 package import ManagementFormat
 
 extension JSON {
-    /// A measured value, rounded to three digits after the point.
+    /// A measured value, rounded to three decimal places.
     package static func rounded(_ value: Double) -> JSON {
         guard value.magnitude < 1e15 else { return .number(value) }
         // Adding zero turns a negative zero into zero.
@@ -14,7 +14,7 @@ extension JSON {
 }
 
 extension Double {
-    /// With that many digits after the point, rounded.
+    /// The value rounded to `digits` decimal places.
     package func fixed(_ digits: Int) -> String {
         guard isFinite, magnitude < 1e15 else { return "\(self)" }
         var scale: Int64 = 1

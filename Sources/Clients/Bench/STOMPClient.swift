@@ -16,7 +16,6 @@ final class STOMPClient: ClientSocket, PublisherConnection, @unchecked Sendable 
         parser.version = .v1_2
     }
 
-    /// - Throws: `setupFailed`.
     static func connect(_ settings: ClientSettings, on eventLoop: any EventLoop) async throws -> STOMPClient {
         let client = STOMPClient(on: eventLoop)
         do {

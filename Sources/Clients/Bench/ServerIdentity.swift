@@ -3,11 +3,11 @@ package import AMQPClient
 package import NIOCore
 import Primitives
 
-/// What a broker says about itself in its server properties.
+/// A broker's product, version and build type, from its server properties.
 package struct ServerIdentity: Sendable {
     /// The product and its version.
     package var name: String
-    /// Warren's kind of build: the name of a `BuildKind`. Nil for other brokers and for older releases.
+    /// Warren's build type, as the name of a `BuildKind`. Nil for other brokers and for older releases.
     package var build: String?
 
     package init(name: String = "", build: String? = nil) {
@@ -30,10 +30,10 @@ package struct ServerIdentity: Sendable {
 
     package var isSlowBuild: Bool { [.demo, .debug].contains(build.flatMap(BuildKind.init)) }
 
-    /// Says what kind of build Warren is, and how to make a faster one.
+    /// A sentence about Warren's build type, and how to make a faster build.
     package var buildRemark: String? { build.flatMap(BuildKind.init)?.remark() }
 
-    /// The same, followed by the kind of this program as a load generator, unless that is fully optimized.
+    /// `buildRemark`, followed by a remark on the load generator's own build unless that is fully optimized.
     var benchmarkRemarks: [String] {
         let own = BuildKind.current
         let generator =

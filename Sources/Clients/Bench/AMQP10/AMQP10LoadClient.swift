@@ -13,7 +13,7 @@ final class AMQP10LoadClient: ClientSocket, PublisherConnection, @unchecked Send
     var head = Bytes()
 
     private let client: AMQP10Client
-    /// By handle, which is the order of the `attach` calls.
+    /// Indexed by handle, which follows the order of the `attach` calls.
     private var links: [AMQP10ClientLink] = []
     /// The sections of the message that is being sent.
     private var message = ByteWriter()

@@ -15,12 +15,12 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
         var state = State.published
     }
 
-    /// Long enough for any outage, and short enough that an interrupted run leaves nothing behind.
+    /// In seconds: longer than any outage, but short enough that the sessions of an interrupted run expire.
     private static let sessionExpiry: UInt32 = 600
 
-    /// Called once for each QoS 2 message, and for each delivery of any other.
+    /// Called exactly once for each QoS 2 message, and for every delivery with a lower QoS.
     package var onMessage: ((Publish) -> Void)?
-    /// The first thing that the broker did against the specification.
+    /// The broker's first protocol violation.
     package private(set) var violation: String?
     /// The topic for each route of a publisher.
     var topics: [Bytes] = []
@@ -29,7 +29,7 @@ package final class MQTTClient: ClientSocket, PublisherConnection, @unchecked Se
     private let qos: QoS
     private var isOpen = false
     private var receiveMaximum = 0
-    /// What to do after the awaited CONNACK or SUBACK packet.
+    /// Called when the awaited CONNACK or SUBACK packet arrives.
     private var onAnswer: (() -> Void)?
     private var awaitedSubscriptions = 0
     private var outgoing = Ring<Outgoing>()

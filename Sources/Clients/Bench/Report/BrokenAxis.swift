@@ -1,12 +1,12 @@
 /// A time axis in milliseconds that shortens long waits, so that the quick steps between them remain distinct.
 package struct BrokenAxis {
-    /// The stretches that are drawn to scale, in order. A wait lies between each two.
+    /// The segments that are drawn to scale, in order. A shortened wait lies between adjacent segments.
     private let parts: [Axis]
 
     private static let breakLimit = 4
     private static let shortestBreak = 10.0
 
-    /// Makes an axis from the coordinate `start` to `end`, on which all `times` lie in stretches of the same scale.
+    /// Creates an axis from coordinate `start` to `end`, on which all `times` lie in segments of the same scale.
     package init(_ times: [Double], from start: Double, to end: Double) {
         let times = times.isEmpty ? [0] : times.sorted()
         let gaps = zip(times, times.dropFirst()).map { $1 - $0 }.sorted(by: >)

@@ -17,7 +17,7 @@ extension Chart {
             let times = lanes.flatMap(\.events).map(\.time) + bands.flatMap { [$0.from, $0.to] }
             let x = BrokenAxis(times, from: 12, to: right - 12)
             let top = chart.legend(bands.map { ($0.name, $0.colour, 0.4) }) + 6
-            // The lanes determine the height of the bands, but are drawn over them.
+            // Draw the lanes into a copy first: they determine the height of the bands, but go on top of them.
             var front = chart
             front.shapes = ""
             var bottom = top

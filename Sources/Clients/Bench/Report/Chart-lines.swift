@@ -5,10 +5,9 @@ extension Chart {
         let colour: Palette
         let points: [(x: Double, y: Double)]
 
-        /// The most points that are drawn.
         private static let limit = 600
 
-        /// A long series is thinned by keeping the highest point of each stretch.
+        /// A long series is downsampled by keeping the highest point of each bucket.
         package init(_ name: String, _ colour: Palette, _ points: [(x: Double, y: Double)]) {
             self.name = name
             self.colour = colour

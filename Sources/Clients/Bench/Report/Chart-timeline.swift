@@ -1,11 +1,11 @@
 import Primitives
 
-/// What happened during a run under faults. Times are seconds since its start.
+/// The faults, outages and waits of a run. Times are seconds since its start.
 package struct Timeline: Sendable {
     package struct Event: Sendable {
         let name: String
         let from: Double
-        /// Equal to `from` unless the fault lasted.
+        /// Equal to `from` for an instantaneous event.
         let to: Double
         let isRepair: Bool
 
@@ -44,13 +44,13 @@ private struct LabelRows {
 }
 
 extension Chart {
-    /// More faults or outages than this could not be told apart.
+    /// The maximum number of faults or outages that are drawn; more would be indistinguishable.
     private static let markLimit = 400
 
     /// A band of service that outages interrupt, with the faults' names above it and the clients' waits below it.
     package static func timeline(_ caption: String, _ timeline: Timeline) -> Chart {
         let outages = timeline.outages.sorted { $0.length > $1.length }.prefix(markLimit)
-        // If not all names fit, those of the faults before the longest outages do.
+        // If not all names fit, prefer the faults that precede the longest outages.
         let ranked = timeline.events.map { event in
             let effect = outages.first { (event.from - 0.1...event.to + 1).contains($0.from) }?.length
             return (event: event, rank: effect ?? (event.isRepair ? -1 : 0))
@@ -86,7 +86,7 @@ extension Chart {
         }
     }
 
-    /// Draws a flag for each event, and returns the lower edge.
+    /// Draws each event as a flag, a vertical pole with the name at its top, and returns the lower edge.
     private mutating func draw(_ events: [Timeline.Event], x: (Double) -> Double, below top: Double) -> Double {
         var flags: [(pole: Double, text: ClosedRange<Double>, row: Int)] = []
         let places = events.map { event -> (x: Double, row: Double)? in
@@ -95,7 +95,7 @@ extension Chart {
             let starts = sides.isEmpty ? [max(0, Double(width) - room - 4)] : sides
             let options = (0..<(isForPhone ? 6 : 4)).flatMap { row in starts.map { (text: $0...$0 + room, row: row) } }
                 .filter { new in !flags.contains { $0.row == new.row && $0.text.overlaps(new.text) } }
-            // A pole passes the rows below its own, where it should not cross a name.
+            // Prefer a place where no pole crosses a name in a lower row.
             let clear = options.first { new in
                 !flags.contains { $0.row < new.row ? $0.text.contains(pole) : new.text.contains($0.pole) }
             }

@@ -1,12 +1,12 @@
-/// One of the few large figures with which a report begins, on the page and in the terminal.
+/// A headline metric at the top of a report, on the page and in the terminal.
 package struct KeyFigure: Sendable {
     package let label: String
     package let value: String
-    /// What the value is made of, in a few words.
+    /// A few words on how the value was obtained.
     package let note: String
-    /// Whether this figure has failed the run.
+    /// Whether this metric made the run fail.
     let isBad: Bool
-    /// In place of the value, one for each of several runs.
+    /// Replaces `value` when several runs are compared.
     private(set) var values: [(run: String, value: String)] = []
 
     package init(_ label: String, values: [(run: String, value: String)]) {

@@ -15,7 +15,7 @@ package struct Markup: ExpressibleByStringInterpolation, Sendable {
         package mutating func appendInterpolation(markup: Markup) { source += markup.source }
 
         package mutating func appendInterpolation(_ text: String) {
-            // By scalar, because a `<` followed by a combining mark is a different Character.
+            // Iterate over scalars: a `<` followed by a combining mark is another Character, and would not be escaped.
             for scalar in text.unicodeScalars {
                 switch scalar {
                 case "&": source += "&amp;"

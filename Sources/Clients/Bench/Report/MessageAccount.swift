@@ -1,4 +1,4 @@
-/// The fate of the messages of a run, as totals that are each the sum of their parts.
+/// A breakdown of what happened to the messages of a run, as totals that are each the sum of their parts.
 package struct MessageAccount: Sendable {
     package enum Role: String, Sendable {
         /// The sum of the parts that follow it.
@@ -29,7 +29,7 @@ package struct MessageAccount: Sendable {
 
     package init() {}
 
-    /// The account of a failover trial or a load.
+    /// The breakdown for a failover trial or a load.
     package init(_ counts: Integrity) {
         add("Messages published", counts.sent, [Line("confirmed", counts.confirmed)], rest: "not confirmed")
         add(
@@ -43,7 +43,7 @@ package struct MessageAccount: Sendable {
         addChecks(counts)
     }
 
-    /// Adds a total and its parts. The part named `rest` is whatever the others leave of the total.
+    /// Adds a total and its parts. The part named `rest` is the remainder.
     package mutating func add(_ label: String, _ total: UInt64, _ parts: [Line], rest: String? = nil) {
         lines += [Line(label, total, role: .total)] + parts
         if let rest { lines.append(Line(rest, total - min(total, parts.reduce(0) { $0 + $1.count }))) }

@@ -26,7 +26,7 @@ package enum Palette: String, CaseIterable, Sendable {
         }
     }
 
-    /// The value for an attribute of SVG, which has to work without a style sheet too.
+    /// The colour as an SVG attribute value, which has to work without a style sheet too.
     var code: String { shades.light }
 
     /// Defines each colour as a variable, and makes the attributes of charts follow the dark scheme.

@@ -1,9 +1,6 @@
 import Glibc
 
 package enum ReportFile {
-    /// Replaces the file at `path` by `text`.
-    ///
-    /// - Throws: `fileFailed`.
     package static func write(_ text: String, to path: String) throws(BenchError) {
         guard let file = fopen(path, "we") else { throw .fileFailed("cannot write \(path): \(errorText(errno))") }
         let bytes = Array(text.utf8)

@@ -17,15 +17,15 @@ package struct ReportPage: Sendable {
 
     package mutating func figures(_ figures: [KeyFigure]) {
         body.add("<div class=\"figures\">")
-        for figure in figures {
-            guard figure.values.isEmpty else {
-                body.add("<div>\(figure.label)")
-                for (run, value) in figure.values { body.add("<p><b>\(value)</b> <span>\(run)</span></p>") }
+        for metric in figures {
+            guard metric.values.isEmpty else {
+                body.add("<div>\(metric.label)")
+                for (run, value) in metric.values { body.add("<p><b>\(value)</b> <span>\(run)</span></p>") }
                 body.add("</div>")
                 continue
             }
-            let style = (figure.isBad ? "bad" : "") + (figure.value.count > 12 ? " long" : "")
-            body.add("<div>\(figure.label)<b class=\"\(style)\">\(figure.value)</b><span>\(figure.note)</span></div>")
+            let style = (metric.isBad ? "bad" : "") + (metric.value.count > 12 ? " long" : "")
+            body.add("<div>\(metric.label)<b class=\"\(style)\">\(metric.value)</b><span>\(metric.note)</span></div>")
         }
         body.add("</div>\n")
     }
@@ -105,11 +105,11 @@ package struct ReportPage: Sendable {
         body.add("</table></div>\n")
     }
 
-    /// - Parameter facts: what was measured and under which load, for the last section.
+    /// - Parameter facts: the broker and the load, for the last section.
     package consuming func html(facts: [(name: String, value: String)], environment: RunEnvironment) -> String {
         section("Conditions")
         var conditions: Markup = ""
-        for fact in facts + environment.facts { conditions.add("<dt>\(fact.name)</dt><dd>\(fact.value)</dd>\n") }
+        for row in facts + environment.facts { conditions.add("<dt>\(row.name)</dt><dd>\(row.value)</dd>\n") }
         let page: Markup = """
             <!doctype html>
             <html lang="en"><head><meta charset="utf-8">

@@ -8,7 +8,7 @@ package struct OffsetChecker: Sendable {
         var message: UInt64?
         /// The message cannot have been appended before this time.
         var sentAt: Instant
-        /// No reader has received the offset, and one skipped it because it had expired.
+        /// Whether a reader skipped the offset because it had expired, and none has received it.
         var isExpired = false
     }
 
@@ -19,7 +19,7 @@ package struct OffsetChecker: Sendable {
     private static let clockTolerance = Interval.milliseconds(500)
 
     private let maxAge: Interval?
-    /// By reader.
+    /// Indexed by reader.
     private var nextOffsets: [UInt64]
     /// The offsets just below `end`.
     private var entries = Ring<Entry>()

@@ -17,7 +17,6 @@ package struct OffsetFindings: Hashable, Sendable {
 
     package var isClean: Bool { gaps == 0 && repeats == 0 && mismatches == 0 }
 
-    /// Every check with its number of violations.
     package var checks: [(name: String, count: UInt64)] {
         [("offset gaps", gaps), ("repeated offsets", repeats), ("differing messages", mismatches)]
     }

@@ -30,7 +30,7 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
 
     private let settings: ClientSettings
     private var endReason: String?
-    /// By publisher ID.
+    /// Indexed by publisher ID.
     private var batches: [Batch] = []
     /// By subscription ID. The first chunk may begin before the requested offset, and those messages are dropped.
     private var startOffsets = [UInt64](repeating: 0, count: 256)
@@ -47,7 +47,6 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
         super.init(on: eventLoop)
     }
 
-    /// - Throws: `setupFailed`.
     static func connect(_ settings: ClientSettings, on eventLoop: any EventLoop) async throws -> StreamClient {
         let client = StreamClient(settings: settings, on: eventLoop)
         do {
@@ -238,7 +237,7 @@ package final class StreamClient: ClientSocket, PublisherConnection, @unchecked 
                 throw .invalid("chunk entry")
             }
             if offset >= startOffsets[Int(chunk.subscription)] {
-                // From here on, an earlier offset is a repetition, which the caller must see.
+                // From now on, pass lower offsets to the caller too, because they are duplicates that it must detect.
                 startOffsets[Int(chunk.subscription)] = 0
                 let body = try Self.body(of: UnsafeRawBufferPointer(rebasing: chunk.data[entry.payload]))
                 onMessage?(chunk.subscription, offset, body)
