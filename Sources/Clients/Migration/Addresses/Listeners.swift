@@ -16,11 +16,11 @@ package struct Listeners: Sendable {
     }
 
     private let listeners: [Listener]
-    /// The node that answered.
-    private let observer: String
+    /// The node that returned the overview.
+    private let respondingNode: String
 
     package init(overview: JSON) {
-        observer = overview.string("node")
+        respondingNode = overview.string("node")
         listeners = overview.items("listeners").map {
             Listener(
                 node: $0.string("node"), name: $0.string("protocol"), address: $0.string("ip_address"),
@@ -69,7 +69,7 @@ package struct Listeners: Sendable {
         let scheme = management.isEncrypted ? "https" : "http"
         return endpoints(scheme, isEncrypted: management.isEncrypted, management: management).compactMap { found in
             let host = found.host.contains(":") ? "[\(found.host)]" : found.host
-            guard found.node != observer, let address = NodeAddress("\(scheme)://\(host):\(found.port)") else {
+            guard found.node != respondingNode, let address = NodeAddress("\(scheme)://\(host):\(found.port)") else {
                 return nil
             }
             return (found.node, address)
@@ -80,17 +80,17 @@ package struct Listeners: Sendable {
         _ name: String, isEncrypted: Bool, management: NodeAddress
     ) -> [(node: String, host: String, port: Int)] {
         // Behind a proxy or a port mapping, the host of the management address need not forward the other ports.
-        let isDirect = listeners.contains { $0.node == observer && $0.port == management.port }
+        let isDirect = listeners.contains { $0.node == respondingNode && $0.port == management.port }
         var found: [(node: String, host: String, port: Int)] = []
         for listener in listeners where listener.name == name {
             var host = listener.nodeHost
             if !listener.isWildcard && !isEncrypted {
                 // A certificate rarely names an IP address, so TLS keeps the host name.
                 host = listener.address
-            } else if listener.node == observer && isDirect {
+            } else if listener.node == respondingNode && isDirect {
                 host = management.host
             }
-            // A loopback address of a remote node would lead to another machine.
+            // Skip a remote node's loopback address, which would lead to the wrong machine.
             guard !host.isLoopbackHost || management.host.isLoopbackHost else { continue }
             found.append((listener.node, host, listener.port))
         }

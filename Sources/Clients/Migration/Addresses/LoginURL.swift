@@ -32,7 +32,7 @@ package struct LoginURL: Hashable, Sendable {
     package static func list(_ text: String) -> [LoginURL]? {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false)
         let urls = parts.compactMap { LoginURL($0) }
-        // With a scheme in every part, a comma in a password cannot turn its first half into a host.
+        // Require a scheme in every part, so that a comma in a password cannot turn its first half into a host.
         return urls.count == parts.count && (urls.count == 1 || urls.allSatisfy { $0.scheme != nil }) ? urls : nil
     }
 }

@@ -35,10 +35,8 @@ package struct SourceAddress: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension SourceAddress {
-    /// Reads an address that the user gave. Nil unless it is an AMQP URI without a virtual host.
-    ///
-    /// - Parameters:
-    ///   - user: used if the URI names none, like `password`.
+    /// Parses an address that the user gave. Returns nil unless it is an AMQP URI without a virtual host. `user` and
+    /// `password` apply if the URI has none.
     package init?(_ url: LoginURL, user: String, password: String) {
         guard ["amqp", "amqps"].contains(url.scheme ?? "amqp"), url.path.isEmpty,
             let address = NodeAddress(url.authority)

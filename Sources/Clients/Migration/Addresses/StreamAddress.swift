@@ -1,6 +1,6 @@
 import ManagementClient
 
-/// An address at which the command reaches a RabbitMQ node with the stream protocol.
+/// An address at which `warren migrate` reaches a RabbitMQ node with the stream protocol.
 package struct StreamAddress: Hashable, Sendable, CustomStringConvertible {
     var host: String
     var port: Int

@@ -7,7 +7,7 @@ package struct MigrationFinding: Sendable {
     enum Severity: String, CaseIterable, Sendable {
         /// The migration cannot work.
         case blocker
-        /// The migration stops unless the operator accepts to go without the objects.
+        /// The migration stops unless the operator agrees to skip the objects.
         case unsupported
         /// Messages or applications can be affected.
         case warning
@@ -30,7 +30,7 @@ package struct MigrationFinding: Sendable {
 
 /// The result of `warren migrate --check`.
 package struct CheckReport: Sendable {
-    /// The most serious first. Each has at least one object.
+    /// The most severe first. Each finding has at least one object.
     package let findings: [MigrationFinding]
     private let version: String
     private let sources: [String]
@@ -38,7 +38,7 @@ package struct CheckReport: Sendable {
     private let messages: Int64
     private let skipsUnsupported: Bool
 
-    /// - Parameter options: with the addresses that the shovels would use.
+    /// - Parameter options: must include the addresses that the shovels would use.
     package init(_ findings: [MigrationFinding], source: ClusterSnapshot, options: MigrationOptions) {
         self.findings = MigrationFinding.Severity.allCases.flatMap { severity in
             findings.filter { $0.severity == severity && !$0.objects.isEmpty }

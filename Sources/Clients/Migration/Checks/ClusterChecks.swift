@@ -2,14 +2,14 @@ import ManagementFormat
 import Primitives
 import Topology
 
-/// Finds what blocks a migration or would differ after it, other than in single queues.
+/// Finds the cluster-wide blockers and differences of a migration. `QueueChecks` covers individual queues.
 package struct ClusterChecks {
     let source: ClusterSnapshot
     let target: ClusterSnapshot
-    /// With the addresses that the shovels would use.
+    /// Includes the addresses that the shovels would use.
     let options: MigrationOptions
     let transfer: DefinitionsTransfer
-    /// The items of the transfer's document that Warren would import, but that have no effect.
+    /// The definitions that Warren would import, but that have no effect.
     let ineffectiveItems: [String]
     /// The items that Warren cannot import.
     let skippedItems: [String]
@@ -93,7 +93,8 @@ package struct ClusterChecks {
         ]
     }
 
-    /// The definitions are searched too, because RabbitMQ may hide a virtual host's queues from such a user.
+    /// The queues that the shovels' user cannot read. The definitions are searched too, because RabbitMQ may hide a
+    /// virtual host's queues from such a user.
     private var unreadable: [String] {
         let queues = (source.queues + items("queues").map(QueueSnapshot.init)).filter {
             options.selection.contains($0.id) && $0.exclusion == nil
@@ -176,8 +177,8 @@ package struct ClusterChecks {
 
     private var clients: [MigrationFinding] {
         let connections = source.connections.filter { options.selection.contains(vhost: $0.vhost) && !$0.isFromWarren }
-        func lines(where isMeant: (ClientConnection) -> Bool) -> [String] {
-            ClientConnection.summary(of: connections.filter(isMeant))
+        func lines(where predicate: (ClientConnection) -> Bool) -> [String] {
+            ClientConnection.summary(of: connections.filter(predicate))
         }
         let users = Set(
             (source.definitions.items("users") + target.definitions.items("users")).map { $0.string("name") })

@@ -18,8 +18,8 @@ package struct QueueChecks {
 
     package var findings: [MigrationFinding] { exclusions + conflicts + transit + behaviour }
 
-    private func names(where isMeant: (QueueSnapshot) -> Bool) -> [String] {
-        moved.filter(isMeant).map(\.id.description)
+    private func names(where predicate: (QueueSnapshot) -> Bool) -> [String] {
+        moved.filter(predicate).map(\.id.description)
     }
 
     private var exclusions: [MigrationFinding] {
@@ -57,7 +57,7 @@ package struct QueueChecks {
         let shovels = target.definitions.items("parameters").filter { $0["component"] == "shovel" }
         let started = Set(shovels.compactMap(MigrationShovel.queue(of:)))
         let queues = Set(moved.map(\.id))
-        // One host has many names, so any shovel to a queue of the same name on a likely port counts.
+        // A host can have many names, so count any shovel to a queue of the same name on a likely port.
         let returning = shovels.filter { shovel in
             guard shovel["paused"] != true, let value = shovel["value"], let name = value["src-queue"]?.string
             else { return false }
@@ -92,7 +92,7 @@ package struct QueueChecks {
         return options.sources.contains { $0.port == address.port || [5_671, 5_672].contains(address.port) }
     }
 
-    /// What can happen to messages while they are moved.
+    /// Findings about risks to messages while they are moved.
     private var transit: [MigrationFinding] {
         let surplus = moved.count > options.maxShovels ? ["\(moved.count) queues, \(options.maxShovels) shovels"] : []
         return [
@@ -120,7 +120,7 @@ package struct QueueChecks {
         ]
     }
 
-    /// What applications notice afterwards.
+    /// Findings about differences that applications notice after the migration.
     private var behaviour: [MigrationFinding] {
         let isVersion3 = source.version.hasPrefix("3.")
         let quorumArguments = ["x-delivery-limit", "x-dead-letter-strategy", "x-delayed-retry-type"]

@@ -1,6 +1,6 @@
 import StreamLog
 
-/// Says what happens to the messages and the stored offsets of the selected streams.
+/// Reports what happens to the messages and the stored offsets of the selected streams.
 package struct StreamChecks {
     private let streams: [(name: QueueName, progress: StreamProgress)]
 
@@ -8,8 +8,8 @@ package struct StreamChecks {
         self.streams = streams.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    private func names(where isMeant: (StreamProgress) -> Bool) -> [String] {
-        streams.filter { isMeant($0.progress) }.map(\.name.description)
+    private func names(where predicate: (StreamProgress) -> Bool) -> [String] {
+        streams.filter { predicate($0.progress) }.map(\.name.description)
     }
 
     package var findings: [MigrationFinding] {

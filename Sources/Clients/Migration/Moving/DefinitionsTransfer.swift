@@ -6,7 +6,7 @@ import Topology
 /// Nothing that Warren already has is replaced. A repeated run therefore keeps what the operator has changed in the
 /// meantime, and no import can change the password, tags or permissions of the user that the command runs as.
 package struct DefinitionsTransfer: Sendable {
-    /// The sections of a document, with the members that identify an item.
+    /// The sections of a definitions document, with the JSON members that identify an item.
     private static let sections: [(name: String, noun: String, key: [String])] = [
         ("users", "user", ["name"]),
         ("vhosts", "vhost", ["name"]),
@@ -65,7 +65,7 @@ package struct DefinitionsTransfer: Sendable {
 
     package var document: JSON { .object(missing.mapValues { .array($0) }) }
 
-    /// Such as `users: 2, queues: 50`.
+    /// The number of missing items in each section, such as `users: 2, queues: 50`.
     package var summary: String {
         DefinitionsTransfer.sections.compactMap { section in
             missing[section.name].map { "\(section.name): \($0.count)" }
@@ -76,7 +76,7 @@ package struct DefinitionsTransfer: Sendable {
     private static func difference(_ item: JSON, _ present: JSON) -> String? {
         func comparable(_ item: JSON, _ name: String) -> JSON? {
             guard name == "arguments" || name == "definition" else { return item[name]?.withWholeNumbers }
-            // The type is compared by itself, and an import removes the keys for mirroring.
+            // Ignore the type, which is compared separately, and the mirroring keys, which an import removes.
             let members = item[name]?.members.filter { $0.key != "x-queue-type" && !isMirroring($0.key) }
             return JSON.object(members ?? [:]).withWholeNumbers
         }
@@ -141,13 +141,13 @@ package struct DefinitionsTransfer: Sendable {
         return wanted
     }
 
-    /// Whether a parameter would start to move messages by itself.
+    /// Whether a parameter is a shovel or a federation upstream, which would start moving messages once imported.
     static func isLink(_ parameter: JSON) -> Bool {
         let component = LinkParameter.Component(rawValue: parameter.string("component"))
         return component == .shovel || component == .upstream
     }
 
-    /// The queue's actual type becomes an argument, because a queue without one would get Warren's default.
+    /// Sets `x-queue-type` to the queue's actual type, because a queue without one would get Warren's default.
     private static func definition(of queue: QueueSnapshot) -> JSON {
         [
             "vhost": .string(queue.id.vhost), "name": .string(queue.id.name), "type": .string(queue.type),

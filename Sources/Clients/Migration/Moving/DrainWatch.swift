@@ -1,14 +1,14 @@
 /// Decides from a series of observations whether RabbitMQ is drained.
 ///
-/// A single observation cannot tell, because RabbitMQ's statistics are several seconds old. If all counts are zero
-/// and no counter changes for longer than that delay, then the statistics describe a time at which it was true.
+/// One observation is not enough, because RabbitMQ's statistics are several seconds old. The counts can be trusted only
+/// once they are all zero and no counter has changed for longer than that delay.
 package struct DrainWatch: Sendable {
     package enum Phase: String, Sendable {
         /// Messages remain on RabbitMQ, or a queue does not report how many it has.
         case moving
         /// The queues are empty, but messages are still being published to RabbitMQ.
         case publishing
-        /// Nothing has happened, but not yet for the whole quiet period.
+        /// The queues are empty and nothing is published, but the quiet period has not passed yet.
         case settling
         case drained
     }
@@ -41,7 +41,7 @@ package struct DrainWatch: Sendable {
         Set(queues.filter { $0.value.quietSince.map { now - $0 >= quietPeriod } ?? false }.keys)
     }
 
-    /// - Parameter now: the time since any fixed moment.
+    /// - Parameter now: the time since an arbitrary fixed origin.
     package mutating func observe(_ state: MigrationState, at now: Duration) -> Phase {
         count(state)
         let start = start ?? now
@@ -66,7 +66,7 @@ package struct DrainWatch: Sendable {
     private mutating func count(_ state: MigrationState) {
         var counts = forwarded ?? [:]
         for row in state.rows {
-            // A shovel that no node reports has no count. One that has moved to another node counts from zero.
+            // A starting shovel has no count yet. A shovel that has moved to another node counts from zero again.
             guard let shovel = row.shovel, shovel.state != "starting" else { continue }
             let previous = counts[row.id] ?? (forwarded == nil ? shovel.forwarded : 0)
             moved &+= shovel.forwarded >= previous ? shovel.forwarded &- previous : shovel.forwarded

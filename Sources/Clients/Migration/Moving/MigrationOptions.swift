@@ -2,14 +2,14 @@ package struct MigrationOptions: Sendable {
     package var selection: Selection
     /// The addresses that the shovels connect to. If this is empty, they are derived from RabbitMQ's listeners.
     package var sources: [SourceAddress] = []
-    /// The addresses at which the command reads streams. If this is empty, they are derived too.
+    /// The addresses at which streams are read. If this is empty, they are derived from RabbitMQ's listeners.
     package var streamSources: [StreamAddress] = []
     package var copiesStreams = true
-    /// The names whose stored offsets and publisher sequences are asked for where RabbitMQ does not list them.
+    /// The consumer and publisher names whose offsets and sequences are queried if RabbitMQ does not list them.
     package var streamClients: [String] = []
-    /// The most shovels that run at once. Each has one connection to RabbitMQ.
+    /// The maximum number of concurrent shovels. Each has one connection to RabbitMQ.
     package var maxShovels = 100
-    /// The most messages that one shovel holds.
+    /// The prefetch count of each shovel.
     package var prefetch = 1_000
     /// How long RabbitMQ must be empty and without publishes to count as drained. Its statistics are collected
     /// every five seconds by default, and then cached.

@@ -23,8 +23,8 @@ package struct MigrationProgress: Sendable {
     /// The clients that are connected to RabbitMQ. They are read only when the queues are empty.
     var clients: [String] = []
 
-    /// - Parameter needsShovels: whether a shovel that does not work keeps RabbitMQ from counting as drained. It
-    ///   would not move a message that is published later.
+    /// - Parameter needsShovels: whether RabbitMQ counts as drained only if all shovels work. A broken shovel would not
+    ///   move a message that is published later.
     package init(
         _ state: MigrationState, streams: [QueueName: StreamProgress] = [:], phase: DrainWatch.Phase, moved: Int64,
         needsShovels: Bool
@@ -49,7 +49,7 @@ package struct MigrationProgress: Sendable {
             }
         leftBehind = state.excluded.compactMap { queue in
             if let stream = streams[queue.id] {
-                // RabbitMQ's count of a stream's messages lags, so a stream is listed whatever that says.
+                // RabbitMQ's count of a stream's messages lags, so list the stream even if that count is 0.
                 return stream.exclusion.map { "\(queue.id) (stream, not copied: \($0.withoutCredentials))" }
             }
             guard let exclusion = queue.exclusion, let messages = queue.messages, messages > 0 else { return nil }
@@ -82,7 +82,7 @@ package struct MigrationProgress: Sendable {
         ]
     }
 
-    /// The figures, in one line.
+    /// The phase and the counts, in one line.
     package var headline: String {
         var parts: [String] = []
         if hasQueues || moved > 0 || streamCount == 0 {
@@ -91,13 +91,13 @@ package struct MigrationProgress: Sendable {
             parts += ["\(emptyQueues) of \(queues.counting("queue")) empty", "\(shovels.counting("shovel")) running"]
         }
         if streamCount > 0 { parts.append("\(completeStreams) of \(streamCount.counting("stream")) copied") }
-        var figures = parts.joined(separator: ", ")
-        if remainingOffsets > 0 { figures += " with \(remainingOffsets.counting("offset")) to go" }
+        var counts = parts.joined(separator: ", ")
+        if remainingOffsets > 0 { counts += " with \(remainingOffsets.counting("offset")) to go" }
         return switch phase {
-        case .moving: "Moving: \(figures)."
-        case .publishing: "Waiting for RabbitMQ's publishers to stop: \(figures)."
-        case .settling: "Confirming that RabbitMQ stays empty: \(figures)."
-        case .drained: "RabbitMQ is drained: \(figures)."
+        case .moving: "Moving: \(counts)."
+        case .publishing: "Waiting for RabbitMQ's publishers to stop: \(counts)."
+        case .settling: "Confirming that RabbitMQ stays empty: \(counts)."
+        case .drained: "RabbitMQ is drained: \(counts)."
         }
     }
 
@@ -127,6 +127,5 @@ extension [String] {
 }
 
 extension BinaryInteger {
-    /// Such as `1 queue` or `2 queues`.
     func counting(_ noun: String) -> String { "\(self) \(noun)\(self == 1 ? "" : "s")" }
 }

@@ -17,7 +17,7 @@ package struct MigrationShovel: Sendable {
 
     var isPaused: Bool { state == "paused" }
 
-    /// The same queue always gets the same name, which is how a later run finds the shovel.
+    /// Returns a deterministic name, by which a later run finds the queue's shovel.
     package static func name(for queue: String) -> String {
         guard queue.utf8.count > 200 else { return prefix + queue }
         var start = String.UnicodeScalarView()

@@ -1,6 +1,6 @@
 package import ManagementFormat
 
-/// The selected queues on both brokers and their shovels at one moment, and the changes that they call for.
+/// A snapshot of the selected queues on both brokers and their shovels, with the shovels to start and to stop.
 package struct MigrationState: Sendable {
     /// Why a queue has no shovel.
     package enum Hold: String, Sendable {
@@ -52,7 +52,7 @@ package struct MigrationState: Sendable {
             let hold = shovel == nil ? MigrationState.hold(queue, target: targets[queue.id], options) : nil
             return Row(source: queue, shovel: shovel, hold: hold)
         }
-        // The shovel of a deleted queue would fail forever.
+        // Stop the shovels of deleted queues, which would fail forever.
         stops = Set(shovels.keys).subtracting(selected.map(\.id)).sorted()
         schedule(limit: options.maxShovels, idle: idle)
     }
@@ -61,9 +61,9 @@ package struct MigrationState: Sendable {
         guard let target else { return .missing }
         guard target.exclusion == nil else { return .incompatible }
         guard options.waitsForConsumers, target.consumers == 0 else { return nil }
-        // Publishing does not keep a queue from expiring.
+        // Wait for a consumer, because publishing does not keep a queue from expiring.
         if target.setting("expires") != nil { return .consumer }
-        // A queue that has no consumer on RabbitMQ either, such as a retry queue, is no worse off on Warren.
+        // Do not hold back a queue that has no consumer on RabbitMQ either, such as a retry queue.
         let mayHaveConsumers = source.consumers > 0 || !source.hasStatistics
         return target.dropsWaitingMessages && mayHaveConsumers ? .consumer : nil
     }

@@ -2,9 +2,9 @@ package import ManagementClient
 import ManagementFormat
 import Topology
 
-/// How the command reaches RabbitMQ's management API.
+/// The addresses and credentials of RabbitMQ's management API.
 package struct SourceLogin: Sendable {
-    /// Not empty.
+    /// At least one address.
     var nodes: [NodeAddress]
     var user: String
     var password: String
@@ -22,17 +22,17 @@ package struct SourceLogin: Sendable {
     }
 }
 
-/// Reads RabbitMQ's management API. This type sends only GET requests, and no other has a client for that API.
+/// The only access to RabbitMQ's management API. It sends only GET requests.
 struct SourceBroker: Sendable {
     private let client: ManagementClient
     let overview: JSON
-    /// The AMQP addresses that follow from the overview.
+    /// The AMQP addresses derived from the overview's listeners.
     let derivedAddresses: [SourceAddress]
     let derivedStreamAddresses: [StreamAddress]
     /// Without the plugin, no client stores offsets in a stream.
     let hasStreamPlugin: Bool
 
-    /// Finds the cluster's other nodes too, so that the command survives the loss of the one that it was given.
+    /// Also discovers the cluster's other nodes, so that the migration survives the loss of the given node.
     init(_ login: SourceLogin) async throws(ManagementFailure) {
         let first = login.client(for: login.nodes)
         overview = try await SourceBroker.get(["overview"], from: first)
@@ -47,7 +47,7 @@ struct SourceBroker: Sendable {
         hasStreamPlugin = listeners.has("stream") || listeners.has("stream/ssl")
         var nodes = [management] + login.nodes
         for (node, address) in listeners.managementAddresses(beside: management) where !nodes.contains(address) {
-            // Another broker at a derived address would report its own queues as RabbitMQ's.
+            // Check the node's name, because another broker at a derived address would report its own queues.
             let answer = try? await login.client(for: [address], timeout: .seconds(3)).get(["overview"])
             if answer?["node"]?.string == node { nodes.append(address) }
         }
@@ -67,7 +67,7 @@ struct SourceBroker: Sendable {
     }
 
     private func list(_ name: String, query: String = "") async throws(ManagementFailure) -> [JSON] {
-        // Taking anything else for an empty list would make RabbitMQ look drained.
+        // Treating a malformed response as an empty list would make RabbitMQ look drained.
         guard let items = try await SourceBroker.get([name], query: query, from: client).array else {
             throw .malformed("RabbitMQ's \(name) are not a list")
         }
@@ -76,7 +76,7 @@ struct SourceBroker: Sendable {
 
     func snapshot() async throws(ManagementFailure) -> ClusterSnapshot {
         var snapshot = ClusterSnapshot(overview: overview)
-        // The queues come first, so that the definitions have the virtual host and the bindings of each.
+        // Read the queues first, so that the definitions include the virtual host and the bindings of each.
         snapshot.queues = try await queues()
         snapshot.definitions = try await SourceBroker.get(["definitions"], from: client)
         snapshot.vhosts = try await vhosts()
@@ -94,8 +94,8 @@ struct SourceBroker: Sendable {
         var queues = try await list("queues", query: QueueSnapshot.query).map(QueueSnapshot.init)
         let lengths = queues.filter { $0.exclusion == nil }.map(\.messages)
         guard lengths.contains(nil) || lengths.allSatisfy({ $0 == 0 }) else { return queues }
-        // This request asks the queues themselves. A new queue has no statistics, they can be turned off, and on a
-        // busy broker they can lag by more than the quiet period, which would make it look drained.
+        // Ask the queues directly. Statistics are missing for new queues, can be turned off, and on a busy broker can
+        // lag by more than the quiet period, which would make RabbitMQ look drained.
         let totals = try await list("queues", query: "disable_stats=true&enable_queue_totals=true")
         let counts = Dictionary(totals.map(QueueSnapshot.init).map { ($0.id, $0.messages) }) { first, _ in first }
         for index in queues.indices where queues[index].messages ?? 0 == 0 {
@@ -126,7 +126,7 @@ struct TargetBroker: Sendable {
     let client: ManagementClient
     let overview: JSON
 
-    /// Refuses any other broker, because both use the same port by default.
+    /// Rejects any broker but Warren. The two are easily confused, because they have the same default port.
     init(_ client: ManagementClient) async throws(ManagementFailure) {
         self.client = client
         overview = try await client.get(["overview"])
@@ -155,7 +155,7 @@ struct TargetBroker: Sendable {
         return MigrationShovel.all(parameters: parameters, statuses: try await client.get(["shovels"]).array ?? [])
     }
 
-    /// What an import of the document would report. It changes nothing.
+    /// Returns the report of a dry-run import of the document.
     func rehearse(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
         do {
             let report = try await client.post(["warren", "definitions", "check"], document)

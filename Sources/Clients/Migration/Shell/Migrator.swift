@@ -1,7 +1,7 @@
 package import ManagementClient
 import ManagementFormat
 
-/// Performs the steps of `warren migrate`. It keeps nothing that a later run would need.
+/// Performs the steps of `warren migrate`. It stores no state, so a later run can continue at any point.
 package struct Migrator: Sendable {
     package enum Event: Sendable {
         case notice(String)
@@ -16,8 +16,8 @@ package struct Migrator: Sendable {
     private let copier: StreamCopier
     private var watch: DrainWatch
     private var streamWatch: StreamWatch
-    /// When each queue that Warren lacks was last offered for import.
-    private var offered: [QueueName: Duration] = [:]
+    /// When the import of each queue that Warren lacks was last attempted.
+    private var importAttempts: [QueueName: Duration] = [:]
     private var hasUpdatedShovels = false
 
     private static let importRetryDelay = Duration.seconds(30)
@@ -62,7 +62,7 @@ package struct Migrator: Sendable {
         report(.notice("Warren already has all definitions."))
     }
 
-    /// - Returns: whether Warren lacked any.
+    /// - Returns: whether Warren lacked any definitions.
     @discardableResult
     private func importDefinitions(skipsUnsupported: Bool) async throws(ManagementFailure) -> Bool {
         let old = try await source.snapshot()
@@ -79,7 +79,7 @@ package struct Migrator: Sendable {
         return !transfer.isEmpty
     }
 
-    /// A stream that gets a message before this step has the offsets that RabbitMQ gave to other messages.
+    /// Call before clients publish: earlier messages would get offsets that RabbitMQ gave to other messages.
     private func prepareStreams(_ queues: [QueueSnapshot]) async throws(ManagementFailure) {
         var pending = queues.filter { $0.exclusion == .stream }
         let deadline = now + Migrator.importRetryDelay
@@ -132,7 +132,7 @@ package struct Migrator: Sendable {
         }
     }
 
-    /// Watches RabbitMQ for the quiet period. If it is drained, ends the copies of streams and removes the shovels.
+    /// Watches RabbitMQ for the quiet period. If it is drained, closes the stream copies and removes the shovels.
     ///
     /// - Returns: false, without a change, as soon as a message or a publisher is seen.
     package mutating func finish() async throws(ManagementFailure) -> Bool {
@@ -213,15 +213,15 @@ package struct Migrator: Sendable {
         }
         for queue in state.starts { try await target.putShovel(for: queue, value(queue)) }
 
-        // A queue that stays missing is offered again only if it has messages to move.
+        // Retry the import of a queue that is still missing only if it has messages to move.
         let time = now
         let isDue = state.missing.contains { queue in
-            offered[queue.id].map { queue.messages ?? 0 > 0 && time - $0 >= Migrator.importRetryDelay } ?? true
+            importAttempts[queue.id].map { queue.messages ?? 0 > 0 && time - $0 >= Migrator.importRetryDelay } ?? true
         }
         guard isDue else { return }
         // An unsupported object that has appeared since the check must not keep the new queues from being moved.
         try await importDefinitions(skipsUnsupported: true)
-        offered = Dictionary(state.missing.map { ($0.id, time) }) { first, _ in first }
+        importAttempts = Dictionary(state.missing.map { ($0.id, time) }) { first, _ in first }
     }
 }
 

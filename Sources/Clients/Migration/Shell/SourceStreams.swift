@@ -11,11 +11,11 @@ actor SourceStreams {
         let vhost: String
     }
 
-    /// A batch of chunks has about this size, if they are no larger than the earlier ones.
+    /// The target size in bytes of the chunks requested with one credit grant, estimated from the largest chunk so far.
     private static let batchSize = 8 << 20
-    /// How long one stream is read before the others, and the shovels, get their turn.
-    private static let turn = Duration.seconds(2)
-    /// Keeps an address that does not answer from delaying every stream.
+    /// How long one stream is read before the other streams and the shovels are attended to.
+    private static let timeSlice = Duration.seconds(2)
+    /// Keeps an unreachable address from delaying every stream.
     private static let reconnectDelay = Duration.seconds(5)
 
     private let login: SourceLogin
@@ -48,13 +48,13 @@ actor SourceStreams {
         }
     }
 
-    /// Reads from an offset on, until the stream or its turn ends.
+    /// Reads from an offset until the stream ends or the time slice is used up.
     ///
-    /// - Returns: the offset at which to continue, and whether RabbitMQ had no more.
+    /// - Returns: the offset at which to continue, and whether the end of the stream was reached.
     func read(
-        _ stream: QueueSnapshot, from offset: UInt64, into store: @Sendable (StreamBackupPart) async throws -> Void
+        _ stream: QueueSnapshot, from offset: UInt64, into sink: @Sendable (StreamBackupPart) async throws -> Void
     ) async throws -> (offset: UInt64, isAtEnd: Bool) {
-        let deadline = ContinuousClock.now + SourceStreams.turn
+        let deadline = ContinuousClock.now + SourceStreams.timeSlice
         return try await withSubscription(to: stream, at: offset == 0 ? .first : .offset(offset), credit: 2) {
             connection in
             var chunks = CopiedChunks(from: offset)
@@ -68,21 +68,21 @@ actor SourceStreams {
                     }
                     largest = max(largest, chunk.data.count)
                     isAtEnd = false
-                    if chunks.isFull, let part = chunks.take() { try await store(part) }
+                    if chunks.isFull, let part = chunks.take() { try await sink(part) }
                 }
                 guard !isAtEnd, ContinuousClock.now < deadline else { break }
                 await connection.grant(
                     UInt16(max(2, min(SourceStreams.batchSize / largest, 4_096))), for: stream.id.name)
             }
-            if let part = chunks.take() { try await store(part) }
+            if let part = chunks.take() { try await sink(part) }
             return (chunks.nextOffset, isAtEnd)
         }
     }
 
-    /// Asks for the stored offsets and the publisher sequences under some names.
+    /// Queries the stored offset and the publisher sequence for each name.
     func query(for names: [String], in stream: QueueSnapshot) async throws -> StreamNames {
         guard !names.isEmpty else { return StreamNames() }
-        // The first node that can subscribe is known to work.
+        // Subscribe only to find a node that serves the stream.
         return try await withSubscription(to: stream, at: .next, credit: 0) { connection in
             var found = StreamNames()
             for name in names {

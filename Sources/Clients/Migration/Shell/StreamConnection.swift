@@ -11,8 +11,8 @@ struct StreamFailure: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// A stream protocol connection to RabbitMQ that only reads. It has one subscription at most, and reads the socket only
-/// on demand, so a slow Warren holds RabbitMQ back. After an error, the owner has to close it.
+/// A read-only stream protocol connection to RabbitMQ, with at most one subscription. It reads the socket only on
+/// demand, so that a slow Warren applies backpressure. After an error, the owner has to close the connection.
 actor StreamConnection {
     enum Delivery {
         case chunk(StreamChunk)
@@ -102,7 +102,7 @@ actor StreamConnection {
         }
     }
 
-    /// Ends the subscription, and drops the chunks that are on their way.
+    /// Ends the subscription, and drops the chunks in flight.
     func unsubscribe() async throws { try await require(.unsubscribe(id: 0)) }
 
     @discardableResult
@@ -174,11 +174,11 @@ actor StreamConnection {
     }
 }
 
-/// Hands out the bytes of a channel that does not read by itself.
+/// Reads from a channel on demand. The channel has `autoRead` turned off.
 private final class DemandReader: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
-    private static let silenceLimit = TimeAmount.seconds(30)
+    private static let readTimeout = TimeAmount.seconds(30)
 
     private var context: ChannelHandlerContext?
     private var received = ByteBuffer()
@@ -189,7 +189,7 @@ private final class DemandReader: ChannelInboundHandler {
     func read() -> EventLoopFuture<ByteBuffer> {
         guard let eventLoop else { preconditionFailure("the reader is in no pipeline") }
         let promise = eventLoop.makePromise(of: ByteBuffer.self)
-        let timer = eventLoop.assumeIsolated().scheduleTask(in: DemandReader.silenceLimit) {
+        let timer = eventLoop.assumeIsolated().scheduleTask(in: DemandReader.readTimeout) {
             self.fail(.responseTimeout)
         }
         promise.futureResult.whenComplete { _ in timer.cancel() }

@@ -3,9 +3,9 @@ import ManagementFormat
 import Primitives
 import StreamLog
 
-/// Copies RabbitMQ's streams to Warren. Each stream on Warren knows how far its copy has got, so any run can continue.
+/// Copies RabbitMQ's streams to Warren. Each stream on Warren records its copy's progress, so any run can continue.
 actor StreamCopier {
-    /// What a visit to a stream may change on Warren.
+    /// What a pass over a stream may change on Warren.
     enum Step {
         case check
         /// Begins the copy, which makes RabbitMQ's offsets safe to use on Warren, and copies the stored offsets.
@@ -15,13 +15,13 @@ actor StreamCopier {
         case finish
     }
 
-    private struct Known {
-        /// This run has imported the stream, so no publisher has read a sequence from it before.
+    private struct CopyState {
+        /// Whether this run has created the stream, so that no publisher can have read a sequence from it yet.
         var isNew = false
         var hasBegun = false
-        /// Whether RabbitMQ has served the stream.
+        /// Whether the stream has been read from RabbitMQ successfully.
         var wasRead = false
-        /// The end of RabbitMQ's stream when it was last asked for; nil if it has to be asked for again.
+        /// The cached end offset of RabbitMQ's stream; nil if it has to be queried again.
         var sourceEnd: UInt64?
         var sent = StreamNames()
     }
@@ -33,7 +33,7 @@ actor StreamCopier {
     private let reader: SourceStreams
     private let target: TargetBroker
     private let options: MigrationOptions
-    private var known: [QueueName: Known] = [:]
+    private var known: [QueueName: CopyState] = [:]
     private var hasCopies = false
 
     init(from source: SourceBroker, _ login: SourceLogin, to target: TargetBroker, options: MigrationOptions) {
@@ -45,14 +45,16 @@ actor StreamCopier {
 
     /// Notes that an import has created the streams that `existing` lacks.
     func noteImport(of queues: [QueueSnapshot], beside existing: [QueueSnapshot]) {
-        for name in Set(selected(queues).map(\.id)).subtracting(existing.map(\.id)) { known[name] = Known(isNew: true) }
+        for name in Set(selected(queues).map(\.id)).subtracting(existing.map(\.id)) {
+            known[name] = CopyState(isNew: true)
+        }
     }
 
     private func selected(_ queues: [QueueSnapshot]) -> [QueueSnapshot] {
         queues.filter { $0.exclusion == .stream && options.selection.contains($0.id) }
     }
 
-    /// Takes a step with each selected stream. One that fails does not keep the others from theirs.
+    /// Runs a step for each selected stream. A failure of one stream does not stop the others.
     func visit(
         _ queues: [QueueSnapshot], existing: [QueueSnapshot], _ step: Step
     ) async throws(ManagementFailure) -> [QueueName: StreamProgress] {
@@ -71,10 +73,10 @@ actor StreamCopier {
         return result
     }
 
-    /// Ends the complete copies, so that new messages continue RabbitMQ's offsets.
+    /// Closes the complete copies, so that new messages continue from RabbitMQ's offsets.
     func close(_ streams: [QueueName: StreamProgress]) async throws(ManagementFailure) {
         for (name, progress) in streams {
-            // Without a message, nothing says which offsets RabbitMQ has used.
+            // Leave an empty stream's copy open, because the offsets that RabbitMQ has used are unknown.
             guard case .complete(let end) = progress.state, end > 0 else { continue }
             try await target.client.send(StreamBackupPart([], orAt: end), to: name.path + ["copy"])
         }
@@ -88,7 +90,9 @@ actor StreamCopier {
         let state = targetType == nil ? .null : try await target.client.get(stream.id.path + ["copy"])
         let copied = state["copied_offset"]?.integer.map { UInt64(clamping: $0) }
         guard copied != nil || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
-        if known[stream.id] == nil || copied == nil && known[stream.id]?.hasBegun == true { known[stream.id] = Known() }
+        if known[stream.id] == nil || copied == nil && known[stream.id]?.hasBegun == true {
+            known[stream.id] = CopyState()
+        }
         if step == .prepare || step == .copy, known[stream.id]?.hasBegun == false {
             let freezes = copied == nil && known[stream.id]?.isNew == false
             try await send(StreamBackupPart([], orAt: 0), to: stream.id, query: freezes ? "&sequences=false" : "")
@@ -99,27 +103,27 @@ actor StreamCopier {
             let time = WallTime(milliseconds: UInt64(clamping: state["copied_time"]?.integer ?? .max))
             try await compare(stream, copied: start, until: time)
         }
-        let obstacle = try await obstacle(to: stream, copied: start)
-        // The names are read before the messages, so that no sequence covers a message that has not been read.
+        let reason = try await blockingReason(for: stream, copied: start)
+        // Read the sequences before the messages, so that no sequence covers a message that has not been read.
         let listed = try await source.names(in: stream.id)
         var names = listed ?? StreamNames()
         if listed == nil, known[stream.id]?.wasRead == true {
             names = try await reader.query(for: options.streamClients, in: stream)
         }
-        // A consumer may move at any time, and has to find an offset then.
+        // Store the offsets early, because a consumer may switch to Warren at any time.
         let isStored = step == .prepare || step == .copy || step == .finish && copied != nil
         if isStored { try await update(StreamNames(offsets: names.offsets), of: stream.id, at: 0) }
         let progress: StreamProgress.State =
-            if let obstacle { .notCopied(obstacle) } else { try await copy(stream, from: start, step) }
+            if let reason { .notCopied(reason) } else { try await copy(stream, from: start, step) }
         if isStored, progress == .complete(end: start) {
             try await update(StreamNames(sequences: names.sequences), of: stream.id, at: start)
         }
         return StreamProgress(progress, hasUnlistedNames: listed == nil && source.hasStreamPlugin)
     }
 
-    /// Fails if RabbitMQ's stream is not the one that was copied, because continuing would skip its first messages.
+    /// Fails if RabbitMQ's stream was recreated since the copy began, because continuing would skip its first messages.
     ///
-    /// RabbitMQ gives a stream no identity, but all chunks of a new one are newer than those that were copied.
+    /// RabbitMQ's streams have no unique ID, but all chunks of a recreated stream are newer than the copied ones.
     private func compare(_ stream: QueueSnapshot, copied: UInt64, until time: WallTime) async throws {
         guard let first = try await reader.firstChunk(of: stream) else {
             known[stream.id]?.sourceEnd = nil
@@ -130,8 +134,8 @@ actor StreamCopier {
         }
     }
 
-    /// Returns why a stream's messages stay on RabbitMQ. Once a copy has begun, that is an error instead.
-    private func obstacle(to stream: QueueSnapshot, copied: UInt64) async throws -> String? {
+    /// Returns why a stream's messages stay on RabbitMQ, if they do. Once a copy has begun, it throws instead.
+    private func blockingReason(for stream: QueueSnapshot, copied: UInt64) async throws -> String? {
         if known[stream.id]?.sourceEnd == nil, options.copiesStreams || !options.streamClients.isEmpty {
             do {
                 let end = try await reader.end(of: stream)
@@ -170,7 +174,7 @@ actor StreamCopier {
         try await target.client.send(part, to: stream.path + ["copy"], query: "open=true" + query)
     }
 
-    /// Lets an empty stream start far beyond RabbitMQ's offsets, in a cluster that cannot take copies.
+    /// For a cluster that does not support copies yet: moves an empty stream's start far beyond RabbitMQ's offsets.
     private func moveStart(of stream: QueueSnapshot, exists: Bool, _ step: Step) async throws -> StreamProgress {
         let path = stream.id.path + ["chunks"]
         let listed = try await source.names(in: stream.id)
@@ -186,7 +190,7 @@ actor StreamCopier {
         let hasMoved = UInt64(clamping: state["next_offset"]?.integer ?? 0) >= start
         guard hasMoved || state["first_offset"] == state["next_offset"] else { return StreamProgress(.inUse) }
         guard step == .prepare || step == .copy else { return result }
-        // Any offset of RabbitMQ means the first message, but one that a consumer has stored on Warren has to stay.
+        // Any offset from RabbitMQ now maps to the first message. Do not overwrite offsets stored on Warren.
         let stored = Set(state.items("offsets").map { $0.string("name") })
         let offsets = (named?.offsets ?? [:]).filter { !stored.contains($0.key) }
         if !hasMoved { try await target.client.send(StreamBackupPart([], orAt: start), to: path) }

@@ -5,7 +5,7 @@ package struct ClusterSnapshot: Sendable {
     var overview: JSON
     var definitions: JSON
     var queues: [QueueSnapshot]
-    /// The remaining members are read from RabbitMQ only.
+    /// This property and those below are read from RabbitMQ only.
     var vhosts: [JSON]
     var nodes: [JSON]
     var connections: [ClientConnection]
@@ -56,7 +56,7 @@ package struct ClientConnection: Sendable, CustomStringConvertible {
     let mechanism: String
     /// Whether one of Warren's shovels or federation links has opened the connection.
     let isFromWarren: Bool
-    /// Leaves out the port, so that the connections of one application look alike.
+    /// Omits the port, so that the connections of one application have equal descriptions.
     package let description: String
 
     package init(_ item: JSON) {
@@ -72,7 +72,7 @@ package struct ClientConnection: Sendable, CustomStringConvertible {
         description = "user '\(user)' from \(host) in vhost '\(vhost)' (\(details))"
     }
 
-    /// One line for each group of connections that look alike.
+    /// One line for each group of connections with equal descriptions.
     package static func summary(of connections: [ClientConnection]) -> [String] {
         Dictionary(grouping: connections, by: \.description).map { line, group in
             group.count == 1 ? line : "\(line), \(group.count) connections"

@@ -7,7 +7,7 @@ extension JSON {
     /// An array member; empty if it is missing.
     package func items(_ name: String) -> [JSON] { self[name]?.array ?? [] }
 
-    /// The members of an object. RabbitMQ writes some empty objects as arrays, which have none either.
+    /// The members of an object; empty for any other value. RabbitMQ writes some empty objects as arrays.
     package var members: [String: JSON] {
         if case .object(let members) = self { members } else { [:] }
     }

@@ -20,7 +20,7 @@ package struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertibl
     package var description: String { "queue '\(name)' in vhost '\(vhost)'" }
 }
 
-/// What `/api/queues` of either broker says about a queue.
+/// A queue as `/api/queues` of either broker reports it.
 package struct QueueSnapshot: Sendable {
     /// Why a queue's messages are not moved.
     enum Exclusion: String, CaseIterable, Sendable {
@@ -72,7 +72,7 @@ package struct QueueSnapshot: Sendable {
         hasExclusiveConsumer = !item.string("exclusive_consumer_tag").isEmpty
         published = item["message_stats"]?["publish"]?.integer ?? 0
         exclusion = QueueSnapshot.exclusion(of: item)
-        // RabbitMQ keeps showing the last figures of a queue that is down.
+        // RabbitMQ keeps showing the last statistics of a queue that is down.
         let isUp = ["", "running", "idle", "flow", "live"].contains(item.string("state"))
         let parts = ["messages_ready", "messages_unacknowledged", "messages_dlx"].compactMap { item[$0]?.integer }
         messages = isUp ? item["messages"]?.integer.map { max($0, parts.reduce(0, &+)) } : nil

@@ -2,16 +2,16 @@ import Primitives
 package import StreamLog
 import StreamProtocol
 
-/// Collects the chunks that RabbitMQ delivers into parts for Warren.
+/// Batches the chunks that RabbitMQ delivers into `StreamBackupPart` uploads for Warren.
 ///
-/// RabbitMQ gives offsets to its own records too, such as those that hold stored offsets, and does not deliver them.
-/// They become gaps, and so do the messages that its retention has removed.
+/// RabbitMQ gives offsets to its internal records too, such as those that hold stored offsets, and does not deliver
+/// them. They become gaps, and so do the messages that its retention has removed.
 package struct CopiedChunks {
     /// A larger chunk is split, because Warren limits a chunk to about one message of the largest size.
     private static let chunkSize = 1 << 20
     private static let partSize = 2 << 20
     /// RabbitMQ does not deliver a chunk's Bloom filter. This one matches everything, so no consumer skips the chunk.
-    private static let openFilter = Bytes([UInt8](repeating: .max, count: StreamFilter.sizes.lowerBound))
+    private static let matchAllFilter = Bytes([UInt8](repeating: .max, count: StreamFilter.sizes.lowerBound))
 
     /// The offset after the last chunk that was added.
     package private(set) var nextOffset: UInt64
@@ -27,19 +27,19 @@ package struct CopiedChunks {
     ///
     /// - Returns: false if the chunk is malformed.
     package mutating func add(_ delivered: StreamChunk) -> Bool {
-        guard let pieces = CopiedChunks.split(delivered) else { return false }
-        for piece in pieces where piece.endOffset > nextOffset {
-            if piece.firstOffset > nextOffset {
-                chunks.append(StreamChunk(gap: nextOffset..<piece.firstOffset, time: piece.time))
+        guard let smallChunks = CopiedChunks.split(delivered) else { return false }
+        for small in smallChunks where small.endOffset > nextOffset {
+            if small.firstOffset > nextOffset {
+                chunks.append(StreamChunk(gap: nextOffset..<small.firstOffset, time: small.time))
             }
-            chunks.append(piece.dropping(before: nextOffset))
-            nextOffset = piece.endOffset
-            size += piece.footprint
+            chunks.append(small.dropping(before: nextOffset))
+            nextOffset = small.endOffset
+            size += small.footprint
         }
         return true
     }
 
-    /// Returns what has been added since the last call; nil if that is nothing.
+    /// Returns the chunks added since the last call; nil if there are none.
     package mutating func take() -> StreamBackupPart? {
         defer {
             chunks = []
@@ -50,19 +50,19 @@ package struct CopiedChunks {
 
     private static func split(_ chunk: StreamChunk) -> [StreamChunk]? {
         guard chunk.firstOffset <= StreamChunk.offsetLimit - UInt64(chunk.recordCount) else { return nil }
-        var pieces: [StreamChunk] = []
+        var smallChunks: [StreamChunk] = []
         var start = 0
         var end = 0
         var entries = 0
         var records = 0
         func cut() {
             let data = chunk.data[start..<end]
-            var piece = StreamChunk(
+            var small = StreamChunk(
                 entries: data, entryCount: entries, recordCount: records, checksum: CRC32.checksum(data))
-            piece.firstOffset = pieces.last?.endOffset ?? chunk.firstOffset
-            piece.time = chunk.time
-            piece.filter = openFilter
-            pieces.append(piece)
+            small.firstOffset = smallChunks.last?.endOffset ?? chunk.firstOffset
+            small.time = chunk.time
+            small.filter = matchAllFilter
+            smallChunks.append(small)
             start = end
             entries = 0
             records = 0
@@ -74,7 +74,7 @@ package struct CopiedChunks {
             records += entry.recordCount
         }
         if entries > 0 { cut() }
-        let isWhole = end == chunk.data.count && pieces.last?.endOffset == chunk.endOffset
-        return isWhole && CRC32.checksum(chunk.data) == chunk.checksum ? pieces : nil
+        let isWhole = end == chunk.data.count && smallChunks.last?.endOffset == chunk.endOffset
+        return isWhole && CRC32.checksum(chunk.data) == chunk.checksum ? smallChunks : nil
     }
 }

@@ -6,14 +6,14 @@ struct StreamNames: Equatable, Sendable {
     var offsets: [String: UInt64] = [:]
     var sequences: [String: UInt64] = [:]
 
-    /// The numbers that differ from the earlier ones.
+    /// The offsets and sequences that differ from those in `earlier`.
     func changes(since earlier: StreamNames) -> StreamNames {
         StreamNames(
             offsets: offsets.filter { earlier.offsets[$0.key] != $0.value },
             sequences: sequences.filter { earlier.sequences[$0.key] != $0.value })
     }
 
-    /// A part without chunks that carries the numbers.
+    /// A backup part without chunks that carries the offsets and sequences.
     func part(at offset: UInt64) -> StreamBackupPart {
         func list(_ numbers: [String: UInt64]) -> [NamedNumber] {
             numbers.sorted { $0.key < $1.key }.map { NamedNumber(name: $0.key, value: $0.value) }

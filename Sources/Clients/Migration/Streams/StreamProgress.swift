@@ -42,7 +42,7 @@ package struct StreamProgress: Equatable, Sendable {
     }
 }
 
-/// Decides from a series of observations whether the streams have been copied and stay as they are.
+/// Decides from a series of observations whether the streams have been copied and have stopped growing.
 package struct StreamWatch: Sendable {
     private let quietPeriod: Duration
     private var ends: [QueueName: UInt64] = [:]
@@ -50,9 +50,7 @@ package struct StreamWatch: Sendable {
 
     package init(quietPeriod: Duration) { self.quietPeriod = quietPeriod }
 
-    /// Returns the phase of the whole migration.
-    ///
-    /// - Parameter phase: that of the queues.
+    /// Combines the phase of the queues with the streams' progress, and returns the phase of the whole migration.
     package mutating func observe(
         _ streams: [QueueName: StreamProgress], queues phase: DrainWatch.Phase, at now: Duration
     ) -> DrainWatch.Phase {
