@@ -1,21 +1,21 @@
 import ClientObserver
 import LocalCluster
 
-/// The connections of one client, and how it came through each fault.
+/// The connections of one client, and how it recovered from each fault.
 struct ClientHistory: Sendable {
     struct Recovery: Sendable {
         let fault: FaultRecord
         let hit: [ConnectionRecord]
-        /// Those that ended during the fault against the client's will.
+        /// The connections that ended during the fault without the client closing them.
         let lost: [ConnectionRecord]
-        /// When the first connection was lost, or else hit.
+        /// When the first connection was lost; if none was, when the first was hit.
         let time: Double
         /// The first connection that opened after one had ended.
         let successor: ConnectionRecord?
-        /// The seconds until the next message. For a connection that has survived, the longest pause.
+        /// The seconds until the next message. For a connection that survived, the longest gap between messages.
         let resumed: Double?
 
-        /// Whether the lost connections had nothing to do. A pool opens another only when it needs one.
+        /// Whether the lost connections were idle. A connection pool reconnects only when it needs a connection.
         var wasIdle: Bool {
             let quietSince = fault.isLoss ? fault.began : time - 1
             return hadNothingOpen && lost.allSatisfy { $0.activity.lastMessage ?? 0 < quietSince }
@@ -32,7 +32,7 @@ struct ClientHistory: Sendable {
     }
 
     let name: String
-    /// In the order in which they opened.
+    /// Ordered by opening time.
     let connections: [ConnectionRecord]
     let recoveries: [Recovery]
 
@@ -40,13 +40,13 @@ struct ClientHistory: Sendable {
 
     func total(_ count: (ClientActivity) -> Int) -> Int { connections.sum { count($0.activity) } }
 
-    /// Groups connections by name. A new name continues a client that has just lost a connection if it differs only
-    /// in counters or IDs, as the names of Spring AMQP do.
+    /// Groups connections by name. A new name belongs to a client that has just lost a connection if it differs only in
+    /// counters or IDs, as the names of Spring AMQP do.
     static func all(in run: RunEvidence) -> [ClientHistory] {
         let lastUse = Dictionary(run.connections.map { ($0.name, $0.opened) }) { $1 }
         var groups: [[ConnectionRecord]] = []
         var groupOfName: [String: Int] = [:]
-        // The connections that ended during a fault, and whose names never came back.
+        // The connections that ended during a fault, and whose names were never used again.
         var orphans: [ConnectionRecord] = []
         for connection in run.connections {
             if groupOfName[connection.name] == nil {
@@ -78,7 +78,7 @@ struct ClientHistory: Sendable {
             let consumers = hit.filter(\.consumes)
             let main = (consumers.isEmpty ? hit : consumers).max { $0.messageCount < $1.messageCount }
             let pause = main?.hit(by: fault)?.pause
-            // A client may give up a silent connection without closing it.
+            // A client may abandon an unresponsive connection without closing it.
             let hasEnded = main?.end?.fault == fault.id
             let hasMoved =
                 hasEnded || !lost.isEmpty || pause == nil && main?.activity.lastMessage ?? .infinity < time + 1
@@ -100,13 +100,13 @@ extension ConnectionRecord {
     fileprivate func mayReplace(_ other: ConnectionRecord) -> Bool {
         guard listener == other.listener, activity.isDecoded == other.activity.isDecoded, opened > other.end?.time ?? 0
         else { return false }
-        // Other protocols have random client IDs, and the nodes may not have been asked for them in time.
+        // For other protocols, ignore the name: client IDs are random, and may not have been read in time.
         return !activity.isDecoded || activity.library == other.activity.library && name.stem == other.name.stem
     }
 }
 
 extension [ConnectionRecord] {
-    /// Searches connections that are in the order in which they opened.
+    /// A binary search. The connections must be ordered by opening time.
     func firstIndex(openedAfter time: Double) -> Int {
         var range = indices
         while !range.isEmpty {

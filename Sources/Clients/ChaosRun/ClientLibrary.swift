@@ -1,4 +1,4 @@
-/// The client libraries whose calls a finding can name.
+/// The client libraries for which a finding can suggest a specific fix.
 enum ClientLibrary: String, CaseIterable {
     case pika
     case aioPika = "aio-pika"
@@ -8,23 +8,23 @@ enum ClientLibrary: String, CaseIterable {
     case java = "the Java client"
     case go = "amqp091-go"
 
-    /// - Parameter product: as `ClientActivity.library` has it.
+    /// - Parameter product: the value of `ClientActivity.library`.
     init?(product: String?) {
-        let signs: [(String, ClientLibrary)] = [
+        let productNames: [(String, ClientLibrary)] = [
             ("pika python", .pika), ("aiormq", .aioPika), ("py-amqp", .kombu), ("bunny", .bunny),
             ("rabbitmq java", .java), ("streadway/amqp", .go), ("amqp091-go", .go), ("amqp 0.9.1 client", .go),
         ]
         // The amqplib of Node.js differs from that of PHP only in case.
         guard
             let library = product == "AMQPLib"
-                ? .php : signs.first(where: { product?.lowercased().contains($0.0) == true })?.1
+                ? .php : productNames.first(where: { product?.lowercased().contains($0.0) == true })?.1
         else { return nil }
         self = library
     }
 
-    /// The call or setting that mends a finding.
+    /// The call or setting that fixes a finding.
     func call(for kind: Finding.Kind) -> String {
-        // In the order of the cases.
+        // One entry for each library, in the order of the enum's cases.
         let calls =
             switch kind {
             case .noReconnection:

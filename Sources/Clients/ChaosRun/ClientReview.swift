@@ -3,23 +3,23 @@ import ClientObserver
 import LocalCluster
 import Primitives
 
-/// What one client's history says about its code.
+/// Finds reconnection, publishing and consuming mistakes in the recorded connections of one client.
 struct ClientReview: Sendable {
-    /// The seconds after which a client that has not reconnected is not expected to.
+    /// A client that has not reconnected after this many seconds is assumed never to reconnect.
     private static let reconnectTimeout = 10.0
-    /// The same for subscribing on a new connection, and for moving to another node.
+    /// The corresponding timeout for resubscribing, and for moving to another node.
     private static let stepTimeout = 5.0
 
     let history: ClientHistory
     private(set) var findings: [Finding] = []
-    /// What the run could not show.
+    /// The questions that the run could not answer.
     private(set) var unobserved: [String] = []
-    /// What fails no run.
+    /// Remarks that do not fail the run.
     private(set) var notes: [String] = []
     let hasUndecidedMessages: Bool
     private let run: RunEvidence
     private let hasSucceeded: Bool
-    /// Whether the command failed by itself, which is what an unhandled error does.
+    /// Whether the user's command exited with an error by itself, as it does after an unhandled error.
     private let hasFailed: Bool
 
     init(_ history: ClientHistory, in run: RunEvidence, outcome: RunReview.Outcome, ignoring ignored: [Finding.Kind]) {
@@ -49,13 +49,13 @@ struct ClientReview: Sendable {
 
     private func moment(_ time: Double) -> String { "\((time - run.began).fixed(1)) s" }
 
-    private mutating func find(_ kind: Finding.Kind, hasHappened: Bool = true, _ evidence: String) {
+    private mutating func addFinding(_ kind: Finding.Kind, hasHappened: Bool = true, _ evidence: String) {
         findings.append(Finding(kind: kind, hasHappened: hasHappened, evidence: evidence))
     }
 
     // MARK: Connections
 
-    /// - Returns: whether the client's node was still down at the end, and it knows no other.
+    /// - Returns: whether the client knows only one node, and that node was still down at the end.
     private mutating func checkAddresses() -> Bool {
         guard history.nodes.count == 1, let node = history.nodes.first else { return false }
         let connections = history.connections
@@ -72,7 +72,7 @@ struct ClientReview: Sendable {
                 !$0.wasIdle && (outage.began - 0.5...max(end, outage.began)).contains($0.time)
             }
             guard wasCutOff || connectsOften else { continue }
-            // A client that is merely slow to reconnect must not pass for one that waits for its node.
+            // Do not mistake a client that is slow to reconnect for one that waits for its only node.
             let usualDelay = connectsOften ? 0 : losses.compactMap(\.reconnected).min() ?? .infinity
             let isOverdue = end - outage.began >= max(Self.stepTimeout, usualDelay + 2)
             let circumstance =
@@ -80,10 +80,10 @@ struct ClientReview: Sendable {
                 + "that was down from \(moment(outage.began))"
             if next < connections.count {
                 guard isOverdue, wasCutOff || connections[next].opened < end + 2 else { continue }
-                find(.singleAddress, "It \(circumstance). It came back only after the node did.")
+                addFinding(.singleAddress, "It \(circumstance). It came back only after the node did.")
                 return false
             } else if outage.ended == nil && (isOverdue && wasCutOff || hasFailed && end - outage.began >= usualDelay) {
-                find(.singleAddress, "It had reconnected before, but \(circumstance). Then the run ended.")
+                addFinding(.singleAddress, "It had reconnected before, but \(circumstance). Then the run ended.")
                 return true
             }
         }
@@ -112,12 +112,12 @@ struct ClientReview: Sendable {
         } else if hasSpare {
             unobserved.append("Whether it reconnects: it lost \(loss), but went on with another. " + Self.advice)
         } else if waited >= Self.reconnectTimeout {
-            find(
+            addFinding(
                 .noReconnection, hasHappened: !last.wasIdle,
                 "It did not reconnect within \(waited.duration) of losing \(loss).\(left)")
         } else if !hasReconnected && (hasFailed || unconfirmed > 0 && waited >= 2) {
             let end = "the command \(hasFailed ? "failed" : "ended") \(waited.duration) later"
-            find(
+            addFinding(
                 .noReconnection, hasHappened: !last.wasIdle,
                 "It lost \(loss), and had not reconnected when \(end).\(left)")
         } else if !hasReconnected {
@@ -143,12 +143,12 @@ struct ClientReview: Sendable {
     }
 
     private mutating func checkHeartbeat() {
-        // Celery can keep up a heartbeat only on the connection through which a worker gets its tasks.
+        // Celery can send heartbeats only on the connection through which a worker gets its tasks.
         let isCelery = history.connections.contains(where: \.activity.isCelery)
         let count = history.connections.count { $0.activity.heartbeat == 0 && (!isCelery || $0.consumes) }
         if count > 0 {
-            let share = "\(count.grouped) of \(history.connections.count.counted("connection"))"
-            find(.noHeartbeat, hasHappened: false, "It had no heartbeat on \(share).")
+            let fraction = "\(count.grouped) of \(history.connections.count.counted("connection"))"
+            addFinding(.noHeartbeat, hasHappened: false, "It had no heartbeat on \(fraction).")
         } else if history.connections.allSatisfy({ $0.activity.heartbeat == nil }) {
             unobserved.append("Its name and its heartbeat: its connections ended before the nodes were asked.")
         }
@@ -170,7 +170,7 @@ struct ClientReview: Sendable {
             let missing = loss.lost.flatMap(\.activity.subscriptions)
                 .filter { $0.value.active > 0 && lastStarts[$0.key, default: 0] < loss.time }.map(\.key)
             guard !missing.isEmpty, let successor = loss.successor else { continue }
-            // The next test of a suite has the same name, and its own queues.
+            // Avoid a false finding: the next test of a suite may have the same name, but other queues.
             let former = Set(loss.lost.flatMap(\.activity.subscriptions.keys))
             guard successor.activity.subscriptions.keys.allSatisfy(former.contains) else {
                 return unobserved.append(
@@ -183,7 +183,7 @@ struct ClientReview: Sendable {
                         + "it was last seen \(waited.duration) after it reconnected."
                 )
             }
-            return find(
+            return addFinding(
                 .noResubscription,
                 "It reconnected at \(moment(successor.opened)), but did not subscribe to \(named(missing)) again "
                     + "in the following \(waited.duration).")
@@ -195,7 +195,7 @@ struct ClientReview: Sendable {
         let lost = history.total(\.lostPublishes)
         if unsafe > 0 {
             let harm = lost > 0 ? " At least \(lost.grouped) of them never reached a node." : ""
-            find(
+            addFinding(
                 .noConfirms, hasHappened: lost > 0, "It published \(unsafe.counted("message")) without confirms.\(harm)"
             )
         }
@@ -205,7 +205,7 @@ struct ClientReview: Sendable {
         if dropped > 0 {
             let exchanges = history.connections.filter { run.unroutable[$0.id] ?? 0 > 0 }.flatMap(
                 \.activity.uncheckedExchanges)
-            find(
+            addFinding(
                 .unroutable,
                 "The nodes dropped at least \(dropped.grouped) of its messages, which matched no queue. Those "
                     + "connections published to \(named(exchanges, empty: "the default exchange")).")
@@ -216,7 +216,7 @@ struct ClientReview: Sendable {
         if history.connections.contains(where: { !$0.activity.isDecoded }) {
             unobserved.append("How it publishes and consumes: that is reviewed only for AMQP 0-9-1 over plain TCP.")
         }
-        // A temporary queue ends with its consumer, whatever that has acknowledged.
+        // Skip temporary queues: they are deleted with their consumer, whatever it has acknowledged.
         let subscriptions = history.connections.flatMap(\.activity.subscriptions)
             .filter { $0.key != ClientActivity.temporaryQueues }
         let automatic = subscriptions.filter(\.value.isAutoAck).map(\.key)
@@ -225,14 +225,14 @@ struct ClientReview: Sendable {
         if !automatic.isEmpty || taken + lost > 0 {
             let source = automatic.isEmpty ? "by basic.get" : "from \(named(automatic))"
             let harm = lost > 0 ? " At least \(lost.grouped) more left their queue and never reached it." : ""
-            find(
+            addFinding(
                 .automaticAcknowledgement, hasHappened: lost > 0,
                 "It took \(taken.counted("message")) \(source) with automatic acknowledgement.\(harm)")
         }
         let unlimited = subscriptions.filter(\.value.lacksPrefetch).map(\.key)
         if !unlimited.isEmpty {
             let most = history.connections.map(\.activity.mostUnacknowledged).max() ?? 0
-            find(
+            addFinding(
                 .noPrefetch, hasHappened: false,
                 "It consumed from \(named(unlimited)) without a prefetch count, and held up to "
                     + "\(most.counted("unacknowledged message")).")

@@ -3,13 +3,13 @@ import ClientObserver
 import Foundation
 package import LocalCluster
 
-/// Runs a user's worker, and kills it where a handler's mistakes show: in turn right after an acknowledgement, and
-/// just before one. The relay sends the signal, because it sees the acknowledgement first.
+/// Runs a user's worker, and kills it alternately right after and just before an acknowledgement, where a handler's
+/// mistakes show. The relay sends the signal, because it sees the acknowledgement first.
 package struct CrashingWorker: Sendable {
     /// Each crash counts against the delivery limit of the messages that the worker held, which is 20 by default.
     package static let crashLimit = 8
     /// The seconds for which a worker runs undisturbed once it has a connection.
-    private static let calm = 1.0
+    private static let gracePeriod = 1.0
 
     private var process: Subprocess
     private let marker: String
@@ -58,7 +58,7 @@ package struct CrashingWorker: Sendable {
             }
             guard fault != nil else { continue }
             let ports = ListeningSockets.connections(ofFamily: child)
-            let ready = try await watch.openConnections().filter { $0.opened + Self.calm < ClientJournal.now }
+            let ready = try await watch.openConnections().filter { $0.opened + Self.gracePeriod < ClientJournal.now }
             fault?.worker = child
             fault?.workerPorts = ports.filter { port, _ in ready.contains { $0.clientPort == port } }
             if let fault, fault.workerPorts?.isEmpty == false { try relay.begin(fault) }

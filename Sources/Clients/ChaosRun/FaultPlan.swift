@@ -10,10 +10,10 @@ package enum RunFaultKind: Hashable, Sendable {
     case connection(ConnectionFault)
 
     package static let defaults: [RunFaultKind] =
-        usualForClients + [.kill, .stop, .pause, .cutNode, .cutPair, .cutOneWay].map(node)
+        clientDefaults + [.kill, .stop, .pause, .cutNode, .cutPair, .cutOneWay].map(node)
     /// A seed shuffles this list, so any change to it changes the meaning of every seed.
-    private static let usualForClients = [.reset, .silence, .loseConfirms, .loseAcks, .block].map(connection) + [.down]
-    private static let forClients = usualForClients + [.latency, .bandwidth].map(connection)
+    private static let clientDefaults = [.reset, .silence, .loseConfirms, .loseAcks, .block].map(connection) + [.down]
+    private static let clientFaults = clientDefaults + [.latency, .bandwidth].map(connection)
 
     package var name: String {
         switch self {
@@ -25,18 +25,17 @@ package enum RunFaultKind: Hashable, Sendable {
 
     package var stormKind: StormFaultKind? { if case .node(let kind) = self { kind } else { nil } }
 
-    /// - Throws: `invalidOption`.
     package static func named(in list: FaultList, among offered: [StormFaultKind]) throws(BenchError) -> [RunFaultKind]
     {
         var kinds: [RunFaultKind] = []
         for name in list.names.isEmpty ? [""] : list.names {
-            if let kind = forClients.first(where: { $0.name == (name == "disconnect" ? "reset" : name) }) {
+            if let kind = clientFaults.first(where: { $0.name == (name == "disconnect" ? "reset" : name) }) {
                 kinds.append(kind)
             } else {
                 guard name != "all", name != "none" else {
                     throw .invalidOption("--faults takes '\(name)' only by itself")
                 }
-                kinds += try FaultList(name).stormKinds(among: offered, besides: forClients.map(\.name)).map(node)
+                kinds += try FaultList(name).stormKinds(among: offered, besides: clientFaults.map(\.name)).map(node)
             }
         }
         return kinds
@@ -46,7 +45,7 @@ package enum RunFaultKind: Hashable, Sendable {
 package enum RunFault: Hashable, Sendable {
     case node(StormFault)
     case down(node: Int)
-    /// A reset and a loss take no time.
+    /// `seconds` is 0 for a reset and for the faults that drop data.
     case connection(ConnectionFault, seconds: Double)
 }
 
@@ -56,10 +55,10 @@ package struct FaultPlan: Sendable {
     private let kinds: [RunFaultKind]
     private let nodes: Int
     private var random: SeededRandom
-    /// Draws the faults of nodes, so that a list of only those gives the sequence of a storm.
+    /// Draws the node faults, so that a list of only node faults gives the same sequence as `warren storm`.
     private var storm: StormPlan?
     private var drawn: [StormFault] = []
-    private var deck: [RunFaultKind] = []
+    private var remainingKinds: [RunFaultKind] = []
 
     /// - Parameter kinds: not empty; nil for the default faults.
     package init(seed: UInt64, kinds: [RunFaultKind]?, nodes: Int) {
@@ -70,14 +69,14 @@ package struct FaultPlan: Sendable {
         let stormKinds = self.kinds.compactMap(\.stormKind)
         storm = stormKinds.isEmpty ? nil : StormPlan(seed: seed, kinds: stormKinds, nodes: nodes)
         guard isDefault else { return }
-        // A short test sees only the first faults, so those are the ones that expose the most.
+        // Start with the faults that expose the most bugs, because a short test sees only the first few.
         let first = [.connection(.loseAcks)] + [RunFaultKind.down, .connection(.loseConfirms)].shuffled(using: &random)
-        deck = first + self.kinds.filter { !first.contains($0) }.shuffled(using: &random)
+        remainingKinds = first + self.kinds.filter { !first.contains($0) }.shuffled(using: &random)
     }
 
     package mutating func next() -> RunFault {
-        if deck.isEmpty { deck = kinds.shuffled(using: &random) }
-        switch deck.removeFirst() {
+        if remainingKinds.isEmpty { remainingKinds = kinds.shuffled(using: &random) }
+        switch remainingKinds.removeFirst() {
         case .node:
             if drawn.isEmpty { drawn = storm?.next().faults ?? [] }
             return .node(drawn.removeFirst())

@@ -5,7 +5,7 @@ package import LocalCluster
 
 /// Injects faults one at a time, aimed at a user's own clients. All nodes are ready before each fault.
 package struct FaultSequence: Sendable {
-    /// The seconds for which a node stays down at most. Many libraries try again after five.
+    /// The maximum time in seconds for which a node stays down. Many libraries retry after five.
     static let longestDown = 8.0
     private static let defaultCalm = 2.0
 
@@ -16,16 +16,16 @@ package struct FaultSequence: Sendable {
     private let calm: Double?
     private let aims: Bool
     private var plan: FaultPlan
-    /// When a fault of a node last hit each client.
+    /// When a node fault last hit each client.
     private var lastHits: [String: Double] = [:]
-    /// The clients whose node has stayed down.
-    private var stranded: Set<String> = []
+    /// The clients that a `down` fault has already hit.
+    private var hitByDown: Set<String> = []
     private var isFirstFault = true
     private var hasRepeatedLoss = false
 
     /// - Parameters:
-    ///   - calm: the seconds before each fault; nil for two, and less before the first of the default faults.
-    ///   - aims: whether a fault strikes a node that has clients, instead of the one that the plan has drawn.
+    ///   - calm: the pause in seconds before each fault; nil for two, and less before the first of the default faults.
+    ///   - aims: whether a fault hits a node that has clients, instead of the node that the plan has drawn.
     package init(_ plan: FaultPlan, on cluster: Cluster, watch: RunWatch, calm: Double?, aims: Bool) {
         self.plan = plan
         self.cluster = cluster
@@ -36,7 +36,7 @@ package struct FaultSequence: Sendable {
         director = StormDirector(commands: .executable(Invocation.executable), nodes: cluster.members.count)
     }
 
-    /// Runs until its task is cancelled. A fault that is being held then still has to be ended.
+    /// Runs until the task is cancelled. The caller has to heal a fault that is still in effect then.
     package consuming func run() async {
         do {
             if plan.isDefault { try await awaitClient() }
@@ -61,17 +61,17 @@ package struct FaultSequence: Sendable {
 
     private mutating func injectNext() async throws {
         if plan.isDefault { try await awaitClient() }
-        // A consumer that starts late would otherwise get no redelivery in a short run.
-        let isOverdue = await watch.hasUntestedConsumer() && plan.isDefault && !hasRepeatedLoss && !isFirstFault
-        hasRepeatedLoss = hasRepeatedLoss || isOverdue
+        // Repeat `lose-acks` once, or a consumer that starts late would get no redelivery in a short run.
+        let repeatsLoss = await watch.hasUntestedConsumer() && plan.isDefault && !hasRepeatedLoss && !isFirstFault
+        hasRepeatedLoss = hasRepeatedLoss || repeatsLoss
         isFirstFault = false
-        switch isOverdue ? .connection(.loseAcks, seconds: 0) : plan.next() {
+        switch repeatsLoss ? .connection(.loseAcks, seconds: 0) : plan.next() {
         case .connection(let kind, let seconds):
             try await inject(kind, seconds: seconds)
         case .down(let drawn):
-            try await keepDown(try await victim(preferring: watch.clientsOfOneNode().subtracting(stranded)) ?? drawn)
+            try await keepDown(try await victim(preferring: watch.clientsOfOneNode().subtracting(hitByDown)) ?? drawn)
         case .node(var fault):
-            // Only one node's data may ever be damaged.
+            // Keep the plan's node for a corruption, because only one node's data may ever be damaged.
             if fault.kind != .corrupt, let node = try await victim() {
                 if fault.peer == node { fault.peer = fault.node }
                 fault.node = node
@@ -99,7 +99,7 @@ package struct FaultSequence: Sendable {
             try await pause(seconds: 0.02)
         } while try await watch.connections(hitBy: fault).isEmpty && ClientJournal.now < fault.began + 2
         if fault.isLoss {
-            // Busy connections get time to lose something. The fault is printed even if it ends the command.
+            // Give busy connections time to lose data. Ignore cancellation, so that the fault is still printed.
             try? await poll(for: 2) { [fault] connections in
                 !connections.contains {
                     $0.end == nil && $0.opened < fault.began && $0.activity.lastMessage ?? $0.opened > fault.began - 2
@@ -118,7 +118,7 @@ package struct FaultSequence: Sendable {
         let hit = try relay.begin(fault)
         try cluster.node(node).kill(isFault: true)
         announce(fault, hitting: hit)
-        stranded.formUnion(hit.map(\.name))
+        hitByDown.formUnion(hit.map(\.name))
         try await pause(seconds: 1)
         try await poll(for: Self.longestDown - 1) { open in
             let moved = open.filter { $0.activity.opened ?? 0 > fault.began }
@@ -151,12 +151,12 @@ package struct FaultSequence: Sendable {
             "\(fault.text), at \((fault.began - watch.began).fixed(1)) s: hit \(connections.summary(for: fault))")
     }
 
-    // MARK: Aiming
+    // MARK: Choosing the target node
 
-    /// The node with the most preferred clients, or else with the one that was spared longest, or else the busiest.
+    /// Picks the node with the most preferred clients, then the least recently hit client, then the most traffic.
     private func victim(preferring preferred: Set<String> = []) async throws -> Int? {
         guard aims else { return nil }
-        // A node's counters end with it.
+        // Read the counters now, because a node loses them when it is killed.
         await watch.readCounters()
         try await awaitMessagesInFlight()
         func rank(_ connections: [ConnectionRecord]) -> [Double] {

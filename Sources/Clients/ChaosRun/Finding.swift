@@ -15,9 +15,9 @@ package struct Finding: Sendable {
     }
 
     let kind: Kind
-    /// Whether it did harm in this run, as opposed to being a risk.
+    /// Whether the mistake did harm in this run, as opposed to being a risk.
     let hasHappened: Bool
-    /// Begins with "It" if it is about one client.
+    /// What was observed. It begins with "It" if it is about one client, and reports put the client's name there.
     let evidence: String
     /// How many messages were lost or stranded.
     var messages: Int?

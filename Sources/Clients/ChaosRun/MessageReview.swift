@@ -3,14 +3,14 @@ import ClientObserver
 import LocalCluster
 import Primitives
 
-/// What became of one client's messages. Only a message that was provably lost or stranded makes a finding.
+/// Checks what happened to one client's messages. Only a provably lost or stranded message results in a finding.
 struct MessageReview {
     /// The seconds after which a client is no longer expected to resend, or to finish a job.
-    private static let patience = 10.0
+    private static let gracePeriod = 10.0
 
     private let history: ClientHistory
     private let run: RunEvidence
-    /// Whether the command ended by itself, so that nothing was still to come.
+    /// Whether the user's command exited by itself, so that no further resend could come.
     private let hasExited: Bool
     private(set) var findings: [Finding] = []
     private(set) var undecided: [String] = []
@@ -35,11 +35,11 @@ struct MessageReview {
         run.queues?.first { $0.name == name && $0.vhost == vhost }?.left
     }
 
-    /// Whether a message that one of these queues had stored would have been seen.
+    /// Whether these queues were fully consumed, so that any message stored in them would have been seen.
     private func areDrained(_ queues: [Int]) -> Bool {
         !queues.isEmpty && run.connections.allSatisfy(\.activity.isDecoded)
             && queues.map { run.messages.queues[$0] }.allSatisfy {
-                // A purge or an expiry also leaves nothing.
+                // Require acknowledgements too, because a purge or an expiry also empties a queue.
                 left(in: $0.name, vhost: $0.vhost) == 0 && $0.acknowledged >= max(1, $0.stored ?? 0)
             }
     }
@@ -54,9 +54,9 @@ struct MessageReview {
                 $0.id >= connection.id && $0.activity.lastPublish ?? 0 > missing.time
             }
             let isByFault = connection.end?.fault != nil && connection.end?.isByClient == false
-            // A program that is ended while it publishes always leaves some messages unconfirmed.
+            // Skip the last messages of a program that was ended while publishing; some are always unconfirmed.
             guard wentOn || isByFault else { continue }
-            let isOld = run.ended - missing.time >= Self.patience
+            let isOld = run.ended - missing.time >= Self.gracePeriod
             if missing.reason == .refused {
                 refused += missing.count
             } else if missing.reason == .unrecognizable || run.messages.isIncomplete {
@@ -76,7 +76,7 @@ struct MessageReview {
                 + "not confirmed, not stored by any queue, and never sent again."
             findings.append(Finding(kind: .notResent, hasHappened: true, evidence: evidence, messages: lost))
         }
-        // A test may provoke a refusal on purpose.
+        // A nack is only a note, because a test may provoke it on purpose.
         if refused > 0 { notes.append("It did not resend \(refused.counted("message")) that got basic.nack.") }
         let reasons = [
             (
@@ -106,14 +106,14 @@ struct MessageReview {
             }
         }
         for (key, queue) in queues.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) })
-        where !queue.hasSettled && queue.held >= Self.patience / 2 {
-            let fact = "It held deliveries from '\(key[1])' for \(queue.held.duration), and never acknowledged one."
-            guard let left = left(in: key[1], vhost: key[0]), left > 0, queue.held >= Self.patience else {
-                notes.append(fact)
+        where !queue.hasSettled && queue.held >= Self.gracePeriod / 2 {
+            let remark = "It held deliveries from '\(key[1])' for \(queue.held.duration), and never acknowledged one."
+            guard let left = left(in: key[1], vhost: key[0]), left > 0, queue.held >= Self.gracePeriod else {
+                notes.append(remark)
                 continue
             }
             let evidence =
-                "\(fact) The queue still has \(left.counted("message"))."
+                "\(remark) The queue still has \(left.counted("message"))."
                 + " If one job takes that long, let the test run until it is done."
             findings.append(Finding(kind: .neverAcknowledged, hasHappened: true, evidence: evidence, messages: left))
         }

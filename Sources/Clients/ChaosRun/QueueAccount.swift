@@ -2,7 +2,7 @@ import Bench
 import ClientObserver
 import ManagementFormat
 
-/// What became of the messages of one queue.
+/// The message counts of one queue at the end of a run.
 struct QueueAccount: Sendable {
     let vhost: String
     let name: String
@@ -11,7 +11,7 @@ struct QueueAccount: Sendable {
     let stored: Int?
     let delivered: Int
     let acknowledged: Int
-    /// Nil if the queue is gone, is a stream, or could not be asked.
+    /// The messages left in the queue; nil if the queue is gone, is a stream, or could not be queried.
     let left: Int?
 
     /// The queues that have had a message, the busiest first.
@@ -25,7 +25,7 @@ struct QueueAccount: Sendable {
             }
             let acknowledged = counts?.acknowledged ?? 0
             let published = counts.flatMap { $0.published > 0 ? $0.published : nil }
-            // The copy that a resend makes has no confirm of its own, but an acknowledgement can come twice.
+            // Confirms can miss a stored copy of a resent message, and acks can count twice, so cap the estimate.
             let most = published.map { $0 - (counts?.failed ?? 0) } ?? .max
             let stored = [counts?.stored, left.map { $0 + acknowledged }].compactMap(\.self).max()
             return QueueAccount(

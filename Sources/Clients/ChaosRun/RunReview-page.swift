@@ -14,7 +14,6 @@ extension RunReview {
         }
     }
 
-    /// The verdict in one sentence.
     private var result: String {
         var failures: [String] = []
         if lost > 0 { failures.append("the application lost \(lost.counted("message"))") }
@@ -107,7 +106,7 @@ extension RunReview {
             ["\(($0.began - run.began).fixed(1)) s", $0.kind, $0.text, hits[$0.id, default: []].summary(for: $0)]
         }
         page.table([["at", "fault", "effect", "hit"]] + rows, labels: 4)
-        // The command with its seed takes the place of the one that was typed.
+        // Show the command that repeats the run, with its seed, instead of the one that was typed.
         var environment = environment
         environment.command = repetition
         return page.html(facts: [("Nodes", "\(run.nodes)")], environment: environment)

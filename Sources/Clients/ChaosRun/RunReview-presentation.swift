@@ -6,7 +6,7 @@ package import ManagementFormat
 import Primitives
 
 extension RunReview {
-    /// The terminal and the page show only so many clients, and the JSON all.
+    /// The maximum number of clients in the terminal and on the page. The JSON report has all.
     private static let clientLimit = 50
 
     var shownClients: some Collection<ClientReview> {
@@ -130,7 +130,8 @@ extension RunReview {
 }
 
 extension Finding {
-    /// The client's name, what went wrong, and how to mend it. Scripts search for the level and the kind at its end.
+    /// The client's name, what went wrong, and how to fix it. Scripts search for the level and the kind in the last
+    /// line.
     func text(about client: ClientReview?) -> String {
         let name = client?.history.name
         let start =
@@ -165,7 +166,7 @@ extension ClientHistory {
             + "\(total(\.redelivered).grouped) redelivered"
     }
 
-    /// The times in which it was connected, without the gaps that a chart could not show.
+    /// The periods in which the client was connected. Gaps that are too short for a chart are merged.
     func spans(until end: Double, joiningWithin gap: Double) -> [(node: Int, from: Double, to: Double)] {
         var spans: [(node: Int, from: Double, to: Double)] = []
         var latest: [Int: Int] = [:]

@@ -8,14 +8,14 @@ package struct RunReview: Sendable {
     /// How the user's command ended.
     package enum Outcome: Equatable, Sendable {
         case exited(Int32)
-        /// It exited after this program had received a signal.
+        /// The command exited after this program had received a signal.
         case interrupted(Int32)
         case timedOut
 
-        /// A command that a signal or timeout(1) has ended says nothing about its error handling.
+        /// False after a signal or timeout(1), whose exit status says nothing about the command's error handling.
         var hasExitedByItself: Bool { self == .exited(status) && ![124, 130, 137, 143].contains(status) }
 
-        /// A timeout has the status that timeout(1) gives it.
+        /// A timeout has status 124, as with timeout(1).
         package var status: Int32 {
             switch self {
             case .exited(let status), .interrupted(let status): status
@@ -27,10 +27,10 @@ package struct RunReview: Sendable {
     package let outcome: Outcome
     let run: RunEvidence
     let clients: [ClientReview]
-    /// Those that cannot be attributed to one client.
+    /// The findings that cannot be attributed to one client.
     let otherFindings: [Finding]
     let accounts: [QueueAccount]
-    /// By fault.
+    /// The affected connections, by fault ID.
     let hits: [Int: [ConnectionRecord]]
 
     package init(_ run: RunEvidence, outcome: Outcome, ignoring ignored: [Finding.Kind]) {
@@ -40,12 +40,12 @@ package struct RunReview: Sendable {
         let histories = ClientHistory.all(in: run)
         clients = histories.map { ClientReview($0, in: run, outcome: outcome, ignoring: ignored) }
         hits = Dictionary(grouping: histories.flatMap(\.recoveries), by: \.fault.id).mapValues { $0.flatMap(\.hit) }
-        let suspects = histories.filter { $0.total(\.uncheckedExchanges.count) > 0 }.map(\.name)
+        let candidates = histories.filter { $0.total(\.uncheckedExchanges.count) > 0 }.map(\.name)
         let dropped = run.unroutableTotal - run.connections.sum(\.activity.broadcasts)
         let isAttributed = run.connections.contains { run.unroutable[$0.id] ?? 0 > $0.activity.broadcasts }
         let evidence =
             "The nodes dropped \(dropped.counted("message")) that matched no queue: dead letters, or "
-            + "messages from closed channels of \(suspects.count > 5 ? "any client" : suspects.listed("or"))."
+            + "messages from closed channels of \(candidates.count > 5 ? "any client" : candidates.listed("or"))."
         let isUnexplained =
             dropped > 0 && !isAttributed && !ignored.contains(.unroutable)
         otherFindings = isUnexplained ? [Finding(kind: .unroutable, hasHappened: true, evidence: evidence)] : []
@@ -54,7 +54,7 @@ package struct RunReview: Sendable {
     package var faultCount: Int { run.faults.count }
     var findingCount: Int { clients.sum(\.findings.count) + otherFindings.count }
 
-    /// What the run as a whole could not show.
+    /// The questions that the run as a whole could not answer.
     var unobserved: [String] {
         let reason =
             clients.isEmpty

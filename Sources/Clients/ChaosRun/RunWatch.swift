@@ -5,7 +5,7 @@ package import LocalCluster
 import ManagementClient
 import ManagementFormat
 
-/// What is known about a run. Times are those of `ClientJournal`.
+/// Everything that was observed during a run. Times are those of `ClientJournal`.
 package struct RunEvidence: Sendable {
     var began: Double
     var ended = 0.0
@@ -13,14 +13,14 @@ package struct RunEvidence: Sendable {
     var connections: [ConnectionRecord] = []
     var faults: [FaultRecord] = []
     var outages: [ClientJournal.Outage] = []
-    /// By connection, as far as its channels were open when the node was asked.
+    /// Dropped unroutable messages by connection ID. Only channels that were open at a reading are counted.
     var unroutable: [Int: Int] = [:]
-    /// For all clients of AMQP 0-9-1. The nodes count unroutable dead letters with them.
+    /// Dropped unroutable messages of all AMQP 0-9-1 clients. The nodes include unroutable dead letters.
     var unroutableTotal = 0
     /// By fault: the slowest failover of a queue in seconds, or 0 if there was none.
     var failovers: [Int: Double] = [:]
     var messages = MessageSummary()
-    /// The queues at the end; nil if the nodes did not tell.
+    /// The queues at the end; nil if no node answered.
     var queues: [FinalQueue]?
     var crashedNodes: [Int] = []
     /// What could not be observed.
@@ -29,7 +29,6 @@ package struct RunEvidence: Sendable {
     var breakdown: String?
 }
 
-/// A queue at the end of a run.
 struct FinalQueue: Sendable {
     let vhost: String
     let name: String
@@ -45,7 +44,7 @@ package actor RunWatch {
         let heartbeat: Int?
     }
 
-    /// The failovers of only so many queues are read.
+    /// The maximum number of queues whose failovers are read.
     private static let queueLimit = 30
     private static let unroutableSeries = "rabbitmq_global_messages_unroutable_dropped_total{protocol=\"amqp091\"} "
 
@@ -53,9 +52,9 @@ package actor RunWatch {
     private let cluster: Cluster
     private var journal = ClientJournal()
     private var evidence: RunEvidence
-    /// By connection, for those that the relay cannot decode.
+    /// The identities of the connections that the relay cannot decode, by connection ID.
     private var identities: [Int: Identity] = [:]
-    /// By the ID of a node's process.
+    /// The count of dropped unroutable messages, by the PID of the node.
     private var unroutable: [Int32: Int] = [:]
 
     package init(_ cluster: Cluster) {
@@ -63,22 +62,22 @@ package actor RunWatch {
         evidence = RunEvidence(began: began, nodes: cluster.members.count)
     }
 
-    /// Runs until its task is cancelled.
+    /// Polls the nodes' counters until the task is cancelled.
     package func run() async {
         while (try? await pause(seconds: 0.5)) != nil { await readCounters() }
     }
 
-    /// Takes the clients' history as it is now, ends all faults, and reads the nodes' last counts.
+    /// Snapshots the connection journal, ends all faults, and reads the nodes' final counts.
     package func finish() async -> RunEvidence {
         let ended = ClientJournal.now
         do { try update() } catch { noteBreakdown(error) }
         let final = journal
         _ = newCrashes()
-        // A node that is paused or cut off cannot be asked.
+        // Heal first, because a paused or partitioned node cannot be queried.
         _ = try? Healing(cluster).endFaults(isQuiet: true)
         await readCounters()
         await readFailovers()
-        // The queues come first: a message that has left one by then has passed the relay.
+        // Read the queues first, so that every message that has left one is in the relay's counts.
         evidence.queues = await readQueues()
         do { evidence.messages = try ClientRelayControl(cluster).messages() ?? MessageSummary() } catch {
             noteBreakdown(error)
@@ -86,7 +85,7 @@ package actor RunWatch {
         var result = evidence
         result.ended = ended
         result.connections = (final.closed + final.open).map(identified).sorted { $0.opened < $1.opened }
-        // A crash waits for an acknowledgement, which may never come.
+        // A crash fault fires only at an acknowledgement. Drop those that never fired.
         result.faults = final.faults.compactMap { fault in
             guard fault.isCrash else { return fault }
             guard let time = result.connections.lazy.compactMap({ $0.hit(by: fault)?.time }).first else { return nil }
@@ -115,7 +114,7 @@ package actor RunWatch {
     }
 
     private func closed(since time: Double) -> [ConnectionRecord] {
-        // A connection that its client left during a fault enters the journal only after that fault.
+        // A connection that its client closed during a fault enters the journal late, out of order.
         journal.closed.reversed().prefix { $0.end?.time ?? 0 >= time || $0.end?.fault != nil }
             .filter { $0.end?.time ?? 0 >= time }
     }
@@ -142,7 +141,7 @@ package actor RunWatch {
         return Set(clients.filter { Set($0.value.map(\.node)).count == 1 }.keys)
     }
 
-    /// Whether a client acknowledges messages, and no fault has ended a connection on which it held one.
+    /// Whether some client acknowledges messages but has never lost a connection with an unacknowledged one.
     func hasUntestedConsumer() -> Bool {
         let tested = Set(
             journal.closed.filter { $0.end?.fault != nil && $0.activity.unacknowledged > 0 }.map(\.name.stem))
@@ -157,7 +156,7 @@ package actor RunWatch {
         return crashed.map(\.number)
     }
 
-    /// Asks the nodes for what the relay cannot see.
+    /// Queries the nodes for what the relay cannot see: client identities and unroutable messages.
     func readCounters() async {
         guard let open = try? openConnections() else { return }
         let recent = open + closed(since: ClientJournal.now - 10)
@@ -192,7 +191,7 @@ package actor RunWatch {
                     evidence.unroutable[id] = max(dropped, evidence.unroutable[id] ?? 0)
                 }
             } catch {
-                // Other failures come from the faults, and the next reading makes up for them.
+                // Ignore other errors: the faults cause them, and the next reading catches up.
                 guard case .refused(401...403, _) = error else { continue }
                 evidence.gaps.insert("The nodes' counters, such as unroutable messages: they refuse the user 'guest'.")
             }
@@ -220,11 +219,11 @@ package actor RunWatch {
         metrics.withCString { text in strstr(text, unroutableSeries).map { atol($0 + unroutableSeries.utf8.count) } }
     }
 
-    /// Reads how long the queues took to fail over. A node forgets that when it restarts.
+    /// Reads the queues' failover times. Call after each fault, because a node forgets them when it restarts.
     func readFailovers() async {
         try? update()
         let faults = journal.faults.filter { $0.connectionFault == nil }
-        // Nobody records a failover when all nodes fail.
+        // No failover is recorded when all nodes fail.
         guard let last = faults.last, evidence.failovers[last.id] == nil, !last.nodes.isEmpty,
             let node = cluster.members.first(where: { $0.state == .running && !last.nodes.contains($0.number) })
         else { return }
@@ -237,10 +236,10 @@ package actor RunWatch {
                 let failovers = try await QueueFailovers(
                     client, vhost: queue["vhost"]?.string ?? "/", queue: queue["name"]?.string ?? "")
                 for (timeline, _) in failovers.all {
-                    // The first confirm waits for a publisher, so its time is not the broker's.
+                    // Exclude the wait for the first confirm, which depends on a publisher and not on the broker.
                     let seconds = Double(timeline.stages.filter { $0.name != "confirm" }.sum(\.microseconds)) / 1e6
                     let end = Double(timeline.began_microseconds) / 1e6 + seconds - epoch
-                    // The relay notices a fault that nobody has announced up to a tick late.
+                    // The relay detects an unannounced fault up to one tick late.
                     guard let fault = faults.last(where: { $0.began - 0.1 <= end }) else { continue }
                     evidence.failovers[fault.id] = max(seconds, evidence.failovers[fault.id] ?? 0)
                 }
