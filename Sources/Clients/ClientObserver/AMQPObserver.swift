@@ -6,7 +6,7 @@ package struct AMQPObserver {
         /// A key of `ClientActivity.subscriptions`.
         let queue: String
         let name: String
-        /// The queue's number in the ledger.
+        /// The queue's index in the ledger.
         let index: Int?
         let isAutoAck: Bool
     }
@@ -16,21 +16,21 @@ package struct AMQPObserver {
         var isTransactional = false
         var hasPrefetch = false
         var unconfirmed = OpenTags<Void>()
-        /// Each with its queue's number in the ledger, or -1.
+        /// The value is the queue's index in the ledger, or -1.
         var unacknowledged = OpenTags<Int32>()
         var messages = ChannelMessages()
         var hasSettled = false
         /// Keys of `ClientActivity.subscriptions`.
         var heldQueues: Set<String> = []
         var consumers: [String: Consumer] = [:]
-        /// Those that wait for their tags.
+        /// The consumers that wait for `basic.consume-ok`.
         var starting: [Consumer] = []
         var lastGet: Consumer?
         /// The queue that an empty name stands for.
         var lastDeclared = ""
     }
 
-    /// Names beyond this number are not remembered.
+    /// The maximum number of queue names that are remembered.
     private static let queueLimit = 10_000
     private static let directReplies = "amq.rabbitmq.reply-to"
 
@@ -40,15 +40,15 @@ package struct AMQPObserver {
     package private(set) var isClosedByNode = false
     /// A larger frame is passed on at once, so that the node can refuse it.
     private(set) var frameLimit: UInt32 = 128 << 10
-    /// Whether the client has asked to close the connection, or waits for one of the steps that lead up to that.
-    package var isClosing: Bool { hasSentClose || isWindingUp }
+    /// Whether the client has sent `connection.close`, or waits for the reply to a channel close or a consumer cancel.
+    package var isClosing: Bool { hasSentClose || isShuttingDown }
 
     private let ledger: MessageLedger?
     private let connection: Int
     private var channels: [UInt16: Channel] = [:]
     private var temporaryQueues: Set<String> = []
     private var hasSentClose = false
-    private var isWindingUp = false
+    private var isShuttingDown = false
     private var hasAskedForConfirm = false
     /// A hash of the client's name.
     private var client = 0
@@ -65,7 +65,7 @@ package struct AMQPObserver {
         return channel
     }
 
-    /// Whether a loss should begin with this method. Confirms and acknowledgements matter most, where there are any.
+    /// Whether a data-loss fault starts at this method. It prefers confirms and acks if the client uses them.
     func beginsLoss(_ method: Method) -> Bool {
         switch method {
         case .basicAck, .basicNack, .basicReject, .txCommitOk: true
@@ -88,7 +88,7 @@ package struct AMQPObserver {
             // The node drops a transaction that the client leaves open.
             if let ledger, channel.isTransactional { channel.messages.rollBack(to: ledger) }
             release(channel, at: now)
-            isWindingUp = true
+            isShuttingDown = true
         case .channelCloseOk: remove(number, at: now)
         case .txCommit: channel.messages.beginCommit()
         case .txRollback: if let ledger { channel.messages.rollBack(to: ledger) }
@@ -110,7 +110,7 @@ package struct AMQPObserver {
         case .basicCancel(let cancel):
             unsubscribe(channel.consumers[cancel.consumerTag])
             channel.consumers[cancel.consumerTag] = nil
-            isWindingUp = !cancel.noWait
+            isShuttingDown = !cancel.noWait
         case .basicGet(let get): channel.lastGet = consumer(of: get.queue, on: channel, isAutoAck: get.noAck)
         case .basicAck(let ack): settle(ack.deliveryTag, multiple: ack.multiple, removes: true, on: channel, isLost)
         case .basicNack(let nack):
@@ -125,14 +125,14 @@ package struct AMQPObserver {
     mutating func nodeSent(_ method: Method, on number: UInt16, isLost: Bool, at now: Double) {
         let channel = channel(number)
         if let ledger { follow(method, on: channel, in: ledger, at: now) }
-        func deliver(_ tag: UInt64, to consumer: Consumer?, isAgain: Bool) {
+        func deliver(_ tag: UInt64, to consumer: Consumer?, isRedelivered: Bool) {
             let isAtRisk = consumer?.isAutoAck == true && consumer?.queue != ClientActivity.temporaryQueues
             guard !isLost else {
                 activity.lostDeliveries += isAtRisk ? 1 : 0
                 return
             }
             activity.delivered += 1
-            activity.redelivered += isAgain ? 1 : 0
+            activity.redelivered += isRedelivered ? 1 : 0
             activity.autoAcknowledged += isAtRisk ? 1 : 0
             noteMessage(at: now)
             guard let consumer, !consumer.isAutoAck else { return }
@@ -147,8 +147,8 @@ package struct AMQPObserver {
         }
         switch method {
         case .basicDeliver(let it):
-            deliver(it.deliveryTag, to: channel.consumers[it.consumerTag], isAgain: it.redelivered)
-        case .basicGetOk(let got): deliver(got.deliveryTag, to: channel.lastGet, isAgain: got.redelivered)
+            deliver(it.deliveryTag, to: channel.consumers[it.consumerTag], isRedelivered: it.redelivered)
+        case .basicGetOk(let got): deliver(got.deliveryTag, to: channel.lastGet, isRedelivered: got.redelivered)
         case _ where isLost: break
         case .connectionOpenOk: activity.opened = now
         case .connectionClose: isClosedByNode = !hasSentClose
@@ -160,15 +160,15 @@ package struct AMQPObserver {
         case .basicCancel(let cancel): unsubscribe(channel.consumers.removeValue(forKey: cancel.consumerTag))
         case .channelClose: release(channel, at: now)
         case .queueDeclareOk(let ok): channel.lastDeclared = ok.queue
-        case .basicCancelOk: isWindingUp = false
+        case .basicCancelOk: isShuttingDown = false
         case .channelCloseOk:
-            isWindingUp = false
+            isShuttingDown = false
             remove(number, at: now)
         default: break
         }
     }
 
-    /// Tells the ledger what the node has done.
+    /// Reports a method from the node to the ledger.
     private func follow(_ method: Method, on channel: Channel, in ledger: MessageLedger, at now: Double) {
         func deliver(to consumer: Consumer?, exchange: String, key: String) {
             let route = ledger.route(in: activity.virtualHost, exchange: exchange, key: key)
@@ -191,7 +191,7 @@ package struct AMQPObserver {
         }
     }
 
-    /// Takes a content header or a part of a body.
+    /// Handles a content header or a body frame.
     mutating func content(_ frame: Frame, _ payload: UnsafeRawBufferPointer, isFromClient: Bool, isLost: Bool) {
         guard let ledger, let channel = channels[frame.channel] else { return }
         guard isFromClient else { return channel.messages.nodeSent(frame.type, payload, to: ledger) }
@@ -202,7 +202,7 @@ package struct AMQPObserver {
         if headers["task"] != nil && headers["lang"] != nil { activity.isCelery = true }
     }
 
-    /// The connection has ended.
+    /// Call when the connection has ended.
     ///
     /// - Parameter isExcused: the client was killed on purpose, so it could not resend.
     mutating func end(isExcused: Bool, at now: Double) {
@@ -317,7 +317,7 @@ package struct AMQPObserver {
         }
     }
 
-    /// A channel that is closing has no consumers any more, but confirms may still come.
+    /// Ends a closing channel's consumers and open counts. The ledger still gets any confirms that follow.
     private mutating func release(_ channel: Channel, at now: Double) {
         while let queue = channel.heldQueues.popFirst() {
             let since = activity.subscriptions[queue]?.heldSince.take() ?? now

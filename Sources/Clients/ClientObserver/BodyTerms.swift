@@ -1,4 +1,4 @@
-/// The numbers and words of a body of text. Some of them survive if each attempt adds a time, a count or a remark.
+/// The numbers and words in a text body. They identify a resend even if each attempt adds a time, a count or a remark.
 struct BodyTerms {
     /// A hash of a term and its route. Its two lowest bits are its kind.
     struct Term: Hashable {
@@ -15,7 +15,7 @@ struct BodyTerms {
 
     private static let numberLimit = 32
     private static let wordLimit = 24
-    /// A random value behind one of these words belongs to the attempt, and not to the message.
+    /// A random value after one of these words changes with each attempt, so it does not identify the message.
     private static let attemptLabels = ["trace", "span", "nonce", "request", "correlation", "attempt", "sig", "token"]
 
     private(set) var all: [Term] = []
@@ -23,7 +23,7 @@ struct BodyTerms {
 
     var hasAllWords: Bool { wordCount <= Self.wordLimit }
 
-    /// Leaves out times of day, because they change with each attempt. Nil if it is not text, or has too many numbers.
+    /// Omits timestamps, because they change with each attempt. Nil if the body is not text, or has too many numbers.
     init?(_ text: UnsafeRawBufferPointer, route: Int) {
         var (index, hexEnd, wordEnd) = (0, 0, 0)
         while index < text.count {
@@ -71,7 +71,7 @@ extension UnsafeRawBufferPointer {
         return isUUID ? start + 36 : hexEnd - start >= 20 ? hexEnd : nil
     }
 
-    /// Recognizes an ISO 8601 date with the time that may follow it, and seconds since 1970 or fractions of them.
+    /// Recognizes an ISO 8601 date with an optional time, and a Unix time in seconds or smaller units.
     fileprivate func endOfTime(from start: Int, digitsEnd: Int) -> Int? {
         let digits = digitsEnd - start
         if digits == 4 && has("-", at: start + 4) && has("-", at: start + 7) {

@@ -1,12 +1,12 @@
 import AMQP
 
-/// Reports the messages of one channel to a ``MessageLedger``. It sees what the node does, whether or not a fault
-/// hides that from the client.
+/// Reports the messages of one channel to a ``MessageLedger``. It sees all frames from the node, including those that a
+/// fault hides from the client.
 struct ChannelMessages {
-    /// The publishes so far that expect a confirm or a commit.
+    /// The number of publishes so far that expect a confirm or a commit.
     private var count: UInt64 = 0
     private var unanswered = OpenTags<MessageLedger.Publish>()
-    /// The last publish that a commit under way covers.
+    /// The number of the last publish that the commit in progress covers.
     private var committed: UInt64 = 0
     private var sending: (publish: MessageLedger.Publish, reader: ContentReader, expectsAnswer: Bool)?
     private var receiving: ContentReader?

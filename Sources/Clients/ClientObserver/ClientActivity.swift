@@ -1,4 +1,4 @@
-/// What a client has done on one connection. Without `isDecoded`, only the time of opening is known.
+/// The activity of a client on one connection. Unless `isDecoded` is set, only the opening time is known.
 package struct ClientActivity: Codable, Equatable, Sendable {
     /// The consumers of one queue.
     package struct Subscription: Codable, Equatable, Sendable {
@@ -6,9 +6,9 @@ package struct ClientActivity: Codable, Equatable, Sendable {
         package var active = 0
         package var isAutoAck = false
         package var lacksPrefetch = false
-        /// The first delivery on an open channel that had to be acknowledged.
+        /// The time of the first delivery that needed an acknowledgement, on a channel that is still open.
         package var heldSince: Double?
-        /// The seconds from there until the close, for the channels that have closed.
+        /// The seconds from `heldSince` until the close, summed over the closed channels.
         package var heldEarlier = 0.0
         /// Whether the client has tried to acknowledge or reject anything on the consumer's channel.
         package var hasSettled = false
@@ -17,7 +17,7 @@ package struct ClientActivity: Codable, Equatable, Sendable {
     /// The key of all exclusive, auto-delete and server-named queues, whose names may change with each connection.
     package static let temporaryQueues = ""
 
-    /// Whether it is AMQP 0-9-1 without TLS or WebSocket.
+    /// Whether the relay decodes the connection, which must be AMQP 0-9-1 without TLS or WebSocket.
     package var isDecoded = false
     package var name: String?
     package var library: String?
@@ -25,34 +25,34 @@ package struct ClientActivity: Codable, Equatable, Sendable {
     package var heartbeat: Int?
     /// When the handshake ended.
     package var opened: Double?
-    /// The times of confirms, deliveries, and publishes that ask for no confirm.
+    /// The first and the last time of a confirm, a delivery, or a publish without confirms.
     package var firstMessage: Double?
     package var lastMessage: Double?
     package var subscriptions: [String: Subscription] = [:]
 
-    /// Whether it has used Celery's exchanges or sent one of its tasks.
+    /// Whether the client has used Celery's exchanges or sent a Celery task.
     package var isCelery = false
     package var virtualHost = "/"
-    /// Exclusive and auto-delete queues with a name of the client's own, whose messages it had to acknowledge.
+    /// Client-named exclusive and auto-delete queues from which the client consumed with manual acks.
     package var temporaryWorkQueues: Set<String> = []
 
     package var published = 0
     package var lastPublish: Double?
     /// Celery's events and commands, which are meant to be dropped if nobody listens.
     package var broadcasts = 0
-    /// With neither confirms nor a transaction. Direct replies do not count, because they are never stored.
+    /// Publishes with neither confirms nor a transaction. Direct replies do not count, because they are never stored.
     package var publishedWithoutConfirms = 0
-    /// The first few exchanges to which it published without `mandatory`.
+    /// The first few exchanges to which the client published without `mandatory`.
     package var uncheckedExchanges: Set<String> = []
     package var delivered = 0
     package var redelivered = 0
-    /// From queues that are not temporary.
+    /// Automatically acknowledged deliveries from queues that are not temporary.
     package var autoAcknowledged = 0
     package var acknowledged = 0
     package var unconfirmed = 0
     package var unacknowledged = 0
     package var mostUnacknowledged = 0
-    /// What a fault has discarded and nobody will send again.
+    /// Publishes without confirms, and auto-ack deliveries, that a fault has dropped.
     package var lostPublishes = 0
     package var lostDeliveries = 0
 

@@ -1,26 +1,26 @@
 import AMQP
 
-/// Decides which bytes of a client's connection are passed on. It passes AMQP 0-9-1 in whole frames, so that a fault
-/// can begin at a chosen method, and anything else as it comes. Without a fault, it changes no byte.
+/// Decides which bytes of a client's connection are forwarded. AMQP 0-9-1 is forwarded in whole frames, so that a fault
+/// can begin at a chosen method; other protocols are forwarded as they arrive. Without a fault, no byte changes.
 package struct ClientTap {
     package enum Sender: Int, CaseIterable { case client, node }
 
-    /// Whose next message, and all that follows it, is to be lost.
+    /// The sender whose data is dropped, from its next message on.
     package var loses: Sender?
-    /// Whether only an acknowledgement begins that loss.
+    /// Whether the dropping starts only at an acknowledgement.
     package var awaitsAcknowledgement = false
     package private(set) var isLosing = false
-    /// Whether the client's next publish, and all that follows it, is held back. A read without bytes releases it.
+    /// Whether the client's data is held back from its next publish on. To release it, clear this and read no bytes.
     package var holdsPublishes = false
     package private(set) var isHolding = false
 
     package private(set) var observer: AMQPObserver
     private var awaitsHeader = true
     private var hasEnded = false
-    /// By sender: an incomplete frame, or what is held back.
+    /// For each sender: an incomplete frame, or the data that is held back.
     private var pending: [[UInt8]] = [[], []]
 
-    /// - Parameter ledger: follows the messages, under this number of the connection.
+    /// - Parameter ledger: tracks the messages, with `connection` as the connection's ID.
     package init(ledger: MessageLedger? = nil, connection: Int = 0) {
         observer = AMQPObserver(ledger: ledger, connection: connection)
     }
@@ -62,7 +62,7 @@ package struct ClientTap {
         return Array(input[..<passed])
     }
 
-    /// Takes what the client had sent and the relay had not read when the connection ended.
+    /// Records the client's bytes that were still unread when the connection ended, as lost.
     package mutating func discard(_ bytes: ArraySlice<UInt8>, at now: Double) {
         (hasEnded, holdsPublishes) = (true, false)
         if activity.isDecoded { _ = read(bytes, from: .client, at: now) }
@@ -107,7 +107,7 @@ package struct ClientTap {
             offset = end
             return true
         } catch {
-            // The node has to see the malformed frame, and answers it as it would without the relay.
+            // Stop decoding and forward the bytes, so that the node rejects the malformed frame itself.
             observer.activity.isDecoded = false
             return false
         }

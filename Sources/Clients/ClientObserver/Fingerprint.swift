@@ -1,14 +1,14 @@
 import AMQP
 
-/// What is kept of a message to recognize it again.
+/// The hashes by which a resent or delivered message is recognized.
 struct Fingerprint {
-    /// A hash of its body alone.
+    /// A hash of the body alone.
     var content = 0
-    /// A hash of its body, exchange and routing key.
+    /// A hash of the body, exchange and routing key.
     var body = 0
-    /// Likewise of its message ID, or else its correlation ID.
+    /// A hash of the message ID (or else the correlation ID), exchange and routing key.
     var id: Int?
-    /// Libraries and retry loops often draw a new one for each attempt.
+    /// Whether the ID looks random. Libraries and retry loops often generate a new ID for each attempt.
     var hasRandomID = false
     var terms: BodyTerms?
 
@@ -26,7 +26,7 @@ struct ContentReader {
     private var remaining: UInt64?
     private var size: UInt64 = 0
 
-    /// - Parameter findsTerms: only a publish needs them.
+    /// - Parameter findsTerms: whether to extract ``BodyTerms``, which only a publish needs.
     init(route: Int, findsTerms: Bool) {
         self.route = route
         self.findsTerms = findsTerms

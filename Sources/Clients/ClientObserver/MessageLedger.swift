@@ -1,6 +1,6 @@
 import Primitives
 
-/// Follows the messages of all connections of a relay. It keeps hashes and no body, and its size is bounded.
+/// Tracks the messages of all connections of a relay. It keeps hashes instead of bodies, and its size is bounded.
 ///
 /// A publish that ends without a confirm is *in doubt* until the same message is published again or delivered.
 package final class MessageLedger {
@@ -9,15 +9,15 @@ package final class MessageLedger {
         /// A hash of the connection's name.
         let client: Int
         let route: Int
-        /// Nil if the connection ended within the message.
+        /// Nil if the connection ended in the middle of the message.
         var fingerprint: Fingerprint?
         /// Whether the application, and not its library, has chosen the ID.
         let choosesIDs: Bool
         var isDiscarded: Bool
 
         fileprivate var terms: [BodyTerms.Term] { fingerprint?.terms?.all ?? [] }
-        /// The same if the client sends the same body to another exchange or queue.
-        fileprivate var diversion: Int? { fingerprint.map { $0.content ^ client } }
+        /// A hash of the body and the client, which matches a resend to another exchange or queue.
+        fileprivate var rerouteHash: Int? { fingerprint.map { $0.content ^ client } }
     }
 
     private struct Address: Hashable {
@@ -43,38 +43,38 @@ package final class MessageLedger {
         var isResolved = false
     }
 
-    /// The most routing keys, and the most queues.
+    /// The maximum number of routing keys, and of queues.
     private static let nameLimit = 20_000
     private static let doubtLimit = 50_000
     private static let unconfirmedLimit = 100_000
     private static let generationSize = 190_000
     private static let recentLimit = 1_000
-    /// A body that is confirmed this often does not tell messages apart.
+    /// A body that is confirmed this often is too common to identify a message.
     private static let commonCount: UInt8 = 3
 
     private var routes: [Route] = []
     private var routeIndexes: [Address: Int] = [:]
     private var queueIndexes: [Address: Int] = [:]
     private var result = MessageSummary()
-    /// How often each body or ID that a queue has stored was confirmed. The older generation is forgotten in turn.
+    /// The number of confirms for each stored body or ID. When `new` is full, it replaces `old`.
     private var stored: (new: [Int: UInt8], old: [Int: UInt8]) = ([:], [:])
     private var recent = Ring<Publish>()
     private var doubts: [Doubt] = []
-    /// Indexes of `doubts`, by their bodies and IDs, and by the terms that they do not share with other messages.
+    /// Indexes into `doubts`, by the hashes of bodies and IDs, and by the terms that are specific to a message.
     private var doubtsByHash: [Int: [Int]] = [:]
     private var doubtsByTerm: [BodyTerms.Term: [Int]] = [:]
-    private var doubtsByDiversion: [Int: [Int]] = [:]
+    private var doubtsByReroute: [Int: [Int]] = [:]
     private var unconfirmed = 0
 
     package init() {}
 
     // MARK: Names
 
-    /// Nil beyond the limit.
+    /// Returns the index of a route; nil once there are `nameLimit` routes.
     func route(in vhost: String, exchange: String, key: String) -> Int? {
         let address = Address(vhost: vhost, exchange: exchange, key: key)
         if let known = routeIndexes[address] { return known }
-        guard admits(routes.count, Self.nameLimit) else { return nil }
+        guard hasRoom(routes.count, Self.nameLimit) else { return nil }
         routeIndexes[address] = routes.count
         routes.append(Route(address: address))
         return routes.count - 1
@@ -83,13 +83,13 @@ package final class MessageLedger {
     func queue(in vhost: String, name: String) -> Int? {
         let address = Address(vhost: vhost, exchange: "", key: name)
         if let known = queueIndexes[address] { return known }
-        guard admits(result.queues.count, Self.nameLimit) else { return nil }
+        guard hasRoom(result.queues.count, Self.nameLimit) else { return nil }
         queueIndexes[address] = result.queues.count
         result.queues.append(MessageSummary.Queue(vhost: vhost, name: name))
         return result.queues.count - 1
     }
 
-    private func admits(_ count: Int, _ limit: Int) -> Bool {
+    private func hasRoom(_ count: Int, _ limit: Int) -> Bool {
         if count >= limit { result.isIncomplete = true }
         return count < limit
     }
@@ -103,13 +103,13 @@ package final class MessageLedger {
         routes[publish.route].lacksConfirms = routes[publish.route].lacksConfirms || !expectsAnswer
         if let fingerprint = publish.fingerprint, !doubts.isEmpty {
             resolveDoubts(about: fingerprint, isStored: false)
-            var similar = publish.diversion.flatMap { doubtsByDiversion.removeValue(forKey: $0) } ?? []
+            var similar = publish.rerouteHash.flatMap { doubtsByReroute.removeValue(forKey: $0) } ?? []
             for term in publish.terms { similar += doubtsByTerm.removeValue(forKey: term) ?? [] }
             for index in similar { doubts[index].reason = .unrecognizable }
         }
         recent.append(publish)
         if recent.count > Self.recentLimit { recent.popFirst() }
-        guard expectsAnswer, admits(unconfirmed, Self.unconfirmedLimit) else { return false }
+        guard expectsAnswer, hasRoom(unconfirmed, Self.unconfirmedLimit) else { return false }
         unconfirmed += 1
         return true
     }
@@ -120,10 +120,10 @@ package final class MessageLedger {
         if let fingerprint = publish.fingerprint { noteStored(fingerprint, confirms: 1) }
     }
 
-    /// The confirm that follows a return does not mean that a queue has the message.
+    /// Offsets the confirm that follows a return, because no queue has stored the message.
     func returned(by route: Int) { routes[route].stored -= 1 }
 
-    /// For messages that the client has given up on purpose, or that died with it.
+    /// Stops tracking publishes that the client rolled back, or whose client was killed on purpose.
     func forget(_ count: Int) { unconfirmed -= count }
 
     func refused(_ publish: Publish, at now: Double) {
@@ -137,7 +137,7 @@ package final class MessageLedger {
         unconfirmed -= publishes.count
         for (route, publishes) in Dictionary(grouping: publishes, by: \.route) {
             let neighbours = recent.filter { $0.route == route }
-            // A client can give a silent connection up, and resend through another, before this one is read.
+            // The client may already have resent through a newer connection, before this one was read.
             let later = neighbours.filter { $0.connection > publishes[0].connection }
             let laterHashes = Set(later.flatMap { $0.fingerprint?.hashes ?? [] })
             let laterTerms = Set(later.flatMap(\.terms))
@@ -173,14 +173,14 @@ package final class MessageLedger {
         if isBodyDistinct || isIDDistinct, !terms.contains(where: later.terms.contains) {
             doubt.reason = publish.isDiscarded ? .unstored : .unanswered
         }
-        add(doubt, hashes: hashes, terms: terms, isDivertible: !isCommon)
+        add(doubt, hashes: hashes, terms: terms, mayReroute: !isCommon)
     }
 
-    private func add(_ doubt: Doubt, hashes: [Int], terms: [BodyTerms.Term], isDivertible: Bool = true) {
-        guard admits(doubts.count, Self.doubtLimit) else { return }
+    private func add(_ doubt: Doubt, hashes: [Int], terms: [BodyTerms.Term], mayReroute: Bool = true) {
+        guard hasRoom(doubts.count, Self.doubtLimit) else { return }
         for hash in hashes { doubtsByHash[hash, default: []].append(doubts.count) }
         for term in terms { doubtsByTerm[term, default: []].append(doubts.count) }
-        if isDivertible, let key = doubt.publish.diversion { doubtsByDiversion[key, default: []].append(doubts.count) }
+        if mayReroute, let key = doubt.publish.rerouteHash { doubtsByReroute[key, default: []].append(doubts.count) }
         doubts.append(doubt)
     }
 
@@ -214,11 +214,11 @@ package final class MessageLedger {
 
     func acknowledged(in queue: Int) { result.queues[queue].acknowledged += 1 }
 
-    // MARK: The end
+    // MARK: Summary
 
     package func summary() -> MessageSummary {
         for (index, route) in routes.enumerated() where route.address.exchange.isEmpty && route.published > 0 {
-            // A dead letter or a shovelled message can keep the key of the queue that it has left.
+            // Use only the queue that the key names: dead letters and shovelled messages may keep an old key.
             routes[index].queues = Set([queue(in: route.address.vhost, name: route.address.key)].compactMap(\.self))
         }
         var summary = result

@@ -1,13 +1,13 @@
-/// What a ``MessageLedger`` knows at the end of a run.
+/// The results of a ``MessageLedger`` at the end of a run.
 package struct MessageSummary: Codable, Sendable {
     package struct Queue: Codable, Sendable {
         package let vhost: String
         package let name: String
-        /// Every attempt, to the default exchange or with a key by which this queue has been reached.
+        /// All publish attempts to this queue through the default exchange, or with a key that is known to reach it.
         package var published = 0
         /// The attempts that reached no node, or that a node refused.
         package var failed = 0
-        /// Nil if some publishes asked for no confirm, or none is known.
+        /// The confirmed messages; nil if some publishes had no confirms, or if no publish is known.
         package var stored: Int?
         package var delivered = 0
         /// Includes automatic acknowledgements, and rejections without requeueing.
@@ -23,22 +23,22 @@ package struct MessageSummary: Codable, Sendable {
             case refused
             /// A node received them, and may have stored them.
             case unanswered
-            /// A later message may be the same one.
+            /// A later message may have been a resend of them.
             case unrecognizable
         }
 
         package let connection: Int
         package let reason: Reason
-        /// Indexes of `queues`.
+        /// Indexes into `MessageSummary.queues`.
         package let queues: [Int]
         package var count = 0
-        /// When the client could know of the last one.
+        /// When the client could have noticed that the last of them had failed.
         package var time = 0.0
     }
 
     package var queues: [Queue] = []
     package var missing: [Missing] = []
-    /// A limit was reached, so some messages were not followed.
+    /// Whether a limit was reached, so that some messages were not tracked.
     package var isIncomplete = false
 
     package init() {}

@@ -12,7 +12,7 @@ struct OpenTags<Value> {
         highest = tag
     }
 
-    /// Passes each value that was open to `body`.
+    /// Removes one tag, or with `multiple` all tags up to it, and passes each removed value to `body`.
     mutating func settle(_ tag: UInt64, multiple: Bool, _ body: (Value) -> Void) {
         guard multiple else { return open.removeValue(forKey: tag).map(body) ?? () }
         let last = tag == 0 ? highest : min(tag, highest)
