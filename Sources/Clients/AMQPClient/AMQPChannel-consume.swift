@@ -2,18 +2,18 @@ public import AMQP
 import NIOCore
 import Primitives
 
-/// How to consume.
+/// The options of a consumer.
 public struct ConsumeOptions: Hashable, Sendable {
-    /// Empty: one is made up.
+    /// The consumer tag; if it is empty, the client generates one.
     public var consumerTag: String
-    /// The server takes deliveries as acknowledged.
+    /// Whether the server treats deliveries as acknowledged when it sends them.
     public var noAck: Bool
-    /// No other consumer on the queue.
+    /// Whether to demand that this is the queue's only consumer.
     public var exclusive: Bool
-    /// Such as `x-priority`.
+    /// Consumer arguments, such as `x-priority`.
     public var arguments: FieldTable
 
-    /// Options, all off by default.
+    /// Creates options, which are all off by default.
     public init(
         consumerTag: String = "", noAck: Bool = false, exclusive: Bool = false, arguments: FieldTable = FieldTable()
     ) {
@@ -25,8 +25,8 @@ public struct ConsumeOptions: Hashable, Sendable {
 }
 
 extension AMQPChannel {
-    /// Starts a consumer whose messages are read with `for try await`. Call ``qos(prefetchCount:global:)`` first:
-    /// nothing else bounds how many gather in memory, and with `noAck` nothing does.
+    /// Starts a consumer whose messages are read with `for try await`. Call ``qos(prefetchCount:global:)`` first: only
+    /// the prefetch count bounds the messages buffered in memory, and with `noAck` they are unbounded.
     ///
     /// - Throws: any `ClientError`.
     public func messages(
@@ -58,11 +58,11 @@ extension AMQPChannel {
         return Messages(stream: stream, unread: unread)
     }
 
-    /// Starts a consumer whose callbacks come on the loop, without a copy or a task for a message. Its tag comes back.
+    /// Starts a consumer whose callbacks run on the event loop, without copying messages. Returns the consumer tag.
     ///
     /// - Parameters:
-    ///   - deliver: each message in place; may ack and publish, must not block.
-    ///   - cancelled: the server ended the consumer, as when the queue is deleted.
+    ///   - deliver: receives each message in the read buffer. It may ack and publish, but must not block.
+    ///   - cancelled: called if the server cancels the consumer, as when the queue is deleted.
     /// - Throws: any `ClientError`.
     public func consume(
         _ queue: String, options: ConsumeOptions = ConsumeOptions(),
@@ -74,7 +74,7 @@ extension AMQPChannel {
         }
     }
 
-    /// The same on the loop, with names of at most 255 octets.
+    /// The callback variant of `consume`. Call it on the event loop, with names of at most 255 octets.
     package func consume(
         _ queue: String, options: ConsumeOptions = ConsumeOptions(), deliver: @escaping (Delivery) -> Void,
         cancelled: @escaping () -> Void = {}, completion: @escaping Completion<String>
@@ -90,12 +90,12 @@ extension AMQPChannel {
     ) {
         consumersMade += 1
         let tag = options.consumerTag.isEmpty ? "ctag\(number).\(consumersMade)" : options.consumerTag
-        // The server would close the whole connection.
+        // The server would answer a duplicate tag by closing the whole connection.
         guard consumer(tag) == nil else { return completion(.failure(.invalid("the consumer tag is already in use"))) }
         let request = BasicConsume(
             queue: queue, consumerTag: tag, noAck: options.noAck, exclusive: options.exclusive,
             arguments: options.arguments)
-        // Deliveries may follow the answer in the same read: the consumer is there before it is asked for.
+        // Register the consumer first, because deliveries may follow the reply in the same read.
         let added = Consumer(request, deliver: deliver, ended: ended)
         consumers.append(added)
         call(.basicConsume(request), expecting: BasicConsumeOk.id) { result in
@@ -105,9 +105,9 @@ extension AMQPChannel {
         }
     }
 
-    /// Ends a consumer; nothing is delivered to it afterwards. What it holds stays unacknowledged.
+    /// Cancels a consumer, which then gets no more deliveries. Its unacknowledged messages are not requeued.
     ///
-    /// - Throws: any `ClientError`; the consumer has ended all the same.
+    /// - Throws: any `ClientError`; the consumer is cancelled regardless.
     public func cancel(_ consumerTag: String) async throws(ClientError) {
         try checkNames(consumerTag)
         try await eventLoop.outcome { self.cancel(consumerTag, $0) }.get()
@@ -141,7 +141,7 @@ extension AMQPChannel {
         return try await perform { self.get(queue, noAck: noAck, completion: $0) }
     }
 
-    /// Call it on the event loop, with a valid name.
+    /// The callback variant of `get`. Call it on the event loop, with a valid name.
     package func get(_ queue: String, noAck: Bool, completion: @escaping Completion<Message?>) {
         let get = Method.basicGet(BasicGet(queue: queue, noAck: noAck))
         call(get, expecting: BasicGetOk.id, or: BasicGetEmpty.id) { result, message in
@@ -178,7 +178,7 @@ extension AMQPChannel {
     public func confirmSelect() async throws(ClientError) { try await perform { self.confirmSelect($0) } }
 
     package func confirmSelect(_ completion: @escaping Completion<Void>) {
-        // The server counts from the method on, not from its answer.
+        // The server numbers publishes from `confirm.select` on, so start counting before its reply.
         if isOpen && confirms == nil { confirms = ConfirmWindow() }
         call(.confirmSelect(ConfirmSelect()), expecting: ConfirmSelectOk.id, then: completion)
     }

@@ -2,8 +2,8 @@ import AMQP
 import Primitives
 
 extension AMQPChannel {
-    /// Handles one frame of this channel. A delivery whose header and body follow in the same buffer is taken as a
-    /// whole: `offset` then moves behind them.
+    /// Handles one frame of this channel. If a delivery's header and body follow in the same buffer, they are handled
+    /// too, and `offset` moves past them.
     func handle(
         _ frame: Frame, payload: UnsafeRawBufferPointer, in bytes: UnsafeRawBufferPointer, offset: inout Int
     ) throws(AMQPError) {
@@ -36,7 +36,7 @@ extension AMQPChannel {
         }
     }
 
-    /// The common case: method, header and at most one body frame lie next to each other. False when they do not.
+    /// The fast path, for a method, a header and at most one body frame that are adjacent. Returns false otherwise.
     private func deliverInPlace(
         _ payload: UnsafeRawBufferPointer, in bytes: UnsafeRawBufferPointer, offset: inout Int
     ) throws(AMQPError) -> Bool {
@@ -62,7 +62,7 @@ extension AMQPChannel {
         method: UnsafeRawBufferPointer, properties: UnsafeRawBufferPointer, body: UnsafeRawBufferPointer
     ) throws(AMQPError) {
         let arguments = try DeliverArguments(payload: method)
-        // Few consumers a channel: comparing bytes is cheaper than hashing them. A consumer just cancelled may be gone.
+        // A channel has few consumers, so a linear search beats hashing. A cancelled consumer's deliveries are dropped.
         guard
             let consumer = consumers.first(where: { $0.tag.withUnsafeBytes { $0.elementsEqual(arguments.consumerTag) } }
             )
@@ -112,11 +112,11 @@ extension AMQPChannel {
         switch method {
         case .channelClose(let close):
             connection.send(.channelCloseOk(ChannelCloseOk()), channel: number)
-            // When the closes cross, ours is still answered: the number stays taken until then.
-            if isClosing { end(.channelClosed(CloseReason(close))) } else { leave(.channelClosed(CloseReason(close))) }
+            // If both sides close at once, keep the channel number reserved until our `channel.close-ok` arrives.
+            if isClosing { end(.channelClosed(CloseReason(close))) } else { detach(.channelClosed(CloseReason(close))) }
         case .channelCloseOk:
             if ended == nil { try answer(method, nil) }
-            leave(.closed)
+            detach(.closed)
         case .channelFlow(let flow):
             connection.send(.channelFlowOk(ChannelFlowOk(active: flow.active)), channel: number)
         case .basicCancel(let cancel):
@@ -139,7 +139,7 @@ extension AMQPChannel {
         call.completion(.success(method), message)
     }
 
-    private func leave(_ error: ClientError) {
+    private func detach(_ error: ClientError) {
         if Int(number) < connection.channels.count && connection.channels[Int(number)] === self {
             connection.channels[Int(number)] = nil
         }

@@ -3,17 +3,17 @@ import NIOCore
 public import Primitives
 
 extension AMQPChannel {
-    /// Octets of a body, at most. Twice as many still fit into a buffer of NIO's.
+    /// The maximum body size in octets. A NIO buffer can hold twice as much.
     public static let maximumBodySize = 1 << 30
 
-    /// Appends a publish to the connection's output, which leaves with the tick or with `flush()`. Nothing bounds that
-    /// output but the caller: see ``unconfirmedCount`` and ``AMQPConnection/isWritable``.
+    /// Buffers a publish, which is written at the end of the event loop's tick or by `flush()`. The buffer is
+    /// unbounded, so the caller must apply flow control: see ``unconfirmedCount`` and ``AMQPConnection/isWritable``.
     ///
     /// Nothing is sent unless the channel ``isOpen`` and the body has at most ``maximumBodySize`` octets.
     ///
-    /// - Parameter properties: flags and list in place of the route's, as `BasicProperties.encoded()` makes them.
-    /// - Returns: its sequence number for `onConfirm`; 0 without confirms, when nothing is sent, and off the event
-    ///   loop, from where the body is copied and sent later.
+    /// - Parameter properties: replaces the route's properties; the result of `BasicProperties.encoded()`.
+    /// - Returns: the sequence number for `onConfirm`. It is 0 without confirms, if nothing is sent, and off the event
+    ///   loop, where the body is copied and sent later.
     @discardableResult
     public func publish(_ route: PublishRoute, properties: Bytes? = nil, body: UnsafeRawBufferPointer) -> UInt64 {
         guard body.count <= Self.maximumBodySize else { return 0 }
@@ -38,7 +38,7 @@ extension AMQPChannel {
     }
 
     /// Acknowledges a delivery, or all up to it. As with ``nack(_:multiple:requeue:)`` and ``reject(_:requeue:)``,
-    /// nothing is sent for one that came on a connection that is lost: the server delivers it again.
+    /// nothing is sent for a delivery from a lost connection, because the server redelivers it.
     public func ack(_ deliveryTag: UInt64, multiple: Bool = false) {
         guard eventLoop.inEventLoop else { return eventLoop.execute { self.ack(deliveryTag, multiple: multiple) } }
         guard let tag = serverTag(of: deliveryTag) else { return }
@@ -47,7 +47,7 @@ extension AMQPChannel {
         }
     }
 
-    /// Gives a delivery back, or all up to it.
+    /// Negatively acknowledges a delivery, or all up to it.
     public func nack(_ deliveryTag: UInt64, multiple: Bool = false, requeue: Bool = true) {
         guard eventLoop.inEventLoop else {
             return eventLoop.execute { self.nack(deliveryTag, multiple: multiple, requeue: requeue) }
@@ -66,13 +66,13 @@ extension AMQPChannel {
         connection.send(.basicReject(BasicReject(deliveryTag: tag, requeue: requeue)), channel: number)
     }
 
-    /// Writes what has gathered on the connection.
+    /// Writes the connection's buffered output.
     public func flush() {
         if eventLoop.inEventLoop { connection.flush() } else { eventLoop.execute { self.connection.flush() } }
     }
 
     func settle(_ tag: UInt64, multiple: Bool, positive: Bool) throws(AMQPError) {
-        // The runs leave the channel before the callbacks, which may publish.
+        // Move the array out of the channel first, because the callbacks may publish and re-enter.
         var runs = confirmRuns
         confirmRuns = []
         guard confirms?.settle(tag == 0 ? 0 : tag &+ confirmOffset, multiple: multiple, into: &runs) == true else {
@@ -89,8 +89,8 @@ extension AMQPChannel {
         confirmRuns = runs
     }
 
-    /// Publishes one message and waits for its confirm, for as long as the connection holds. Many tasks may do so at a
-    /// time.
+    /// Publishes one message and waits for its confirm, or for the end of the connection. Tasks may call this
+    /// concurrently.
     ///
     /// - Returns: true for `basic.ack`, false for `basic.nack`.
     /// - Throws: any `ClientError`; `invalid` without `confirmSelect` and for more than ``maximumBodySize`` octets;
@@ -103,7 +103,7 @@ extension AMQPChannel {
                 return done(.failure(.invalid("publisher confirms are not enabled on this channel")))
             }
             let sequence = body.withUnsafeBytes { self.publish(route, body: $0) }
-            // Making room for it may have shown that the connection is lost.
+            // The flush inside `publish` may have found that the connection is lost.
             guard sequence > 0 else { return done(.failure(self.ended ?? .interrupted(self.connection.endReason))) }
             self.confirmWaiters[sequence] = done
         }

@@ -1,7 +1,7 @@
 import AMQP
 
-// A channel of a `RecoveringConnection` moves from one connection to the next. The server counts publishes and
-// deliveries from 1 on each; the channel's user sees numbers that go on, so that none ever names two messages.
+// Moves a channel of a `RecoveringConnection` to the next connection. The server numbers publishes and deliveries from
+// 1 on each connection, so the channel adds offsets that keep the application's numbers unique.
 extension AMQPChannel {
     func connectionEnded(_ error: ClientError) {
         guard let owner, !owner.isClosed, ended == nil, !isClosing else { return end(error) }
@@ -11,7 +11,7 @@ extension AMQPChannel {
         confirmOffset = confirms?.lastSequence ?? 0
         var unconfirmed: [ClosedRange<UInt64>] = []
         _ = confirms?.settle(0, multiple: true, into: &unconfirmed)
-        // Who caused the end must not be told to try again.
+        // If a request made the server close the connection, do not report an error that invites a retry.
         if case .connectionClosed(let reason) = error, reason.code != ReplyCode.connectionForced.rawValue {
             failWaiting(error)
         } else {
@@ -20,7 +20,7 @@ extension AMQPChannel {
         for run in unconfirmed { onConfirm?(run, false) }
     }
 
-    /// `done` comes when it can be used, or cannot.
+    /// Reopens the channel on a new connection, and calls `done` once that has succeeded or failed.
     func reopen(on next: AMQPConnection, then done: @escaping () -> Void) {
         guard let free = next.freeNumber() else {
             end(.invalid("no free channel number"))
@@ -35,15 +35,15 @@ extension AMQPChannel {
         }
     }
 
-    /// Whatever the user sends from here on comes behind this. A refusal closes the channel, which he hears.
+    /// Restores confirm mode, prefetch and consumers ahead of any new request. A refusal closes the channel.
     private func resume() {
         isInterrupted = false
         if confirms != nil { restore(.confirmSelect(ConfirmSelect())) }
         if sharedPrefetch > 0 { restore(.basicQos(BasicQos(prefetchCount: sharedPrefetch, global: true))) }
-        var told: UInt16 = 0
+        var lastSent: UInt16 = 0
         func sendPrefetch(_ prefetch: UInt16) {
-            if prefetch != told { restore(.basicQos(BasicQos(prefetchCount: prefetch))) }
-            told = prefetch
+            if prefetch != lastSent { restore(.basicQos(BasicQos(prefetchCount: prefetch))) }
+            lastSent = prefetch
         }
         for consumer in consumers {
             sendPrefetch(consumer.prefetch)
@@ -52,18 +52,18 @@ extension AMQPChannel {
         sendPrefetch(prefetch)
     }
 
-    /// For methods whose answer has the next number, as all have that make something.
+    /// Sends a method whose reply has the next method ID, which holds for all methods that recovery repeats.
     func restore(_ method: Method, _ completion: @escaping Completion<Method> = { _ in }) {
         call(method, expecting: MethodID(rawValue: method.id.rawValue + 1)) { result, _ in completion(result) }
     }
 
-    /// What the user calls the delivery that the server calls `tag`.
+    /// Converts the server's delivery tag to the application's.
     func noteDelivery(_ tag: UInt64) -> UInt64 {
         lastDeliveryTag = tag &+ deliveryOffset
         return lastDeliveryTag
     }
 
-    /// The other way round; nil when the server has taken the delivery back. 0 is the protocol's word for all.
+    /// Converts the application's tag to the server's; nil for a delivery from a lost connection. Tag 0 means all.
     func serverTag(of tag: UInt64) -> UInt64? {
         guard isOpen else { return nil }
         return tag > deliveryOffset ? tag - deliveryOffset : tag == 0 ? 0 : nil

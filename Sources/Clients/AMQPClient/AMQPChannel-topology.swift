@@ -1,7 +1,7 @@
 public import AMQP
 
 extension AMQPChannel {
-    /// Declares a queue, or with `passive` asks for it. The answer has its name (made up for an empty one) and counts.
+    /// Declares a queue, or with `passive` checks it. Returns its counts and its name, generated if `name` is empty.
     ///
     /// - Throws: any `ClientError`.
     @discardableResult
@@ -10,9 +10,9 @@ extension AMQPChannel {
         arguments: FieldTable = FieldTable()
     ) async throws(ClientError) -> QueueDeclareOk {
         try checkNames(name)
-        // A name of the server's cannot be declared again.
-        let isOurs = name.isEmpty && !passive && owner != nil
-        let name = isOurs ? "client.gen-\(String(UInt128.random(in: 0 ... .max), radix: 36))" : name
+        // A recovering channel generates the name itself, because a server-generated name cannot be declared again.
+        let generatesName = name.isEmpty && !passive && owner != nil
+        let name = generatesName ? "client.gen-\(String(UInt128.random(in: 0 ... .max), radix: 36))" : name
         let answer = try await call(
             .queueDeclare(
                 QueueDeclare(
@@ -22,7 +22,7 @@ extension AMQPChannel {
         return declared
     }
 
-    /// Deletes a queue; the number of messages it held comes back.
+    /// Deletes a queue, and returns the number of messages that it held.
     ///
     /// - Throws: any `ClientError`.
     @discardableResult
@@ -36,7 +36,7 @@ extension AMQPChannel {
         return deleted.messageCount
     }
 
-    /// Drops a queue's ready messages; their number comes back.
+    /// Drops a queue's ready messages, and returns their number.
     ///
     /// - Throws: any `ClientError`.
     @discardableResult
@@ -71,7 +71,7 @@ extension AMQPChannel {
             expecting: QueueUnbindOk.id)
     }
 
-    /// Declares an exchange, or with `passive` asks for it.
+    /// Declares an exchange, or with `passive` checks that it exists.
     ///
     /// - Throws: any `ClientError`.
     public func declareExchange(
@@ -121,7 +121,7 @@ extension AMQPChannel {
             expecting: ExchangeUnbindOk.id)
     }
 
-    /// To a server no name means the queue declared last on the channel, which a new connection does not know.
+    /// Validates names. An empty queue name means the last declared queue, which a recovered channel has forgotten.
     func check(queue: String, _ others: String...) throws(ClientError) {
         guard owner == nil || !queue.isEmpty else {
             throw .invalid("a recovering channel requires an explicit queue name")
@@ -131,7 +131,7 @@ extension AMQPChannel {
 }
 
 extension ClientError {
-    /// An answer of another kind than the call's.
+    /// The error for a reply that does not match the request.
     static func unexpected(_ method: Method) -> ClientError {
         .protocolViolation(AMQPError(.commandInvalid, "unexpected \(method.name)", method: method.id))
     }

@@ -1,23 +1,23 @@
 import AMQP
 
-// What is published, acked and given back between two commits happens together or not at all.
+// The publishes, acks and rejections between two commits take effect together or not at all.
 extension AMQPChannel {
-    /// Everything from here on belongs to a transaction.
+    /// Puts the channel into transaction mode.
     ///
-    /// - Throws: any `ClientError`; `invalid` on a channel that recovers, where half a transaction could be committed.
+    /// - Throws: any `ClientError`; `invalid` on a recovering channel, where half a transaction could be committed.
     public func txSelect() async throws(ClientError) {
         guard owner == nil else { throw .invalid("a recovering channel does not support transactions") }
         _ = try await call(.txSelect(TxSelect()), expecting: TxSelectOk.id)
     }
 
-    /// Makes the transaction happen; the next one begins.
+    /// Commits the current transaction and begins the next.
     ///
     /// - Throws: any `ClientError`.
     public func txCommit() async throws(ClientError) {
         _ = try await call(.txCommit(TxCommit()), expecting: TxCommitOk.id)
     }
 
-    /// Gives the transaction up: what it acked is unacknowledged as before.
+    /// Rolls the current transaction back. The messages that it acked become unacknowledged again.
     ///
     /// - Throws: any `ClientError`.
     public func txRollback() async throws(ClientError) {

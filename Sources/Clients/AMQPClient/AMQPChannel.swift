@@ -2,13 +2,13 @@ public import AMQP
 import NIOCore
 import Primitives
 
-/// One channel of a connection. Public methods may be called from anywhere. Variable properties belong to the
-/// connection's event loop (see ``onLoop(_:)``), and every callback comes there.
+/// One channel of a connection. Public methods may be called from anywhere. Mutable properties must be used on the
+/// connection's event loop (see ``onLoop(_:)``), and all callbacks run there.
 public final class AMQPChannel: @unchecked Sendable {
     struct PendingCall {
         let method: Method
         let expected: MethodID
-        /// `basic.get` has two answers.
+        /// A second possible reply, which only `basic.get` has.
         let alternative: MethodID?
         let deadline: NIODeadline
         let completion: (Result<Method, ClientError>, Message?) -> Void
@@ -17,7 +17,7 @@ public final class AMQPChannel: @unchecked Sendable {
     final class Consumer {
         let tag: Bytes
         let request: BasicConsume
-        /// The channel's when the consumer began.
+        /// The channel's prefetch count when the consumer started.
         var prefetch: UInt16 = 0
         let deliver: (Delivery) -> Void
         let ended: (ClientError) -> Void
@@ -30,13 +30,13 @@ public final class AMQPChannel: @unchecked Sendable {
         }
     }
 
-    /// The connection it belongs to; recovery changes it.
+    /// The channel's connection, which changes with each recovery.
     public internal(set) var connection: AMQPConnection
-    /// Its number there.
+    /// The channel number on that connection.
     public internal(set) var number: UInt16
 
     let eventLoop: any EventLoop
-    /// Who opens it again when its connection is lost, if anybody.
+    /// The recovering connection that reopens this channel after a loss, if any.
     let owner: RecoveringConnection?
     var calls = Ring<PendingCall>()
     var consumers: [Consumer] = []
@@ -46,22 +46,22 @@ public final class AMQPChannel: @unchecked Sendable {
     var confirms: ConfirmWindow?
     var confirmRuns: [ClosedRange<UInt64>] = []
     var confirmWaiters: [UInt64: Completion<Bool>] = [:]
-    /// Set once the channel is over.
+    /// Why the channel ended; nil until then.
     var ended: ClientError?
     var isClosing = false
-    /// It waits for its owner's next connection.
+    /// Whether the channel waits for its owner's next connection.
     var isInterrupted = false
     var prefetch: UInt16 = 0
     var sharedPrefetch: UInt16 = 0
-    /// Publishes and deliveries of the connections before this one.
+    /// The numbers of publishes and of deliveries on earlier connections.
     var confirmOffset: UInt64 = 0
     var deliveryOffset: UInt64 = 0
     var lastDeliveryTag: UInt64 = 0
 
-    /// Confirms as runs of sequence numbers, each number once; true is `basic.ack`. False is `basic.nack` or, on a
-    /// channel that recovers, a connection lost before the confirm.
+    /// Called with ranges of confirmed sequence numbers, each number once. True means `basic.ack`. False means
+    /// `basic.nack` or, on a recovering channel, that the connection was lost before the confirm.
     public var onConfirm: ((ClosedRange<UInt64>, Bool) -> Void)?
-    /// Mandatory messages that could not be routed, with the server's reason.
+    /// Called with each mandatory message that could not be routed, and the server's reason.
     public var onReturn: ((BasicReturn, Message) -> Void)?
     /// Called once when the channel ends.
     public var onClose: ((ClientError) -> Void)?
@@ -73,11 +73,11 @@ public final class AMQPChannel: @unchecked Sendable {
         eventLoop = connection.eventLoop
     }
 
-    /// It can be used now: it has not ended and does not wait for a connection.
+    /// Whether the channel can be used now: it has not ended and does not wait for a connection.
     public var isOpen: Bool { ended == nil && !isClosing && !isInterrupted }
     /// Publishes that await their confirm; 0 without `confirmSelect`.
     public var unconfirmedCount: Int { confirms?.outstanding ?? 0 }
-    /// Confirms that repeated an earlier one: a server fault.
+    /// The number of duplicate confirms, which are a bug of the server.
     public var repeatedConfirms: UInt64 { confirms?.repeated ?? 0 }
 
     /// Runs `body` on the event loop, where properties are read and callbacks are set.
@@ -85,7 +85,7 @@ public final class AMQPChannel: @unchecked Sendable {
         await eventLoop.value { body(self) }
     }
 
-    /// Sends a method and waits, in order with the others, for one of its answers.
+    /// Sends a request, and calls `completion` with its reply. Replies arrive in the order of the requests.
     func call(
         _ method: Method, expecting expected: MethodID, or alternative: MethodID? = nil,
         completion: @escaping (Result<Method, ClientError>, Message?) -> Void
@@ -101,13 +101,13 @@ public final class AMQPChannel: @unchecked Sendable {
         connection.send(method, channel: number)
     }
 
-    /// The name of the oldest call if it is late.
+    /// The name of the oldest pending request, if its deadline has passed.
     func overdue(at now: NIODeadline) -> String? {
         guard let first = calls.first, first.deadline <= now else { return nil }
         return first.method.name
     }
 
-    /// A method of which only counts whether it succeeds; on the loop.
+    /// Sends a request whose reply carries no data. Call it on the event loop.
     package func call(_ method: Method, expecting expected: MethodID, then completion: @escaping Completion<Void>) {
         call(method, expecting: expected, or: nil) { result, _ in completion(result.map { _ in }) }
     }
@@ -116,7 +116,7 @@ public final class AMQPChannel: @unchecked Sendable {
         try await perform { done in self.call(method, expecting: expected) { result, _ in done(result) } }
     }
 
-    /// Starts work on the loop, once there is a connection, and waits for its completion.
+    /// Runs `start` on the event loop once there is a connection, and waits for its completion.
     func perform<Value: Sendable>(
         _ start: @escaping @Sendable (@escaping Completion<Value>) -> Void
     ) async throws(ClientError) -> Value {
@@ -131,7 +131,7 @@ public final class AMQPChannel: @unchecked Sendable {
         for waiter in waiters { waiter.value(.failure(error)) }
     }
 
-    /// The channel is over: everybody who waits learns why.
+    /// Ends the channel, and fails all pending calls and consumers with `error`.
     func end(_ error: ClientError) {
         guard ended == nil else { return }
         ended = error
@@ -144,9 +144,9 @@ public final class AMQPChannel: @unchecked Sendable {
         onClose = nil
     }
 
-    /// Closes the channel and waits for the answer. What it has not acknowledged goes back to the queues.
+    /// Closes the channel and waits for the reply. The server requeues its unacknowledged messages.
     ///
-    /// - Throws: any `ClientError` if it ended otherwise first.
+    /// - Throws: any `ClientError` if the channel has already ended for another reason.
     public func close() async throws(ClientError) {
         try await eventLoop.outcome { self.close($0) }.get()
     }

@@ -3,14 +3,14 @@ import NIOPosix
 import Networking
 
 extension AMQPConnection {
-    /// Takes over a channel that is about to become active.
+    /// Adds the handlers to a NIO channel that is about to become active.
     package func attach(to channel: any Channel) throws {
         let pipeline = channel.pipeline.syncOperations
         if let tls = settings.tls { try pipeline.addHandler(tls.client.handler(for: settings.host)) }
         try pipeline.addHandler(ConnectionHandler(self))
     }
 
-    /// Connects, negotiates and opens the virtual host; on the loop.
+    /// The callback variant of `connect`. Call it on the event loop.
     func open(_ completion: @escaping Completion<AMQPConnection>) {
         openCompletion = completion
         ClientBootstrap(group: eventLoop)
@@ -27,7 +27,7 @@ extension AMQPConnection {
 
     /// Connects, negotiates and opens the virtual host.
     ///
-    /// - Parameter eventLoop: one of NIO's shared loops unless told. It must run until ``close()`` has returned.
+    /// - Parameter eventLoop: by default, one of NIO's shared loops. It must run until ``close()`` has returned.
     /// - Throws: `invalid`, `connectFailed`, `tlsFailed`, `refused`, `timedOut`, `connectionLost`, `protocolViolation`.
     public static func connect(
         _ settings: ClientSettings, on eventLoop: (any EventLoop)? = nil
@@ -44,7 +44,7 @@ extension AMQPConnection {
         try await eventLoop.outcome { self.openChannel($0) }.get()
     }
 
-    /// Closes in order: `connection.close`, the answer, the socket. Calls that wait fail with `closed`.
+    /// Sends `connection.close`, waits for the reply, and closes the socket. Pending calls fail with `closed`.
     public func close() async {
         await withCheckedContinuation { continuation in eventLoop.execute { self.close { continuation.resume() } } }
     }

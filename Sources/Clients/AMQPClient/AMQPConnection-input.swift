@@ -5,7 +5,7 @@ import Networking
 
 extension AMQPConnection {
     func socketReady(_ channel: any Channel) {
-        // A name with several addresses may get a socket for each: the first counts.
+        // A host with several addresses may get a socket for each. Keep only the first.
         guard case .connecting = state else { return channel.close(promise: nil) }
         self.channel = channel
         state = .negotiating
@@ -41,7 +41,7 @@ extension AMQPConnection {
         }
     }
 
-    /// Octets arrived. Whole frames are handled where they lie; the rest waits.
+    /// Handles the complete frames in place, and buffers an incomplete one.
     func received(_ buffer: ByteBuffer) {
         isReading = true
         heartbeats.received = true
@@ -62,7 +62,7 @@ extension AMQPConnection {
         }
         buffer.moveReaderIndex(forwardBy: offset)
         if buffer.readableBytes > 0 {
-            // A slice would pin the large buffer it came in, and appending to it would copy it anyway.
+            // Copy the rest: a slice would pin the large read buffer, and appending to it would copy it anyway.
             input = ByteBuffer(bytes: buffer.readableBytesView)
         }
     }
@@ -93,7 +93,7 @@ extension AMQPConnection {
                 guard index < channels.count, let channel = channels[index] else {
                     throw .protocolViolation(.channel("frame for channel \(index), which is not open"))
                 }
-                try violations { () throws(AMQPError) in
+                try mappingProtocolErrors { () throws(AMQPError) in
                     try channel.handle(frame, payload: payload, in: bytes, offset: &offset)
                 }
             }
@@ -111,7 +111,7 @@ extension AMQPConnection {
         }
     }
 
-    private func violations(_ body: () throws(AMQPError) -> Void) throws(ClientError) {
+    private func mappingProtocolErrors(_ body: () throws(AMQPError) -> Void) throws(ClientError) {
         do throws(AMQPError) {
             try body()
         } catch {
@@ -188,7 +188,7 @@ extension ByteBuffer {
     }
 }
 
-/// Hands the socket's events to the connection.
+/// Forwards the socket's events to the connection.
 final class ConnectionHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

@@ -2,11 +2,11 @@ public import AMQP
 public import NIOCore
 import Primitives
 
-/// One connection to one node; when it is lost, it is over. ``RecoveringConnection`` makes one after the other.
+/// One connection to one node, which does not reconnect. For automatic recovery, use ``RecoveringConnection``.
 ///
-/// Public methods may be called from anywhere. Variable properties belong to `eventLoop` (see ``onLoop(_:)``), and
-/// every callback comes there. Output gathers in one buffer and leaves in one write: at the end of the read cycle, else
-/// of the loop's tick, or with `flush()`.
+/// Public methods may be called from anywhere. Mutable properties must be used on `eventLoop` (see ``onLoop(_:)``), and
+/// all callbacks run there. Output is buffered, and written at the end of the read cycle or of the event loop's tick,
+/// or by `flush()`.
 public final class AMQPConnection: @unchecked Sendable {
     enum State {
         case connecting
@@ -16,9 +16,9 @@ public final class AMQPConnection: @unchecked Sendable {
         case closed(ClientError)
     }
 
-    /// Where the connection lives.
+    /// The event loop on which the connection runs.
     public let eventLoop: any EventLoop
-    /// As given.
+    /// The settings with which the connection was opened.
     public let settings: ClientSettings
 
     var state = State.connecting
@@ -32,20 +32,20 @@ public final class AMQPConnection: @unchecked Sendable {
     var isFlushScheduled = false
     var heartbeats = HeartbeatMonitor(heartbeatSeconds: 0)
     var housekeeping: RepeatedTask?
-    /// Of the handshake, and later of the farewell.
+    /// The timer for the opening handshake, and later for the closing one.
     var timeout: Scheduled<Void>?
-    /// By number; 0 is never used.
+    /// Indexed by channel number; 0 is never used.
     var channels: [AMQPChannel?] = [nil]
     package var openCompletion: Completion<AMQPConnection>?
     var closeCompletions: [() -> Void] = []
-    /// What of a half-open connection is worth telling: the reason of `connection.close` before the socket closed.
+    /// The error to report if the socket closes while the close handshake is in progress.
     var failure: ClientError?
 
     /// Called once when an open connection ends, after its channels' `onClose`.
     public var onClose: ((ClientError) -> Void)?
-    /// `connection.blocked` with its reason, nil for unblocked.
+    /// Called with the reason of `connection.blocked`, and with nil for `connection.unblocked`.
     public var onBlocked: ((String?) -> Void)?
-    /// The socket takes output again, or no longer.
+    /// Called when ``isWritable`` changes.
     public var onWritabilityChanged: ((Bool) -> Void)?
 
     package init(settings: ClientSettings, eventLoop: any EventLoop) {
@@ -55,31 +55,31 @@ public final class AMQPConnection: @unchecked Sendable {
         parser = FrameParser(maximumFrameSize: settings.frameMax)
     }
 
-    /// Channels can be opened and used.
+    /// Whether channels can be opened and used.
     public var isOpen: Bool { if case .open = state { true } else { false } }
     /// False while the socket's output backs up: publishers should wait for `onWritabilityChanged`.
     public var isWritable: Bool { channel?.isWritable ?? false }
-    /// What the server said of itself: product, version, cluster name.
+    /// The server's properties, such as its product, version and cluster name.
     public var serverProperties: FieldTable { handshake.serverProperties }
     /// The negotiated frame limit in octets.
     public var frameMax: UInt32 { handshake.frameMax }
 
-    /// Writes what has gathered.
+    /// Writes the buffered output.
     public func flush() {
         guard eventLoop.inEventLoop else { return eventLoop.execute { self.flush() } }
         guard output.readableBytes > 0, let channel else { return }
         heartbeats.sent = true
-        // Whoever hears within the write that the socket takes more may gather and write more.
+        // Swap the buffer out first, because the write may call `onWritabilityChanged`, which may publish.
         var written = output
         output = ByteBuffer()
         channel.writeAndFlush(written, promise: nil)
         guard output.capacity == 0 else { return }
-        // Keeps the memory when the socket took all of it at once.
+        // Reuse the buffer's memory if the socket took all of it at once.
         written.clear(minimumCapacity: 4096)
         output = written
     }
 
-    /// Output was appended: it leaves with the read cycle under way, else with the tick.
+    /// Schedules a flush, unless the current read cycle will end with one.
     func setNeedsFlush() {
         guard !isReading && !isFlushScheduled else { return }
         isFlushScheduled = true
@@ -122,7 +122,7 @@ public final class AMQPConnection: @unchecked Sendable {
         return UInt16(channels.count - 1)
     }
 
-    /// No default for `completion`: at the top level of a program, `await close()` would then mean this one.
+    /// `completion` has no default, because top-level code would then resolve `await close()` to this overload.
     package func close(_ completion: @escaping () -> Void) {
         eventLoop.assertInEventLoop()
         switch state {
@@ -142,14 +142,14 @@ public final class AMQPConnection: @unchecked Sendable {
         }
     }
 
-    /// Drops the socket at once, as a client that dies would.
+    /// Closes the socket without a handshake, as if the client had crashed.
     public func abort() {
         if eventLoop.inEventLoop { end(.closed) } else { eventLoop.execute { self.end(.closed) } }
     }
 
     var endReason: ClientError { if case .closed(let error) = state { error } else { failure ?? .closed } }
 
-    /// The connection is over: everybody who waits learns why.
+    /// Ends the connection, and reports `error` to its channels and pending calls.
     func end(_ error: ClientError) {
         if case .closed = state { return }
         let wasOpen: Bool
@@ -170,7 +170,7 @@ public final class AMQPConnection: @unchecked Sendable {
         let waiting = closeCompletions
         closeCompletions = []
         for completion in waiting { completion() }
-        // Callbacks tend to hold what holds this connection.
+        // Break reference cycles through the callbacks.
         onClose = nil
         onBlocked = nil
         onWritabilityChanged = nil

@@ -1,15 +1,15 @@
 public import AMQP
 
-/// What a server gave as the reason when it closed a connection or a channel.
+/// The reason that a server gave for closing a connection or a channel.
 public struct CloseReason: Hashable, Sendable {
     /// A reply code, such as 404; not necessarily one of `ReplyCode`.
     public var code: UInt16
     /// The server's text.
     public var text: String
-    /// The method at fault, or 0.0.
+    /// The method that caused the close, or class 0 and method 0 if there is none.
     public var method: MethodID
 
-    /// A reason.
+    /// Creates a reason.
     public init(code: UInt16, text: String, method: MethodID = MethodID(rawValue: 0)) {
         self.code = code
         self.text = text
@@ -19,7 +19,7 @@ public struct CloseReason: Hashable, Sendable {
 
 /// Why an operation, a channel or a connection failed.
 public enum ClientError: Error, Hashable, Sendable {
-    /// No TCP connection.
+    /// The TCP connection could not be established.
     case connectFailed(String)
     /// A certificate or key cannot be read, or one side does not trust the other.
     case tlsFailed(String)
@@ -31,27 +31,27 @@ public enum ClientError: Error, Hashable, Sendable {
     case channelClosed(CloseReason)
     /// The socket closed or failed without a close method.
     case connectionLost(String)
-    /// Nothing came for two heartbeat intervals.
+    /// Nothing was received for two heartbeat intervals.
     case heartbeatMissed
-    /// An answer, named here, took longer than the settings allow.
+    /// The named reply took longer than the settings allow.
     case timedOut(String)
-    /// The server sent what the protocol does not allow.
+    /// The server violated the protocol.
     case protocolViolation(AMQPError)
-    /// A connection that recovers was lost, for this reason, under a call: it may or may not have taken effect. The
-    /// channel can still be used.
+    /// A recovering connection was lost during the call, which may or may not have taken effect. The channel can still
+    /// be used.
     indirect case interrupted(ClientError)
     /// The server ended a consumer, as when its queue is deleted.
     case consumerCancelled
     /// The task was cancelled while it waited for a connection; nothing was sent.
     case cancelled
-    /// Closed by this side.
+    /// The client closed the channel or the connection.
     case closed
-    /// Refused before anything was sent.
+    /// The arguments or the state were invalid, so nothing was sent.
     case invalid(String)
 }
 
 extension ClientError: CustomStringConvertible {
-    /// One line.
+    /// A one-line description.
     public var description: String {
         switch self {
         case .connectFailed(let why): "cannot connect: \(why)"

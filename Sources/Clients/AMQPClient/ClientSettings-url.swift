@@ -1,13 +1,13 @@
 import Primitives
 
 extension ClientSettings {
-    /// Reads an [AMQP URI](https://www.rabbitmq.com/docs/uri-spec) such as `amqp://user:password@host:port/vhost`, or
-    /// plain `host:port`. Parts that a URI leaves out keep their defaults. An empty virtual host is `/`, as most
-    /// clients take it. `amqps://` is the same with TLS, and port 5671 by default.
+    /// Parses an [AMQP URI](https://www.rabbitmq.com/docs/uri-spec) such as `amqp://user:password@host:port/vhost`, or
+    /// plain `host:port`. Omitted parts keep their defaults. An empty virtual host means `/`, as in most clients.
+    /// `amqps://` selects TLS, with port 5671 by default.
     ///
     /// A query may set `heartbeat` in seconds, `connection_timeout` in milliseconds, and `frame_max`.
     ///
-    /// - Parameter tls: for `amqps://`, which trusts the system's authorities without it.
+    /// - Parameter tls: the TLS settings for `amqps://`; nil trusts the system's certificate authorities.
     /// - Throws: `invalid`, also for any other query parameter and for `tls` with an address that would not use it;
     ///   `tlsFailed`. Neither contains the URL, which may hold a password.
     public init(url: String, tls: ClientTLS? = nil) throws(ClientError) {
@@ -51,38 +51,38 @@ extension ClientSettings {
         case ("frame_max", "0"): frameMax = .max
         case ("frame_max", _): frameMax = try number()
         case ("auth_mechanism", "plain"): break
-        // It may be the rest of a password with an unescaped slash.
+        // Do not quote this parameter: it may be the rest of a password with an unescaped slash.
         case _ where (name + value).contains("@"): throw .invalid("a / in the password must be written as %2F")
         default: throw .invalid("the query parameter '\(name)' is not supported; TLS is configured with ClientTLS")
         }
     }
 
-    /// Reads one or more URLs with commas between them. A comma in a user name or password needs no escape.
+    /// Parses one or more comma-separated URLs. A comma in a user name or password needs no escaping.
     ///
     /// - Throws: as ``init(url:tls:)``.
     public static func list(urls: String, tls: ClientTLS? = nil) throws(ClientError) -> [ClientSettings] {
         var addresses: [ClientSettings] = []
-        var pieces = urls.split(separator: ",", omittingEmptySubsequences: false)[...]
-        while let first = pieces.first {
-            let count = first.isEmpty ? 1 : piecesOfFirstURL(pieces)
-            let url = pieces.prefix(count).joined(separator: ",")
+        var segments = urls.split(separator: ",", omittingEmptySubsequences: false)[...]
+        while let first = segments.first {
+            let count = first.isEmpty ? 1 : segmentsOfFirstURL(segments)
+            let url = segments.prefix(count).joined(separator: ",")
             if !url.isEmpty { addresses.append(try ClientSettings(url: url, tls: tls)) }
-            pieces = pieces.dropFirst(count)
+            segments = segments.dropFirst(count)
         }
         guard !addresses.isEmpty else { throw .invalid("no address was given") }
         return addresses
     }
 
-    /// A URL goes on after a comma if its `@` is still to come, before a path or another scheme.
-    private static func piecesOfFirstURL(_ pieces: ArraySlice<Substring>) -> Int {
-        guard let first = pieces.first, let separator = first.firstRange(of: "://") else { return 1 }
+    /// Counts the first URL's segments. It continues after a comma if an `@` follows before a path or another scheme.
+    private static func segmentsOfFirstURL(_ segments: ArraySlice<Substring>) -> Int {
+        guard let first = segments.first, let separator = first.firstRange(of: "://") else { return 1 }
         let authority = first[separator.upperBound...]
         guard !authority.contains(where: { "@/".contains($0) }) else { return 1 }
         let isHostAndPort = Int(authority.drop { $0 != ":" }.dropFirst()) != nil
-        for (index, piece) in pieces.dropFirst().enumerated() {
-            let login = piece.prefix { $0 != "@" }
+        for (index, segment) in segments.dropFirst().enumerated() {
+            let login = segment.prefix { $0 != "@" }
             guard !login.contains("/"), !(isHostAndPort && login.contains(":")) else { break }
-            if login.count < piece.count { return index + 2 }
+            if login.count < segment.count { return index + 2 }
         }
         return 1
     }

@@ -1,9 +1,9 @@
 import AMQP
 import NIOCore
 
-/// Where and as whom to connect. Defaults are RabbitMQ's for a local broker.
+/// The address, credentials and limits of a connection. The defaults are RabbitMQ's for a local broker.
 public struct ClientSettings: Hashable, Sendable {
-    /// Name or address.
+    /// The host name or IP address.
     public var host: String
     /// TCP port, 1 to 65535.
     public var port: Int
@@ -13,18 +13,18 @@ public struct ClientSettings: Hashable, Sendable {
     public var password: String
     /// Virtual host.
     public var virtualHost: String
-    /// Seconds; the lower of this and the server's counts. 0 asks for none.
+    /// The heartbeat interval in seconds; the lower of this and the server's applies. 0 asks for no heartbeats.
     public var heartbeat: UInt16
-    /// Octets, at least 8,192; the lower of this and the server's counts.
+    /// The maximum frame size in octets, at least 8,192; the lower of this and the server's applies.
     public var frameMax: UInt32
-    /// Time for the TCP connection, and again for the handshake, in milliseconds.
+    /// The timeout in milliseconds for the TCP connection, and again for the handshake.
     public var connectTimeoutMilliseconds: Int64
-    /// How long an answer may take, in milliseconds, before the connection is given up, and how long a call
-    /// waits for a connection that recovers; 0 for ever.
+    /// The timeout in milliseconds for a reply, after which the connection is closed. It also limits how long a call
+    /// waits for a recovering connection. 0 means no timeout.
     public var replyTimeoutMilliseconds: Int64
     /// Largest body accepted from the server, in octets.
     public var maximumBodySize: UInt64
-    /// Shown by the server's management (`connection_name`).
+    /// The `connection_name` that the server's management API shows.
     public var name: String
     /// Nil for plain TCP.
     public var tls: ClientTLS?

@@ -2,17 +2,17 @@ public import NIOSSL
 import Networking
 import Primitives
 
-/// How connections are encrypted and whom they trust. Making one reads files: make it once, and on no event loop.
+/// The TLS settings of connections. The initializer reads files, so call it once, and not on an event loop.
 public struct ClientTLS: Sendable {
     let client: TLSClient
 
-    /// TLS 1.2 or later; the server's certificate must be signed by a trusted authority and be made for the host.
+    /// Uses TLS 1.2 or later. The server's certificate must be signed by a trusted authority and be valid for the host.
     ///
     /// - Parameters:
     ///   - authorities: a PEM file with the certificates to trust in place of the system's.
     ///   - identity: PEM files with the client's own certificate chain and key, for servers that ask for one.
-    ///   - serverName: the name to ask for and to expect, if it is not the host's. A host name with an underscore,
-    ///     as services of Docker Compose may have, never matches a certificate and needs one.
+    ///   - serverName: the name for SNI and verification, if it is not the host's. It is required for a host name with
+    ///     an underscore, as in Docker Compose, which never matches a certificate.
     /// - Throws: `tlsFailed` for a file that cannot be read.
     public init(
         authorities: String? = nil, identity: (certificate: String, key: String)? = nil, serverName: String? = nil
@@ -42,7 +42,7 @@ public struct ClientTLS: Sendable {
 }
 
 extension ClientTLS: Hashable {
-    /// Equal to its copies only.
+    /// Compares by identity: a value equals only its copies.
     public static func == (a: ClientTLS, b: ClientTLS) -> Bool { a.client === b.client }
     /// Copies have equal hashes.
     public func hash(into hasher: inout Hasher) { hasher.combine(ObjectIdentifier(client)) }

@@ -1,6 +1,6 @@
 import NIOCore
 
-/// Hears once, on the event loop, how a call ended.
+/// Called once, on the event loop, with the result of a call.
 package typealias Completion<Value> = (Result<Value, ClientError>) -> Void
 
 extension EventLoop {

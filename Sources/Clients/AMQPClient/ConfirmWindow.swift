@@ -1,6 +1,6 @@
 import Primitives
 
-/// Which publishes of a channel await their confirm. Sequence numbers start at 1, as the server counts them.
+/// Tracks the unconfirmed publishes of a channel. Sequence numbers start at 1, as on the server.
 package struct ConfirmWindow: Sendable {
     /// The number of the last publish; 0 before the first.
     package private(set) var lastSequence: UInt64 = 0
@@ -8,14 +8,14 @@ package struct ConfirmWindow: Sendable {
     package private(set) var settledThrough: UInt64 = 0
     /// Settled flags of the numbers after `settledThrough`; the first is always false.
     private var settled = Ring<Bool>()
-    /// Publishes that await their confirm.
+    /// The number of unconfirmed publishes.
     package private(set) var outstanding = 0
-    /// Confirms of what was confirmed already: a server fault, which checkers count.
+    /// The number of duplicate confirms, which are a bug of the server.
     package private(set) var repeated: UInt64 = 0
 
     package init() {}
 
-    /// Numbers a publish.
+    /// Returns the sequence number for a new publish.
     package mutating func next() -> UInt64 {
         lastSequence += 1
         outstanding += 1
@@ -23,7 +23,7 @@ package struct ConfirmWindow: Sendable {
         return lastSequence
     }
 
-    /// Takes a confirm and appends the runs of numbers it settles; false when it names a number never published.
+    /// Records a confirm, and appends the ranges that it settles to `runs`. Returns false if `tag` was never published.
     package mutating func settle(
         _ tag: UInt64, multiple: Bool, into runs: inout [ClosedRange<UInt64>]
     ) -> Bool {

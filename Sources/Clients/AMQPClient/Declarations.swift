@@ -1,6 +1,6 @@
 package import AMQP
 
-/// The exchanges, queues and bindings that a client declared and has not seen go: what a new connection declares again.
+/// The exchanges, queues and bindings that a client has declared and not deleted. Recovery declares them again.
 package struct Declarations {
     private var exchanges: [String: ExchangeDeclare] = [:]
     private var queues: [String: QueueDeclare] = [:]
@@ -9,13 +9,13 @@ package struct Declarations {
 
     package init() {}
 
-    /// Each behind what it needs.
+    /// The declarations in dependency order: exchanges and queues before their bindings.
     package var methods: [Method] {
         exchanges.values.map(Method.exchangeDeclare) + queues.values.map(Method.queueDeclare)
             + exchangeBindings.map(Method.exchangeBind) + queueBindings.map(Method.queueBind)
     }
 
-    /// The server has carried out a method.
+    /// Records a method that the server has confirmed.
     package mutating func record(_ method: Method) {
         switch method {
         case .exchangeDeclare(let declare) where !declare.passive: exchanges[declare.exchange] = declare
@@ -39,7 +39,7 @@ package struct Declarations {
         }
     }
 
-    /// The client's last consumer of a queue has ended.
+    /// Call when the client's last consumer of a queue has ended. An auto-delete queue is then not declared again.
     package mutating func abandon(queue: String) {
         if queues[queue]?.autoDelete == true { forget(queue: queue) }
     }

@@ -1,35 +1,35 @@
 public import AMQP
 public import Primitives
 
-/// A message on its way to a consumer, in place: valid only inside the callback that receives it.
+/// A delivered message that points into the read buffer. It is valid only inside the callback that receives it.
 public struct Delivery {
-    /// What acks name.
+    /// The tag with which the message is acknowledged.
     public var deliveryTag: UInt64
-    /// The server may have delivered it before.
+    /// Whether the server may have delivered the message before.
     public var redelivered: Bool
-    /// Where it was published.
+    /// The exchange to which the message was published.
     public var exchange: UnsafeRawBufferPointer
-    /// With which key.
+    /// The routing key with which the message was published.
     public var routingKey: UnsafeRawBufferPointer
     /// Property flags and list, undecoded: see `BasicProperties.init(decoding:)`.
     public var properties: UnsafeRawBufferPointer
-    /// The body, whole.
+    /// The complete body.
     public var body: UnsafeRawBufferPointer
 }
 
-/// A message that owns its bytes: what `get` answers, what `basic.return` brings back, or a delivery kept.
+/// A message that owns its bytes: the result of `get`, a returned message, or a copy of a delivery.
 public struct Message: Hashable, Sendable {
-    /// What acks name; 0 for a returned message.
+    /// The tag with which the message is acknowledged; 0 for a returned message.
     public var deliveryTag: UInt64
-    /// The server may have delivered it before.
+    /// Whether the server may have delivered the message before.
     public var redelivered: Bool
-    /// Where it was published.
+    /// The exchange to which the message was published.
     public var exchange: String
-    /// With which key; repaired where it is no UTF-8.
+    /// The routing key, with invalid UTF-8 replaced.
     public var routingKey: String
-    /// The key as it came: publishers may use any bytes.
+    /// The routing key's original bytes, which need not be UTF-8.
     public var routingKeyBytes: Bytes
-    /// The properties; empty when they do not decode.
+    /// The properties; empty if they cannot be decoded.
     public var properties: BasicProperties
     /// The body.
     public var body: Bytes
@@ -46,12 +46,12 @@ public struct Message: Hashable, Sendable {
     }
 }
 
-/// Exchange and key of a `basic.get-ok` or `basic.return` in place.
+/// The exchange and routing key of a `basic.get-ok` or `basic.return`, pointing into the frame.
 struct ContentAddress {
     var exchange: UnsafeRawBufferPointer
     var routingKey: UnsafeRawBufferPointer
 
-    /// Reads the payload of a method that decodes.
+    /// The payload must already have been decoded successfully.
     init(payload: UnsafeRawBufferPointer) throws(AMQPError) {
         do throws(DecodingFailure) {
             var reader = ByteReader(payload)
@@ -69,7 +69,7 @@ struct ContentAddress {
     }
 }
 
-/// The arguments of `basic.deliver` in place.
+/// The arguments of `basic.deliver`, pointing into the frame.
 struct DeliverArguments {
     var consumerTag: UnsafeRawBufferPointer
     var deliveryTag: UInt64

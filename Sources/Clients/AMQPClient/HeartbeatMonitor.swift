@@ -1,31 +1,27 @@
-/// Heartbeats of one connection, counted in ticks of half a second so that no message reads a clock.
+/// Tracks the heartbeats of one connection in ticks of half a second, so that no message needs a clock read.
 package struct HeartbeatMonitor: Hashable, Sendable {
-    /// What a tick asks for.
+    /// The action to take after a tick.
     package enum Verdict: Hashable, Sendable {
-        /// Nothing.
         case fine
-        /// Send a heartbeat.
         case send
-        /// The peer is gone.
+        /// The peer has missed its heartbeats.
         case expired
     }
 
-    /// Milliseconds between ticks.
     package static let tickMilliseconds: Int64 = 500
 
     private let interval: Int
     private var ticksWithoutSending = 0
     private var ticksWithoutReceiving = 0
-    /// Something was written since the last tick.
+    /// Whether anything was written since the last tick.
     package var sent = false
-    /// Something arrived since the last tick.
+    /// Whether anything arrived since the last tick.
     package var received = false
 
-    /// Seconds as negotiated, 0 for none.
+    /// - Parameter heartbeatSeconds: the negotiated interval; 0 for no heartbeats.
     package init(heartbeatSeconds: UInt16) { interval = Int(heartbeatSeconds) }
 
-    /// To be called every half second: sends after half an interval of silence of our own, gives up after two of the
-    /// peer's.
+    /// Call every half second. Sends after half an interval without output, and expires after two without input.
     package mutating func tick() -> Verdict {
         guard interval > 0 else { return .fine }
         ticksWithoutSending = sent ? 0 : ticksWithoutSending + 1

@@ -1,31 +1,31 @@
 import Primitives
 import Synchronization
 
-/// A consumer's messages in order, for one task to read. As many wait in here as the prefetch allows.
+/// A consumer's messages in order, for one task to read. It buffers as many messages as the prefetch allows.
 ///
-/// It ends when the consumer is cancelled or its channel is closed by this side, and throws at any other end. The
-/// consumer is cancelled with the reading task, or when the sequence is dropped. Messages that were not read by then
-/// are requeued with `basic.nack`. Warren counts that towards a queue's delivery limit, so a program that stops
-/// early again and again should use a small prefetch count.
+/// The sequence ends when the client cancels the consumer or closes its channel, and throws at any other end. The
+/// consumer is cancelled with the reading task, or when the sequence is dropped. Unread messages are then requeued with
+/// `basic.nack`. Warren counts that towards a queue's delivery limit, so a program that often stops early should use a
+/// small prefetch count.
 public struct Messages: AsyncSequence, Sendable {
     let stream: AsyncStream<Result<Message, ClientError>>
     let unread: UnreadMessages
 
-    /// Reads them.
+    /// An iterator over the consumer's messages.
     public struct AsyncIterator: AsyncIteratorProtocol {
         var base: AsyncStream<Result<Message, ClientError>>.Iterator
         let unread: UnreadMessages
 
         /// Waits for the next message; nil at the end.
         ///
-        /// - Throws: `consumerCancelled`, or what ended the channel.
+        /// - Throws: `consumerCancelled`, or the error that ended the channel.
         public mutating func next() async throws(ClientError) -> Message? {
             guard let message = try await base.next()?.get(), unread.handOut() else { return nil }
             return message
         }
     }
 
-    /// Goes on behind what was read before.
+    /// Returns an iterator that continues after the messages already read.
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(base: stream.makeAsyncIterator(), unread: unread) }
 }
 
@@ -43,7 +43,7 @@ final class UnreadMessages: Sendable {
         }
     }
 
-    /// Ends the reading, and returns the tags of what was not read.
+    /// Stops handing out messages, and returns the tags of the unread ones.
     func abandon() -> [UInt64] {
         state.withLock { state in
             defer { state = (Ring(), true) }

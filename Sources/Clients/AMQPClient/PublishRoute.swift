@@ -1,7 +1,7 @@
 public import AMQP
 public import Primitives
 
-/// Where publishes go and what they carry besides the body, encoded once for many messages.
+/// The exchange, routing key and properties of a publish, encoded once for many messages.
 public struct PublishRoute: Hashable, Sendable {
     @usableFromInline let exchange: Bytes
     @usableFromInline let routingKey: Bytes
@@ -17,7 +17,7 @@ public struct PublishRoute: Hashable, Sendable {
             exchange: exchange, routingKeyBytes: Bytes(routingKey), mandatory: mandatory, properties: properties)
     }
 
-    /// The same with a key that need not be text.
+    /// Creates a route whose routing key need not be UTF-8.
     ///
     /// - Throws: `ClientError.invalid` for a name of more than 255 octets.
     public init(
@@ -33,7 +33,7 @@ public struct PublishRoute: Hashable, Sendable {
     }
 }
 
-/// Names travel as short strings.
+/// Throws if a name does not fit into an AMQP short string.
 func checkNames(_ names: String...) throws(ClientError) {
     for name in names where name.utf8.count > 255 { throw .invalid("a name is longer than 255 bytes") }
 }

@@ -3,18 +3,18 @@ public import NIOCore
 import NIOPosix
 import Primitives
 
-/// A connection to whichever node answers. When it is lost it tries the next address, round and round until it is
-/// closed, declares again what was declared through it, and opens its channels again as they were.
+/// A connection with automatic recovery. After a loss, it tries the addresses in rotation until it is closed. It then
+/// redeclares its exchanges, queues and bindings, and restores its channels.
 public final class RecoveringConnection: @unchecked Sendable {
-    /// What happens to it, for logs and health checks.
+    /// A change of the connection's state, for logs and health checks.
     public enum Event: Hashable, Sendable {
-        /// It serves, at this address.
+        /// The connection is ready, at this address.
         case connected(ClientSettings)
         /// The connection was lost, or an attempt failed.
         case failed(ClientError)
-        /// Something could not be declared again; recovery goes on without it.
+        /// An exchange, queue or binding could not be declared again; recovery continues without it.
         case notRestored(CloseReason)
-        /// The server takes no publishes for this reason; nil when it does again. A new connection is not blocked.
+        /// The server blocks publishes for this reason; nil when it unblocks them. A new connection is not blocked.
         case blocked(String?)
     }
 
@@ -28,9 +28,9 @@ public final class RecoveringConnection: @unchecked Sendable {
     /// How long a server may take to notice that the last connection is dead, and to free its exclusive queues.
     private static let lockTimeout = TimeAmount.seconds(30)
 
-    /// Where it lives, with its channels.
+    /// The event loop on which the connection and its channels run.
     public let eventLoop: any EventLoop
-    /// The connection that holds or is being made.
+    /// The current connection or connection attempt.
     package private(set) var current: AMQPConnection?
     package private(set) var isClosed = false
     package var onEvent: (Event) -> Void = { _ in }
@@ -40,14 +40,14 @@ public final class RecoveringConnection: @unchecked Sendable {
     private let delays: ClosedRange<Int64>
     private var address = 0
     private var delay: Int64
-    /// Since it last served.
+    /// The number of failures since the connection was last ready.
     private var failures = 0
     private var lockedSince: NIODeadline?
     private var retry: Scheduled<Void>?
     private var isReady = false
     private var channels: [AMQPChannel] = []
     private var waiters = Ring<Waiter>()
-    /// Who waits for the first connection, which gives up after one round.
+    /// The completion of `connect`, which fails once every address has failed.
     private var started: Completion<Void>?
 
     /// - Parameter addresses: at least one.
@@ -58,11 +58,11 @@ public final class RecoveringConnection: @unchecked Sendable {
         delay = retryMilliseconds.lowerBound
     }
 
-    /// Connects to the first of the addresses that takes it.
+    /// Connects to the first address that accepts the connection.
     ///
     /// - Parameters:
     ///   - retryMilliseconds: the pause between two attempts, at least 1; it doubles with each round that fails.
-    ///   - eventLoop: one of NIO's shared loops unless told. It must run until ``close()`` has returned.
+    ///   - eventLoop: by default, one of NIO's shared loops. It must run until ``close()`` has returned.
     ///   - onEvent: called on the event loop.
     /// - Throws: `invalid`; the last address's error when each has failed once.
     public static func connect(
@@ -97,7 +97,7 @@ public final class RecoveringConnection: @unchecked Sendable {
         }
     }
 
-    /// Closes in order and connects no more. Calls that wait fail with `closed`.
+    /// Closes the connection gracefully and stops recovering. Pending calls fail with `closed`.
     public func close() async {
         await withCheckedContinuation { continuation in eventLoop.execute { self.close { continuation.resume() } } }
     }
@@ -116,7 +116,7 @@ public final class RecoveringConnection: @unchecked Sendable {
 
     // MARK: Connecting
 
-    /// Makes the first attempt, or the next.
+    /// Starts a connection attempt at the current address.
     package func start() {
         guard !isClosed else { return }
         let connection = AMQPConnection(settings: addresses[address], eventLoop: eventLoop)
@@ -131,7 +131,7 @@ public final class RecoveringConnection: @unchecked Sendable {
         }
     }
 
-    /// Gives the connection or the attempt up, and goes on to the next address.
+    /// Abandons the connection or the attempt, and schedules an attempt at the next address.
     package func drop(_ error: ClientError) {
         guard !isClosed else { return }
         let old = current
@@ -149,7 +149,7 @@ public final class RecoveringConnection: @unchecked Sendable {
         if failures == addresses.count, let started = started.take() { close { started(.failure(error)) } }
     }
 
-    /// On a channel of their own, which a refusal closes.
+    /// Repeats the declarations on a separate channel, because a refusal closes the channel.
     private func declare(_ methods: ArraySlice<Method>, on connection: AMQPConnection) {
         guard connection.isOpen else { return }
         guard !methods.isEmpty else { return reopenChannels(on: connection) }
@@ -174,7 +174,7 @@ public final class RecoveringConnection: @unchecked Sendable {
                 }
                 self.onEvent(.notRestored(reason))
                 self.declare(methods.dropFirst(), on: channel.connection)
-            // The connection's end is heard.
+            // The connection has ended, which its `onClose` handles.
             case .failure: break
             }
         }
@@ -184,13 +184,13 @@ public final class RecoveringConnection: @unchecked Sendable {
         var left = channels.count + 1
         let done = {
             left -= 1
-            if left == 0 && connection.isOpen { self.serve(at: connection.settings) }
+            if left == 0 && connection.isOpen { self.becomeReady(at: connection.settings) }
         }
         for channel in channels { channel.reopen(on: connection, then: done) }
         done()
     }
 
-    private func serve(at address: ClientSettings) {
+    private func becomeReady(at address: ClientSettings) {
         isReady = true
         failures = 0
         lockedSince = nil
@@ -200,7 +200,7 @@ public final class RecoveringConnection: @unchecked Sendable {
         releaseAll(nil)
     }
 
-    // MARK: What its channels ask
+    // MARK: Calls from channels
 
     func forget(_ channel: AMQPChannel) { channels.removeAll { $0 === channel } }
 
@@ -209,7 +209,7 @@ public final class RecoveringConnection: @unchecked Sendable {
         declarations.abandon(queue: queue)
     }
 
-    /// Starts work on the loop as soon as there is a connection, in the order of the calls.
+    /// Runs `start` on the event loop as soon as there is a connection, in the order of the calls.
     func whenReady<Value: Sendable>(
         _ start: @escaping @Sendable (@escaping Completion<Value>) -> Void
     ) async throws(ClientError) -> Value {
