@@ -1,4 +1,4 @@
-"""Runs the programs of the application guide, taken from its page, while their node fails."""
+"""Extracts the programs from docs/applications.md, and runs them while their node fails."""
 import contextlib
 import os
 import re
@@ -13,7 +13,7 @@ from single import ROOT
 from waiting import wait_for
 
 GUIDE = sections("applications")
-# More than the guide sends, so that the publisher is still at work when the nodes are killed.
+# More messages than the guide's publisher sends, so that it is still running when the nodes are killed.
 COUNT = 10_000
 FILES = {"python": "send.py", "java": "Publisher.java", "go": "send.go"}
 # The commands that hit node 1, to which the programs connect first.
@@ -24,7 +24,7 @@ FAULTS = {
     "partition": "Chaos/partition 1 --for 300",
     "stall": "Chaos/slow-disk 1 --for 300 --stall",
 }
-# The guide's promise, in seconds. The programs' own timeouts take half of it.
+# The longest pause that the guide allows, in seconds. The programs' own timeouts take half of it.
 LONGEST_PAUSE = 10
 
 
@@ -44,7 +44,7 @@ def programs(start, cluster, name, tmp_path):
 
 
 @contextlib.contextmanager
-def holding(fault):
+def injected_fault(fault):
     with subprocess.Popen(FAULTS[fault].split(), cwd=ROOT, stdout=subprocess.PIPE) as script:
         try:
             # A script that holds its fault prints a line when the fault has begun.
@@ -65,15 +65,15 @@ def test_the_programs_continue_while_their_node_has_a_fault(programs, cluster, n
         subprocess.run([ROOT / "Chaos/slow-disk", "1", "--prepare"], check=True)
     consumer, publisher = programs(language, 1_000_000_000)
     received = {int(consumer.line())}
-    with holding(fault):
-        # Some faults take seconds to show, so the programs are watched until a pause would have been too long.
+    with injected_fault(fault):
+        # Some faults take seconds to have an effect, so the test observes the consumer for LONGEST_PAUSE.
         began = last = time.monotonic()
         while last - began < LONGEST_PAUSE:
             received.add(int(consumer.line()))
             assert time.monotonic() - last < LONGEST_PAUSE
             last = time.monotonic()
     publisher.stop()
-    # A restart returns the messages that the consumer had left on the node.
+    # A restart requeues the messages that the consumer had not acknowledged on the node.
     if fault not in ("kill", "stop"):
         cluster.kill(1)
     cluster.start(1)
@@ -86,7 +86,7 @@ def test_the_programs_continue_while_their_node_has_a_fault(programs, cluster, n
 
 @pytest.mark.long
 @pytest.mark.parametrize("language", list(FILES))
-def test_a_publisher_and_the_consumer_survive_their_nodes(programs, cluster, name, language):
+def test_publisher_and_consumer_survive_a_restart_of_all_nodes(programs, cluster, name, language):
     consumer, publisher = programs(language, COUNT)
     received = {int(consumer.line())}
     publisher.process.send_signal(signal.SIGSTOP)

@@ -12,12 +12,12 @@ from waiting import waiter
 RECIPES = sections("work-queues")["Recipes"]
 POLICIES = dict(zip(["order", "fairness", "rate"], blocks(RECIPES, "sh"), strict=True))
 PROGRAMS = dict(zip(["pika", "celery"], blocks(RECIPES, "python"), strict=True))
-# Celery as most applications use it: a countdown passes in the worker, which prefetches several tasks.
+# Celery with typical settings: the worker itself waits for a countdown, and prefetches several tasks.
 PLAIN_CELERY = PROGRAMS["celery"].replace("(base=DelayedTask)", "").replace("multiplier=1", "multiplier=8")
 JOBS = [f"{customer} {step}" for customer in ("ada", "bob") for step in range(3)]
 TIMEOUT = 90
 wait_for = waiter(TIMEOUT, costly_pause=0.5)
-# Replaces the programs' work. The first attempt of a job in FAULTS evaluates its expression.
+# A prelude that replaces the programs' job handler. For a job in FAULTS, the first attempt evaluates its expression.
 WORK = """
 import sys
 FAULTS = {faults}
@@ -60,7 +60,8 @@ BlockingChannel.basic_publish = publish
 
 
 class Guide:
-    """Runs the guide's commands and programs, with the test's cluster and queue names of the test's own."""
+    """Runs the guide's commands and programs against the test's cluster, with queue names that are unique to the test.
+    """
 
     def __init__(self, cluster, name, folder, start):
         self.cluster, self.name, self.folder, self.start_program = cluster, name, folder, start
@@ -105,11 +106,11 @@ class Guide:
 
     def wait_until(self, queue, **counts):
         """Waits until the API shows these fields of the queue."""
-        def shown():
+        def current_fields():
             fields = self.broker.http.get(path("queues", "/", self.adapt(queue)))
             return {field: fields.get(field) for field in counts}
 
-        wait_for(lambda: shown() == counts, what=f"{counts} in {queue}", describe=shown)
+        wait_for(lambda: current_fields() == counts, what=f"{counts} in {queue}", describe=current_fields)
 
     def close(self):
         # A running Celery worker would declare its deleted queue again.
@@ -134,23 +135,23 @@ def with_value(policy, key, value):
     return re.sub(rf'"{key}": \d+', f'"{key}": {value}', policy)
 
 
-def lines(program, count):
+def read_lines(program, count):
     return [program.line() for _ in range(count)]
 
 
-def of(customer, jobs):
+def jobs_of(customer, jobs):
     return [job for job in jobs if job.startswith(customer)]
 
 
 @pytest.mark.parametrize("client, recipe", [
     pytest.param(client, recipe, marks=[pytest.mark.long] if client == "celery" and recipe != "order" else [])
     for client in PROGRAMS for recipe in POLICIES])
-def test_a_recipe_has_its_effect(guide, client, recipe):
+def test_recipe_enforces_order_fairness_or_rate(guide, client, recipe):
     guide.run(POLICIES[recipe])
     worker = guide.work(PROGRAMS[client], {"ada 0": "fail()"} if recipe == "order" else {})
-    done = lines(worker, 6)
+    done = read_lines(worker, 6)
     for customer in ("ada", "bob"):
-        assert of(customer, done) == of(customer, JOBS)
+        assert jobs_of(customer, done) == jobs_of(customer, JOBS)
     if recipe == "rate":
         # Five spacings of 200 ms, of which a late delivery may shorten one.
         assert time.monotonic() - guide.worker_started >= 0.8
@@ -159,7 +160,7 @@ def test_a_recipe_has_its_effect(guide, client, recipe):
 
 
 @pytest.mark.parametrize("recipe", POLICIES)
-def test_a_stalled_worker_loses_its_job(guide, recipe):
+def test_job_of_a_stalled_worker_is_redelivered(guide, recipe):
     guide.run(with_value(POLICIES[recipe], "consumer-timeout", 500))
     worker = guide.work(PROGRAMS["pika"], {"ada 0": "stall(job)"})
     assert worker.line() == "ada 0"
@@ -169,17 +170,17 @@ def test_a_stalled_worker_loses_its_job(guide, recipe):
 
 def test_a_celery_retry_goes_to_the_end_of_its_ordered_group(guide):
     guide.run(POLICIES["order"])
-    done = lines(guide.work(PROGRAMS["celery"], {"ada 0": "work.retry(countdown=0.1)"}), 6)
-    assert of("ada", done) == ["ada 1", "ada 2", "ada 0"]
-    assert of("bob", done) == of("bob", JOBS)
+    done = read_lines(guide.work(PROGRAMS["celery"], {"ada 0": "work.retry(countdown=0.1)"}), 6)
+    assert jobs_of("ada", done) == ["ada 1", "ada 2", "ada 0"]
+    assert jobs_of("bob", done) == jobs_of("bob", JOBS)
 
 
 def test_a_celery_retry_that_a_full_group_refuses_can_be_redriven(guide):
     guide.run(with_value(POLICIES["fairness"], "group-max-length", 5))
     worker = guide.work(PLAIN_CELERY, {"ada 0": "retry_in_full_group('ada')"})
     refused_step = int(worker.line())
-    others = [f"ada {step}" for step in range(1, refused_step)] + of("bob", JOBS)
-    assert sorted(lines(worker, len(others))) == sorted(others)
+    others = [f"ada {step}" for step in range(1, refused_step)] + jobs_of("bob", JOBS)
+    assert sorted(read_lines(worker, len(others))) == sorted(others)
     guide.wait_until("jobs", messages=0)
     guide.wait_until("jobs.failed", messages=1)
     [redrive] = re.findall(r"`(warren queue redrive .*?)`", RECIPES)
@@ -194,11 +195,11 @@ def test_other_jobs_run_while_celery_retries_wait(guide, recipe, source, waiting
     guide.run(POLICIES[recipe])
     # These four wait for Celery's default countdown of three minutes.
     worker = guide.work(source, dict.fromkeys(JOBS[:4], "work.retry()"))
-    assert lines(worker, 2) == JOBS[4:]
+    assert read_lines(worker, 2) == JOBS[4:]
     guide.wait_until("jobs", messages_ready=0, **{waiting: 4})
     guide.start(guide.folder / "shop.py").finish(TIMEOUT)
     guide.wait_until("jobs", messages_ready=0, **{waiting: 4})
-    assert sorted(lines(worker, 6)) == JOBS
+    assert sorted(read_lines(worker, 6)) == JOBS
 
 
 def test_a_pipeline_stores_one_result_of_a_job_that_ran_twice(guide):
@@ -206,8 +207,8 @@ def test_a_pipeline_stores_one_result_of_a_job_that_ran_twice(guide):
     guide.run(commands)
     guide.broker.publish(guide.adapt("orders"), b"tea", message_id="1")
     crashing = guide.start(guide.save(source, PUBLISHES.format(crash="invoice for tea")))
-    assert lines(crashing, 2) == ["invoice for tea", ""]
-    # From here on, only cache-ttl holds the key.
+    assert read_lines(crashing, 2) == ["invoice for tea", ""]
+    # The message has left the queue, so only cache-ttl still keeps its deduplication key.
     assert bodies(guide.take("invoices", 1)) == [b"invoice for tea"]
 
     worker = guide.start(guide.save(source, PUBLISHES.format(crash=None)))
@@ -228,7 +229,7 @@ def test_several_schedulers_create_one_job_for_each_period(guide):
             assert scheduler.finish(TIMEOUT) == [f"report {hour}"]
 
     schedule(500_000, 0, schedulers=3)
-    # From here on, only cache-ttl holds the key.
+    # The message has left the queue, so only cache-ttl still keeps its deduplication key.
     assert bodies(guide.take("reports", 1)) == [b"report 500000"]
     schedule(500_000, 59, schedulers=1)
     schedule(500_001, 0, schedulers=2)
@@ -240,7 +241,7 @@ def test_an_outbox_row_that_was_sent_twice_is_stored_once(guide):
     commands, source = OUTBOX
     guide.run(commands)
     crashing = guide.start(guide.save(source, PUBLISHES.format(crash="ship jam")), "tea", "jam", "oil")
-    assert lines(crashing, 3) == ["ship tea", "ship jam", ""]
+    assert read_lines(crashing, 3) == ["ship tea", "ship jam", ""]
     assert bodies(guide.take("shipments", 2)) == [b"ship tea", b"ship jam"]
 
     program = guide.save(source, PUBLISHES.format(crash=None))

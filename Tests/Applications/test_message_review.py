@@ -1,4 +1,4 @@
-"""`warren chaos run` says what became of the messages of programs on real libraries, and blames no correct one."""
+"""`warren chaos run` accounts for the messages of programs on real client libraries, and passes the correct ones."""
 import os
 import re
 import shlex
@@ -21,13 +21,14 @@ def support_for_programs(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT / "Tests/Support"), prepend=os.pathsep)
 
 
-def libraries(usual):
+def for_each_library(default):
+    """Parametrizes a test over all libraries. All but `default` are marked as long."""
     return pytest.mark.parametrize("library", [
-        name if name == usual else pytest.param(name, marks=LONG) for name in LIBRARIES])
+        name if name == default else pytest.param(name, marks=LONG) for name in LIBRARIES])
 
 
-def shop(directory, options, library, publisher, consumer="acknowledges"):
-    """The run, and how many orders the program itself found missing, of those that its library has sent."""
+def run_shop(directory, options, library, publisher, consumer="acknowledges"):
+    """Returns the run, and the number of orders that the library sent but the consumer never received."""
     program = command(f"shop/{LIBRARIES[library]}")
     run = Run(directory, f"--strict {options}", *command("shop/check.py"), publisher, consumer, *program)
     missing, count = map(int, re.search(r"(\d+) of (\d+) orders never arrived", run.output).groups())
@@ -39,24 +40,24 @@ def findings(run, kind):
     return [finding for client in run.clients.values() for finding in client["findings"] if finding["kind"] == kind]
 
 
-@libraries("amqp091-go")
+@for_each_library("amqp091-go")
 def test_a_correct_program_passes(tmp_path, library):
     # A robust connection of aio-pika has one address.
     ignored = "--ignore single_address" if library == "aio-pika" else ""
     with ThreadPoolExecutor() as pool:
-        runs = list(pool.map(lambda seed: shop(tmp_path, f"--seed {seed} {ignored}", library, "resends"), [1, 2]))
+        runs = list(pool.map(lambda seed: run_shop(tmp_path, f"--seed {seed} {ignored}", library, "resends"), [1, 2]))
     for run, missing in runs:
         assert (run.status, run.findings, missing) == (0, {}, 0)
         [queue] = run.review["queues"]
         assert queue["left"] == 0 and queue["published"] >= queue["stored"] > 50 and queue["acknowledged"] > 50
 
 
-@libraries("aio-pika")
+@for_each_library("aio-pika")
 @pytest.mark.parametrize("publisher", ["logs_failures", pytest.param("ignores_confirms", marks=LONG)])
 def test_each_message_that_was_not_resent_is_counted(tmp_path, library, publisher):
-    run, missing = shop(tmp_path, "--faults lose-acks,lose-confirms --calm 1 --seed 1", library, publisher)
+    run, missing = run_shop(tmp_path, "--faults lose-acks,lose-confirms --calm 1 --seed 1", library, publisher)
     found = findings(run, "not_resent")
-    # The last fault may strike as the publisher ends, so that nobody can tell whether it would have resent.
+    # The last fault may occur as the publisher exits. The review then cannot tell whether it would have resent.
     late = re.search(r"Whether it lost (\d+) [^:]*: they had not been sent again", " ".join(run.output.split()))
     lost = sum(finding["messages"] for finding in found)
     assert 0 < lost <= missing <= lost + int(late[1] if late else 0) and run.status == 1
@@ -64,9 +65,9 @@ def test_each_message_that_was_not_resent_is_counted(tmp_path, library, publishe
     assert found[0]["call"].startswith(f"In {library}, ")
 
 
-@libraries("Bunny")
+@for_each_library("Bunny")
 def test_a_consumer_that_never_acknowledges_is_reported(tmp_path, library):
-    run, missing = shop(tmp_path, "--faults reset --calm 5 --seed 1", library, "resends", "never_acknowledges")
+    run, missing = run_shop(tmp_path, "--faults reset --calm 5 --seed 1", library, "resends", "never_acknowledges")
     [finding] = findings(run, "never_acknowledged")
     assert finding["messages"] == run.review["queues"][0]["left"] > missing > 0 and run.status == 1
 
@@ -74,7 +75,7 @@ def test_a_consumer_that_never_acknowledges_is_reported(tmp_path, library):
 @pytest.mark.parametrize("worker, result", [
     ("correct", r"^0 never charged, 0 charged twice"), ("acknowledges_first", r"^[1-9] never charged, 0 charged twice"),
     pytest.param("not_idempotent", r"^0 never charged, [1-9] charged twice", marks=LONG)])
-def test_crashes_expose_a_worker_to_its_own_test(tmp_path, worker, result):
+def test_worker_crashes_make_the_test_of_a_buggy_worker_fail(tmp_path, worker, result):
     program = command("charges.py")
     # `timeout` takes the worker out of its shell's process group.
     script = f"timeout 200 {shlex.join(map(str, program))} {worker}; true"
@@ -84,7 +85,7 @@ def test_crashes_expose_a_worker_to_its_own_test(tmp_path, worker, result):
     assert (run.status, run.findings) == (0 if worker == "correct" else 1, {})
 
 
-def test_a_work_queue_that_vanishes_with_its_node_is_a_note(tmp_path):
+def test_auto_delete_work_queue_gets_a_note_but_no_finding(tmp_path):
     program = """if True:
         import os, pika
         channel = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])).channel()

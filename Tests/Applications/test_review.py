@@ -8,22 +8,22 @@ from chaos_run import Run
 from conftest import command
 from manual import blocks, sections
 
-REVIEWED = ["no_reconnection", "single_address", "no_confirms", "no_heartbeat", "automatic_acknowledgement",
+REPORTED_BUGS = ["no_reconnection", "single_address", "no_confirms", "no_heartbeat", "automatic_acknowledgement",
             "no_prefetch", "no_resubscription", "unroutable"]
-BUGS = [*REVIEWED, "not_idempotent"]
+BUGS = [*REPORTED_BUGS, "not_idempotent"]
 
 
 def check(directory, seed, names):
     run = Run(directory, f"--seed {seed} --timeout 30", *command("faulty.py"), *names)
     assert run.status == 124 and set(run.clients) == set(names)
-    assert run.findings == {bug: [bug] for bug in names if bug in REVIEWED}
+    assert run.findings == {bug: [bug] for bug in names if bug in REPORTED_BUGS}
     if "not_idempotent" in names:
         assert "charged twice" in run.output and run.clients["not_idempotent"]["redelivered"] > 0
     anchors = {"docs/applications.md#" + title.lower().replace(" ", "-") for title in sections("applications")}
     assert {finding["manual"] for client in run.clients.values() for finding in client["findings"]} <= anchors
 
 
-def test_the_default_faults_expose_each_bug_beside_the_others(tmp_path):
+def test_default_faults_expose_all_bugs_in_one_run(tmp_path):
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda seed: check(tmp_path, seed, [*BUGS, "correct", "closes_on_purpose"]), [1, 2, 3]))
 
@@ -56,7 +56,7 @@ def test_the_programs_of_the_manual_get_no_finding(tmp_path, language, file):
     (None, None),
     pytest.param("channel.confirm_delivery()", "no_confirms", marks=pytest.mark.long),
     pytest.param("pika.exceptions.AMQPError", "no_reconnection", marks=pytest.mark.long)])
-def test_the_example_of_the_manual_needs_its_confirms_and_retries(tmp_path, removed, finding):
+def test_manual_example_passes_only_with_its_confirms_and_retries(tmp_path, removed, finding):
     text = sections("failure-testing")["Test your own application"]
     source = blocks(text, "python")[0]
     (tmp_path / "test_orders.py").write_text(source.replace(removed, "()") if removed else source)

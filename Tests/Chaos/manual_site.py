@@ -79,17 +79,17 @@ class Site:
             cwd=self.path(machine, "home"), env=environment, input="yes\n", capture_output=True, text=True, check=False)
         if done.returncode != 0:
             log = self.path(machine, "log")
-            said = log.read_text()[-3000:] if log.exists() else ""
+            log_tail = log.read_text()[-3000:] if log.exists() else ""
             raise AssertionError(
-                f"on machine {machine}:\n{script}\n{done.stdout[-2000:]}\n{done.stderr[-2000:]}\n{said}")
+                f"on machine {machine}:\n{script}\n{done.stdout[-2000:]}\n{done.stderr[-2000:]}\n{log_tail}")
         return done.stdout
 
     def run(self, *scripts):
         """Runs each block on the machines that its first line names."""
         for script in scripts:
-            place = re.match(r"# On (.*)", script)[1]
-            named = [int(number) for number in re.findall(r"warren-(\d)", place)]
-            for machine in named or {"your workstation": [WORKSTATION], "every node": self.nodes}[place.split(",")[0]]:
+            hosts = re.match(r"# On (.*)", script)[1]
+            named = [int(number) for number in re.findall(r"warren-(\d)", hosts)]
+            for machine in named or {"your workstation": [WORKSTATION], "every node": self.nodes}[hosts.split(",")[0]]:
                 self.shell(machine, script)
 
     def install(self, machine):

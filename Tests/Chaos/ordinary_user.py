@@ -17,7 +17,7 @@ UID = 64123 if os.geteuid() == 0 else os.geteuid()
 
 
 def finish(process, status):
-    """Returns all that the command has printed. Any status will do if `status` is None."""
+    """Waits for the command, checks its exit status unless `status` is None, and returns its output."""
     with process:
         try:
             output, _ = process.communicate(timeout=200)
@@ -32,7 +32,7 @@ class User:
         self.home = home
         self.cluster = home / ".local/state/warren/cluster"
         self.executable = binaries / "warren"
-        # The path has no shell tools.
+        # PATH has no shell tools.
         self.environment = {"HOME": str(home), "TMPDIR": str(home), "PATH": str(binaries),
                             "WARREN_PORT_OFFSET": str(OWN_OFFSET)}
 
@@ -77,28 +77,28 @@ class User:
 
 @contextlib.contextmanager
 def new_user():
-    # pytest's own directories are closed to other users.
+    # Other users cannot access pytest's temporary directories.
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:
-        place = pathlib.Path(directory)
-        place.chmod(0o755)
+        root = pathlib.Path(directory)
+        root.chmod(0o755)
         for name in ("home", "bin"):
-            (place / name).mkdir(0o755)
-        os.chown(place / "home", UID, UID if os.geteuid() == 0 else -1)
+            (root / name).mkdir(0o755)
+        os.chown(root / "home", UID, UID if os.geteuid() == 0 else -1)
         try:
-            os.link(os.path.realpath(BINARY), place / "bin/warren")
+            os.link(os.path.realpath(BINARY), root / "bin/warren")
         except OSError:
-            shutil.copy(BINARY, place / "bin/warren")
-        person = User(place / "home", place / "bin")
+            shutil.copy(BINARY, root / "bin/warren")
+        account = User(root / "home", root / "bin")
         try:
-            yield person
+            yield account
         finally:
-            for log in sorted(person.cluster.glob("node-*/log")):
+            for log in sorted(account.cluster.glob("node-*/log")):
                 print(log, *log.read_text(errors="replace").splitlines()[-15:], sep="\n")
-            (person.sudo if os.geteuid() == 0 else person.warren)("local", "down")
-        assert person.processes() == {}
+            (account.sudo if os.geteuid() == 0 else account.warren)("local", "down")
+        assert account.processes() == {}
 
 
 @pytest.fixture
 def user():
-    with new_user() as person:
-        yield person
+    with new_user() as account:
+        yield account

@@ -1,4 +1,7 @@
-"""A commit that waits for an unavailable queue completes without its client, which holds nothing else meanwhile."""
+"""A commit that waits for an unavailable queue completes after its client has disconnected.
+
+The client's other unacknowledged messages are requeued without waiting for the commit.
+"""
 import time
 
 import pika
@@ -52,7 +55,7 @@ def commit_over_stomp(jobs, results):
 
 
 @pytest.mark.parametrize("commit", [commit_over_amqp091, commit_over_amqp10, commit_over_stomp])
-def test_a_commit_outlasts_its_client(queue, commit):
+def test_pending_commit_completes_after_its_client_disconnects(queue, commit):
     results = f"{queue}-results"
     with connect(3) as connection:
         arguments = {"x-queue-leader-locator": "client-local", "x-quorum-initial-group-size": 1}
@@ -64,7 +67,7 @@ def test_a_commit_outlasts_its_client(queue, commit):
         run("Cluster/node", 3, "pause")
         try:
             client = commit(queue, results)
-            # The client gives up on its commit, and the queue stays away for longer than a close may take.
+            # The client disconnects during its commit. The queue stays unavailable for longer than the close timeout.
             time.sleep(1)
             client.close()
             wait_for(lambda: count(watcher, queue), seconds=4, what="the other job")

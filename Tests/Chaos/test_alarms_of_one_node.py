@@ -50,32 +50,32 @@ def test_an_alarm_blocks_only_the_publishers_to_its_nodes_queues(new_cluster, mo
 
     assert (post("expiring"), post("held-letters")) == (200, 503)
     sent = {}
-    for free, bystander, held, publisher in clients:
+    for free, unaffected, held, publisher in clients:
         # A transfer of AMQP 1.0 that is in flight is still stored.
         sent[held] = 1
         while sent[held] == 1 or not is_silent(publisher, publisher.await_confirms, 0.3):
             assert sent[held] < 4, f"the publisher to {held} is not blocked"
             publisher.send(held, b"during")
             sent[held] += 1
-        publish(bystander, free, b"one", b"two")
+        publish(unaffected, free, b"one", b"two")
     assert length("held-letters") == 0
 
     with connect(1) as connection:
-        notices = []
-        connection.add_on_connection_blocked_callback(lambda *_: notices.append("blocked"))
-        connection.add_on_connection_unblocked_callback(lambda *_: notices.append("unblocked"))
+        notifications = []
+        connection.add_on_connection_blocked_callback(lambda *_: notifications.append("blocked"))
+        connection.add_on_connection_unblocked_callback(lambda *_: notifications.append("unblocked"))
         connection.channel().basic_publish("", "held-moved", b"waits")
-        wait_for(lambda: connection.process_data_events() or notices, what="connection.blocked")
+        wait_for(lambda: connection.process_data_events() or notifications, what="connection.blocked")
         assert length("held-moved") == 0
         assert exchange(1, "queues/quorum/%2F/held-moved/replicas/delete", replica, "DELETE")[0] < 300
-        wait_for(lambda: connection.process_data_events() or "unblocked" in notices, what="connection.unblocked")
+        wait_for(lambda: connection.process_data_events() or "unblocked" in notifications, what="connection.unblocked")
         wait_for(lambda: length("held-moved") == 1, what="the message for the moved queue")
 
     run("Cluster/node", 4, "kill")
-    for _, bystander, _, publisher in clients:
+    for _, unaffected, _, publisher in clients:
         publisher.await_confirms()
         publisher.stream.close()
-        bystander.stream.close()
+        unaffected.stream.close()
     sent["held-letters"] = 1
     wait_for(lambda: {name: length(name) for name in sent} == sent, what="each message, once")
 

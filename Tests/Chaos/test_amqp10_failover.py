@@ -1,4 +1,4 @@
-"""AMQP 1.0 links outlive the leaders of their queue."""
+"""AMQP 1.0 links stay attached when the leader of their queue is killed."""
 import json
 import threading
 
@@ -8,12 +8,12 @@ from local_cluster import OFFSET, ask, exchange, run, wait_for
 from proton.handlers import MessagingHandler
 from proton.reactor import Container
 
-# The clients' node, which is never killed.
-HOME = 1
+# The node that the clients connect to, which is never killed.
+SURVIVOR = 1
 
 
 class Traffic(MessagingHandler):
-    """One sender and two receivers on a thread of their own. `faults` lists everything that must not happen."""
+    """One sender and two receivers on their own thread. `faults` collects unexpected events and credit violations."""
 
     BACKLOG, CREDIT = 200, 7
 
@@ -28,7 +28,7 @@ class Traffic(MessagingHandler):
 
     def on_start(self, event):
         def connect():
-            return event.container.connect(f"amqp://guest:guest@127.0.0.1:{5671 + HOME + OFFSET}", reconnect=False)
+            return event.container.connect(f"amqp://guest:guest@127.0.0.1:{5671 + SURVIVOR + OFFSET}", reconnect=False)
 
         self.sender = event.container.create_sender(connect(), self.address)
         self.receivers = [event.container.create_receiver(connect(), self.address, name=name) for name in "ab"]
@@ -86,12 +86,12 @@ class Traffic(MessagingHandler):
 @pytest.mark.parametrize("kills", [4, pytest.param(20, marks=pytest.mark.long)])
 def test_links_lose_nothing_and_keep_their_credit_while_the_leader_is_killed(queue, kills):
     path = f"queues/%2F/{queue}"
-    names = sorted(node["name"] for node in ask("nodes", HOME))
+    names = sorted(node["name"] for node in ask("nodes", SURVIVOR))
 
-    def leads(node):
-        if ask(path, HOME).get("leader") == names[node - 1]:
+    def try_to_make_leader(node):
+        if ask(path, SURVIVOR).get("leader") == names[node - 1]:
             return True
-        exchange(HOME, f"queues/quorum/%2F/{queue}/transfer", json.dumps({"node": names[node - 1]}).encode())
+        exchange(SURVIVOR, f"queues/quorum/%2F/{queue}/transfer", json.dumps({"node": names[node - 1]}).encode())
         return False
 
     traffic = Traffic(queue_address(queue))
@@ -99,7 +99,7 @@ def test_links_lose_nothing_and_keep_their_credit_while_the_leader_is_killed(que
         wait_for(lambda: traffic.received or traffic.faults, what="the first message")
         for kill in range(kills):
             victim = 2 + kill % 2
-            wait_for(lambda victim=victim: leads(victim), what=f"the leadership of node {victim}")
+            wait_for(lambda victim=victim: try_to_make_leader(victim), what=f"the leadership of node {victim}")
             traffic.await_progress()
             run("Cluster/node", victim, "kill")
             traffic.await_progress()
@@ -107,7 +107,7 @@ def test_links_lose_nothing_and_keep_their_credit_while_the_leader_is_killed(que
         traffic.is_sending = False
         wait_for(
             lambda: traffic.faults or traffic.accepted == traffic.sent <= len(traffic.received), what="every message")
-        wait_for(lambda: traffic.faults or ask(path, HOME).get("messages") == 0, what="an empty queue")
+        wait_for(lambda: traffic.faults or ask(path, SURVIVOR).get("messages") == 0, what="an empty queue")
         assert not traffic.faults
         assert sorted(traffic.received) == list(range(traffic.sent))
     finally:

@@ -1,4 +1,4 @@
-"""Backlogs cost neither memory nor restart time, and a returning node is sent only what it lacks."""
+"""A backlog increases neither memory use nor restart time, and a restarted node is sent only the entries it lacks."""
 import os
 import pathlib
 import re
@@ -18,7 +18,7 @@ MIB = 1 << 20
 
 
 @pytest.fixture
-def limited(request, tmp_path):
+def limited_cluster(request, tmp_path):
     """A new cluster whose nodes have a memory limit of 128 MiB."""
     settings = tmp_path / "limit.conf"
     settings.write_text("vm_memory_high_watermark.absolute = 128MiB\n")
@@ -27,8 +27,8 @@ def limited(request, tmp_path):
     discard_cluster(request)
 
 
-def received(node):
-    """The bytes that a node has received on its present links."""
+def bytes_received(node):
+    """The bytes that a node has received on its current peer links."""
     own = next(each for each in ask("nodes", node) if each["id"] == node)
     return sum(link["recv_bytes"] for link in own["cluster_links"])
 
@@ -38,7 +38,7 @@ def is_up_to_date(node):
 
 
 @pytest.mark.long
-def test_drained_queues_give_their_memory_back(limited):
+def test_drained_queues_release_their_memory(limited_cluster):
     queues = [f"q{number}" for number in range(160)]
     with connect(1, blocked_connection_timeout=20) as connection:
         channel = confirming(connection)
@@ -51,7 +51,7 @@ def test_drained_queues_give_their_memory_back(limited):
     assert max(map(peak_memory, NODES)) < 192 * MIB
 
 
-def test_a_former_leader_is_sent_only_what_it_lacks(alone):
+def test_former_leader_is_sent_only_the_missing_entries(alone):
     declare(1, "q")
     publish(1, "q", 100, size=MIB)
     killed = leader("q")
@@ -59,10 +59,10 @@ def test_a_former_leader_is_sent_only_what_it_lacks(alone):
     publish(killed % 3 + 1, "q", 20, size=MIB)
     run("Cluster/node", killed, "start")
     wait_for(lambda: is_up_to_date(killed), what="the node")
-    assert 20 * MIB < received(killed) < 24 * MIB
+    assert 20 * MIB < bytes_received(killed) < 24 * MIB
 
 
-def test_snapshots_of_many_queues_do_not_flood_the_leader(limited):
+def test_sending_snapshots_of_many_queues_takes_bounded_memory_and_traffic(limited_cluster):
     queues = [f"q{number}" for number in range(20)]
     for queue in ["q", *queues]:
         declare(1, queue)
@@ -76,7 +76,7 @@ def test_snapshots_of_many_queues_do_not_flood_the_leader(limited):
             channel.basic_publish("", queue, os.urandom(15 * MIB), PERSISTENT)
     run("Cluster/node", 3, "start")
     wait_for(lambda: is_up_to_date(3), seconds=60, what="the node")
-    assert received(3) < 1.2 * 25 * MIB * len(queues)
+    assert bytes_received(3) < 1.2 * 25 * MIB * len(queues)
     assert max(map(peak_memory, NODES)) < 256 * MIB
 
 
@@ -95,19 +95,19 @@ def test_a_restart_replays_only_the_end_of_a_backlog(alone):
 
 
 @needs_root
-def test_clients_behind_a_cut_link_are_served(alone):
+def test_leader_moves_to_a_node_that_both_ends_of_a_cut_link_reach(alone):
     declare(1, "q")
-    leading = leader("q")
-    behind, middle = [node for node in NODES if node != leading]
-    with connect(behind) as connection:
+    leader_node = leader("q")
+    cut_off, middle = [node for node in NODES if node != leader_node]
+    with connect(cut_off) as connection:
         channel = confirming(connection)
-        run("Chaos/partition", behind, "--from", leading)
+        run("Chaos/partition", cut_off, "--from", leader_node)
         try:
             wait_for(lambda: leader("q") == middle, what="a leader that all nodes reach")
             channel.basic_publish("", "q", b"through the middle node", PERSISTENT)
         finally:
             run("Chaos/heal")
-    assert count(leading, "q") == 1
+    assert count(leader_node, "q") == 1
 
 
 @needs_root

@@ -13,7 +13,7 @@ MESSAGES = 400
 
 
 @pytest.fixture
-def limited(request, tmp_path):
+def limited_cluster(request, tmp_path):
     """A new cluster with a memory limit of 256 MiB, in which no node may ever have more than 384 MiB resident."""
     config = tmp_path / "limited.conf"
     config.write_text("vm_memory_high_watermark.absolute = 256MiB\n")
@@ -21,14 +21,14 @@ def limited(request, tmp_path):
     wait_for(lambda: all(flag["state"] == "enabled" for node in NODES for flag in ask("feature-flags", node)),
              what="all features")
     yield
-    peaks = [resident(node, "VmHWM") for node in NODES]
+    peaks = [memory_mib(node, "VmHWM") for node in NODES]
     discard_cluster(request)
     print("peak resident MiB:", peaks)
     assert max(peaks) <= 384
 
 
-def resident(node, kind):
-    """A line of the node's process status, in MiB."""
+def memory_mib(node, kind):
+    """A field of the node's /proc/PID/status, in MiB."""
     pid = int(run("Cluster/node", node, "pid").stdout)
     lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith(kind)) // 1024
@@ -61,39 +61,39 @@ def set_policy(queue, definition):
     pytest.param({"x-max-length": 1_000_000}, 1, id="limited-1", marks=pytest.mark.long),
     pytest.param({"x-max-length": 1_000_000}, 2, id="limited-2"),
 ])
-def test_a_slow_consumer_is_sent_each_message_once(limited, arguments, node):
+def test_a_slow_consumer_is_sent_each_message_once(limited_cluster, arguments, node):
     channel = confirming(1)
     channel.queue_declare("backlog", durable=True, arguments=arguments)
     fill(channel, "backlog")
-    got = []
+    received = []
 
     def take(consumer, delivery, _, body):
-        got.append((int(body[:4]), delivery.redelivered))
+        received.append((int(body[:4]), delivery.redelivered))
         consumer.basic_ack(delivery.delivery_tag)
 
     slow = connect(node, heartbeat=0).channel()
     slow.basic_consume("backlog", take)
-    # The consumer reads nothing while the same amount passes through the same nodes to another one.
+    # The slow consumer reads nothing while the same amount of data passes through the same nodes to another consumer.
     other = confirming(node)
     channel.queue_declare("other", durable=True)
     for _ in range(MESSAGES):
         channel.basic_publish("", "other", bytes(MIB), PERSISTENT)
         assert other.basic_get("other", auto_ack=True)[0]
-    wait_for(lambda: slow.connection.process_data_events(0.05) or len(got) >= MESSAGES, 120, "all messages")
-    assert got == [(number, False) for number in range(MESSAGES)]
+    wait_for(lambda: slow.connection.process_data_events(0.05) or len(received) >= MESSAGES, 120, "all messages")
+    assert received == [(number, False) for number in range(MESSAGES)]
 
 
 @pytest.mark.parametrize("auto_ack", [False, True])
 @pytest.mark.long
-def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited, auto_ack):
+def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited_cluster, auto_ack):
     channel = confirming(1)
     channel.queue_declare("backlog", durable=True)
     fill(channel, "backlog")
     stalled, healthy = [], []
 
-    def consume(node, got, **options):
+    def consume(node, received, **options):
         consumer = connect(node, heartbeat=0).channel()
-        consumer.basic_consume("backlog", lambda *delivery: got.append(int(delivery[3][:4])), **options)
+        consumer.basic_consume("backlog", lambda *delivery: received.append(int(delivery[3][:4])), **options)
         return consumer.connection
 
     first = consume(2, stalled, auto_ack=auto_ack)
@@ -106,7 +106,7 @@ def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited, auto_
 
 @pytest.mark.parametrize("node, prefetch", [(1, 0), (2, 0), (2, 1)])
 @pytest.mark.long
-def test_many_consumers_on_a_connection_that_is_not_read(limited, node, prefetch):
+def test_many_consumers_on_an_unread_connection_take_bounded_memory(limited_cluster, node, prefetch):
     channel = confirming(1)
     queues = [f"q{number}" for number in range(60)]
     for queue in queues:
@@ -115,21 +115,21 @@ def test_many_consumers_on_a_connection_that_is_not_read(limited, node, prefetch
     channel.basic_publish("amq.fanout", "", bytes(12 * MIB), PERSISTENT)
     stalled = connect(node, heartbeat=0)
     consumers = [stalled.channel() for _ in queues]
-    got = []
+    received = []
     for consumer in consumers:
         consumer.basic_qos(prefetch_count=prefetch)
     # The asynchronous channels send all requests before any answer is read.
     for consumer, queue in zip(consumers, queues, strict=True):
-        consumer._impl.basic_consume(queue, lambda *delivery: got.append(len(delivery[3])))
+        consumer._impl.basic_consume(queue, lambda *delivery: received.append(len(delivery[3])))
     stalled._flush_output()
     wait_for(lambda: sum(ready(channel, queue) for queue in queues) == 0, what="the assignment of all messages")
     channel.queue_declare("other", durable=True)
     for _ in range(100):
         channel.basic_publish("", "other", bytes(MIB), PERSISTENT)
-    wait_for(lambda: stalled.process_data_events(0.05) or len(got) == len(queues), 120, "all messages")
+    wait_for(lambda: stalled.process_data_events(0.05) or len(received) == len(queues), 120, "all messages")
 
 
-def test_large_dead_letters_behind_a_small_one_wait_in_their_queue(limited):
+def test_large_dead_letters_after_a_small_one_wait_for_a_full_target_in_bounded_memory(limited_cluster):
     channel = confirming(1)
     channel.queue_declare("dead", durable=True)
     set_policy("dead", {"max-length": 0, "overflow": "reject-publish"})
@@ -140,20 +140,20 @@ def test_large_dead_letters_behind_a_small_one_wait_in_their_queue(limited):
     fill(channel, "source")
     set_policy("source", {"max-length": 0})
     wait_for(lambda: ready(channel, "source") == 0, what="the death of all messages")
-    # Publishers go on meanwhile, which a memory alarm would prevent.
+    # Publishing still works, so there is no memory alarm.
     channel.queue_declare("other", durable=True)
     fill(channel, "other")
     set_policy("dead", {"max-length": 1_000_000})
     wait_for(lambda: ready(channel, "dead") == MESSAGES + 1, 120, "all dead letters")
 
 
-def test_a_work_queue_and_its_retry_queue_drain(limited):
+def test_full_work_and_retry_queues_that_dead_letter_to_each_other_do_not_deadlock(limited_cluster):
     channel = confirming(1)
     for name, target, more in [("work", "retry", {}), ("retry", "work", {"x-message-ttl": 50})]:
         channel.queue_declare(name, durable=True, arguments={
             "x-max-length": 200, "x-overflow": "reject-publish", "x-dead-letter-exchange": "",
             "x-dead-letter-routing-key": target, **more})
-    # The worker takes more messages than both queues and their 512 letters under way hold, and fails at all of them.
+    # The worker rejects more messages than fit into both queues and their 512 dead letters in flight.
     total = 2_000
     worker = connect(2).channel()
     for number in range(total):

@@ -9,11 +9,11 @@ from local_cluster import NODES, ask, connect, run, wait_for
 
 MIB = 1 << 20
 LIMIT = 256 * MIB
-MOST_RESIDENT = 384 * MIB
+MAX_RESIDENT = 384 * MIB
 
 
 @pytest.fixture
-def limited(request, tmp_path):
+def limited_cluster(request, tmp_path):
     """A new cluster with the memory limit."""
     configuration = tmp_path / "limit.conf"
     configuration.write_text(f"vm_memory_high_watermark.absolute = {LIMIT}\n")
@@ -22,8 +22,8 @@ def limited(request, tmp_path):
     discard_cluster(request)
 
 
-def peak(node):
-    """The most bytes that the node has had resident."""
+def peak_resident(node):
+    """The node's peak resident memory, in bytes."""
     pid = int(run("Cluster/node", node, "pid").stdout)
     lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
     return 1024 * next(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))
@@ -31,9 +31,9 @@ def peak(node):
 
 def assert_bounded():
     """No node has exceeded the bound, no alarm lasts, and a publisher on another node gets its confirm."""
-    peaks = [peak(node) for node in NODES]
+    peaks = [peak_resident(node) for node in NODES]
     print("peak resident MiB:", [size // MIB for size in peaks])
-    assert max(peaks) <= MOST_RESIDENT
+    assert max(peaks) <= MAX_RESIDENT
     wait_for(lambda: not any(node["mem_alarm"] for node in ask("nodes")), 45, "the end of all alarms")
     with connect(2, blocked_connection_timeout=20) as connection:
         channel = connection.channel()
@@ -54,7 +54,7 @@ def counts(channel, names):
     return {channel.queue_declare(name, passive=True).method.message_count for name in names}
 
 
-def test_a_large_message_to_many_queues(limited):
+def test_large_message_to_many_queues_takes_bounded_memory(limited_cluster):
     with connect(1, heartbeat=0) as connection:
         channel = connection.channel()
         names = bind_queues(channel, 60)
@@ -65,7 +65,7 @@ def test_a_large_message_to_many_queues(limited):
 
 
 @pytest.mark.long
-def test_a_transaction_to_many_queues(limited):
+def test_transaction_to_many_queues_takes_bounded_memory(limited_cluster):
     with connect(1, heartbeat=0) as connection:
         channel = connection.channel()
         names = bind_queues(channel, 60)
@@ -77,7 +77,7 @@ def test_a_transaction_to_many_queues(limited):
     assert_bounded()
 
 
-def test_transactions_beyond_their_share_are_refused(limited):
+def test_transactions_beyond_their_memory_quota_are_refused(limited_cluster):
     first, second = (connect(1, heartbeat=0, blocked_connection_timeout=30) for _ in range(2))
     kept, refused = first.channel(), second.channel()
     kept.queue_declare("q", durable=True)
@@ -97,7 +97,7 @@ def test_transactions_beyond_their_share_are_refused(limited):
     assert_bounded()
 
 
-def test_a_publisher_that_does_not_read_its_returns_is_disconnected(limited):
+def test_a_publisher_that_does_not_read_its_returns_is_disconnected(limited_cluster):
     connection = connect(1, heartbeat=0)
     channel = connection.channel()
     number, body = channel.channel_number, bytes(100_000)

@@ -22,7 +22,7 @@ def test_the_command_gets_the_addresses_and_decides_the_exit_status(user):
     assert f"to repeat this run: warren chaos run --faults none -- /bin/sh -c {shlex.quote(script)}" in output
 
 
-def test_a_command_that_does_not_exist_is_named(user):
+def test_missing_command_is_reported_with_status_127(user):
     assert "no-such-program" in user.warren("chaos", "run", "--", "no-such-program", status=127)
     assert user.processes() == {} and list(user.home.iterdir()) == []
 
@@ -42,7 +42,7 @@ def test_two_runs_with_one_seed_have_their_own_ports_and_the_same_faults(user):
     assert user.processes() == {} and list(user.home.iterdir()) == []
 
 
-def test_nothing_stays_after_a_run_that_was_killed(user):
+def test_killed_run_leaves_no_processes_or_files(user):
     with user.start("chaos", "run", "--faults", "cut-node", "--calm", 0, "--", "/bin/sleep", 5) as process:
         assert "nodes are ready" in process.stdout.readline()
         process.stdout.readline()
@@ -62,7 +62,7 @@ def test_a_strict_run_fails_if_a_node_crashes_or_no_fault_hits(tmp_path):
     assert "0 faults hit a client" in run.output and "no client connected" in run.output
 
 
-def test_a_tests_own_faults_count_and_a_clients_name_stays_text(tmp_path):
+def test_faults_injected_by_the_command_are_counted_and_client_names_are_escaped(tmp_path):
     program = """if True:
         import os, subprocess, pika
         for number, fault in enumerate(["kill-node 1", "reset", "heal"]):
@@ -82,7 +82,7 @@ def test_a_tests_own_faults_count_and_a_clients_name_stays_text(tmp_path):
 
 
 @pytest.mark.long
-def test_another_protocol_gets_the_findings_about_connections(tmp_path):
+def test_stomp_client_gets_reconnection_and_heartbeat_findings(tmp_path):
     program = """if True:
         import os, signal, socket
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
@@ -95,7 +95,7 @@ def test_another_protocol_gets_the_findings_about_connections(tmp_path):
 
 
 @pytest.mark.long
-def test_only_clients_that_needed_their_connections_must_reconnect(tmp_path):
+def test_no_reconnection_is_reported_only_for_clients_that_were_using_their_connection(tmp_path):
     program = """if True:
         import os, subprocess, threading, pika
         def connect(name, node, heartbeat=60):
@@ -119,7 +119,7 @@ def test_only_clients_that_needed_their_connections_must_reconnect(tmp_path):
 
 
 @pytest.mark.long
-def test_a_listener_that_is_off_stays_off_and_a_broken_relay_fails_a_strict_run(tmp_path):
+def test_disabled_listener_is_not_relayed_and_a_killed_relay_fails_a_strict_run(tmp_path):
     (tmp_path / "extra.conf").write_text("mqtt.listeners.tcp = none\n")
     script = """! : 2>/dev/null >/dev/tcp/127.0.0.1/${MQTT_ADDRESSES##*:} &&
         read -r pid _ <"$WARREN_CLUSTER_DIR/client-relay/relay.pid" && kill -9 "$pid" """

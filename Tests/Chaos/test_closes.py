@@ -1,4 +1,4 @@
-"""After the reply to a close, another connection finds what the close has done."""
+"""Once a close has been acknowledged, its effects are visible to other connections."""
 import json
 
 import pika
@@ -19,7 +19,7 @@ def several_loops():
 
 @pytest.fixture(params=[(1, 1), (2, 1), (2, 3)], ids=lambda nodes: "{}-then-{}".format(*nodes))
 def nodes(request):
-    """The node of the client that closes, and that of the other. Node 1 leads the queue."""
+    """The node of the closing client, and the node of the observing client. Node 1 leads the queue."""
     return request.param
 
 
@@ -41,43 +41,43 @@ def closing_channels(request, nodes):
 
 
 @pytest.fixture
-def other(nodes):
+def observer(nodes):
     with connect(nodes[1]) as connection:
         yield connection.channel()
 
 
 def consume(channel, queue, **options):
-    """Goes past the blocking channel, which would cancel its consumers before it closes."""
+    """Bypasses pika's blocking channel, which would cancel its consumers before it closes."""
     channel._impl._send_method(pika.spec.Basic.Consume(queue=queue, consumer_tag="c", nowait=True, **options))
     assert channel.queue_declare(queue, passive=True).method.consumer_count == 1
 
 
-def test_deliveries_are_requeued(queue, closing_channels, other):
+def test_deliveries_are_requeued_before_close_returns(queue, closing_channels, observer):
     for channel, close in closing_channels:
         channel.basic_publish("", queue, b"held")
         assert channel.basic_get(queue)[2] == b"held"
         close()
-        assert other.basic_get(queue, auto_ack=True)[2] == b"held"
+        assert observer.basic_get(queue, auto_ack=True)[2] == b"held"
 
 
-def test_the_exclusive_consumer_is_gone(queue, closing_channels, other):
+def test_exclusive_consumer_is_removed_before_close_returns(queue, closing_channels, observer):
     for channel, close in closing_channels:
         consume(channel, queue, exclusive=True)
         close()
-        other.basic_cancel(other.basic_consume(queue, print, exclusive=True))
+        observer.basic_cancel(observer.basic_consume(queue, print, exclusive=True))
 
 
 @pytest.mark.parametrize("nodes", [(1, 1), (2, 2)], ids=["leader", "follower"])
-def test_published_messages_are_found_through_the_same_node(queue, closing_channels, other):
+def test_publishes_are_visible_on_the_same_node_after_close(queue, closing_channels, observer):
     for channel, close in closing_channels:
         channel.basic_publish("", queue, b"sent")
         close()
-        assert other.basic_get(queue, auto_ack=True)[2] == b"sent"
+        assert observer.basic_get(queue, auto_ack=True)[2] == b"sent"
 
 
 @pytest.mark.parametrize("durable", [False, True], ids=["local", "replicated"])
 @pytest.mark.parametrize("same_queue", [False, True], ids=["other-queue", "same-queue"])
-def test_what_is_declared_afterwards_is_not_auto_deleted(cluster, nodes, durable, same_queue):
+def test_auto_delete_does_not_remove_objects_declared_after_close(cluster, nodes, durable, same_queue):
     with connect(nodes[0]) as first, connect(nodes[1]) as second:
         for number in range(30):
             channel = (first, second)[number % 2].channel()
@@ -90,7 +90,7 @@ def test_what_is_declared_afterwards_is_not_auto_deleted(cluster, nodes, durable
             channel.close()
 
 
-def test_an_auto_delete_queue_can_be_declared_differently(cluster, nodes):
+def test_auto_delete_queue_can_be_redeclared_with_other_arguments_after_close(cluster, nodes):
     with connect(nodes[0]) as first, connect(nodes[1]) as second:
         for number in range(30):
             channel = (first, second)[number % 2].channel()
@@ -100,40 +100,40 @@ def test_an_auto_delete_queue_can_be_declared_differently(cluster, nodes):
 
 
 @pytest.mark.parametrize("closed", ["end", "close"])
-def test_amqp10_deliveries_are_requeued(queue, nodes, other, closed):
+def test_amqp10_deliveries_are_requeued(queue, nodes, observer, closed):
     for _ in range(ROUNDS // 4):
-        other.basic_publish("", queue, b"held")
+        observer.basic_publish("", queue, b"held")
         with open_socket(amqp_port(nodes[0]), 10) as stream:
             wire = Wire(stream).log_in()
             wire.begin().receiver(f"/queues/{queue}", credit=1).receive()
             wire.send(closed)
             wire.expect(closed)
-            assert other.basic_get(queue, auto_ack=True)[2] == b"held"
+            assert observer.basic_get(queue, auto_ack=True)[2] == b"held"
 
 
-def test_stomp_deliveries_are_requeued(queue, nodes, other):
+def test_stomp_deliveries_are_requeued(queue, nodes, observer):
     for _ in range(ROUNDS // 4):
-        other.basic_publish("", queue, b"held")
+        observer.basic_publish("", queue, b"held")
         client = Stomp.open(local_port(61612, nodes[0], OFFSET)).login()
         client.subscribe(f"/amq/queue/{queue}", ack="client")
         client.message()
         client.disconnect()
-        assert other.basic_get(queue, auto_ack=True)[2] == b"held"
+        assert observer.basic_get(queue, auto_ack=True)[2] == b"held"
 
 
-def test_a_replica_that_cannot_join_does_not_make_its_queue_count_as_unavailable(cluster):
+def test_close_still_waits_for_requeueing_while_a_new_replica_is_down(cluster):
     declare(1, "growing", arguments={"x-quorum-initial-group-size": 1})
     replica = json.dumps({"node": ask("nodes", 1)[2]["name"]}).encode()
     run("Cluster/node", 3, "stop")
     assert exchange(1, "queues/quorum/%2F/growing/replicas/add", replica)[0] < 300
     with connect(2) as first, connect(1) as second:
-        other = second.channel()
+        observer = second.channel()
         for _ in range(ROUNDS):
             channel = first.channel()
             channel.basic_publish("", "growing", b"held")
             assert channel.basic_get("growing")[2] == b"held"
             channel.close()
-            assert other.basic_get("growing", auto_ack=True)[2] == b"held"
+            assert observer.basic_get("growing", auto_ack=True)[2] == b"held"
 
 
 def test_a_channel_number_can_be_used_again_without_waiting(queue):

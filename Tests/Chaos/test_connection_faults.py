@@ -1,4 +1,4 @@
-"""Faults of the clients' own connections, which a user without root injects at a chosen moment."""
+"""Faults on client connections, injected on demand by a user without root."""
 import socket
 import time
 
@@ -11,15 +11,15 @@ from stomp_wire import local_port
 
 @pytest.fixture(scope="module")
 def user():
-    with new_user() as person:
-        person.warren("local", "up", "--nodes", 1)
-        assert "--relay-clients" in person.warren("chaos", "reset", status=1)
-        person.warren("local", "up", "--relay-clients")
-        yield person
+    with new_user() as account:
+        account.warren("local", "up", "--nodes", 1)
+        assert "--relay-clients" in account.warren("chaos", "reset", status=1)
+        account.warren("local", "up", "--relay-clients")
+        yield account
 
 
 def connect(name, **options):
-    """A channel with confirms, and a queue that has the connection's name."""
+    """Returns a channel with confirms, and declares a queue that is named after the connection."""
     channel = pika.BlockingConnection(pika.ConnectionParameters(
         "127.0.0.1", 5672 + OWN_OFFSET, client_properties={"connection_name": name}, **options)).channel()
     channel.queue_declare(name, durable=True)
@@ -46,7 +46,7 @@ def test_a_message_whose_confirm_is_lost_is_stored(user):
     assert connect("unconfirmed").basic_get("unconfirmed")[2] == b"stored"
 
 
-def test_a_message_whose_acknowledgement_is_lost_comes_again(user):
+def test_message_whose_acknowledgement_is_lost_is_redelivered(user):
     channel = connect("twice")
     channel.basic_publish("", "twice", b"job")
     method, _, _ = channel.basic_get("twice")
@@ -58,7 +58,7 @@ def test_a_message_whose_acknowledgement_is_lost_comes_again(user):
     assert (method.redelivered, body) == (True, b"job")
 
 
-def test_a_blocked_publisher_is_told_and_outlasts_its_heartbeat(user):
+def test_blocked_publisher_is_notified_and_does_not_time_out(user):
     channel, events = connect("blocked", heartbeat=2), []
     channel.connection.add_on_connection_blocked_callback(lambda *_: events.append("blocked"))
     channel.connection.add_on_connection_unblocked_callback(lambda *_: events.append("unblocked"))
@@ -72,7 +72,7 @@ def test_a_blocked_publisher_is_told_and_outlasts_its_heartbeat(user):
 
 @pytest.mark.parametrize("fault, body", [
     (["latency", "--by", "250ms"], b"small"), (["bandwidth", "--limit", "100kB/s"], b"x" * 100_000)], ids=lambda _: "")
-def test_a_slow_connection_is_held_up_and_loses_nothing(user, fault, body):
+def test_slow_connection_is_delayed_and_loses_nothing(user, fault, body):
     channel = connect(fault[0])
     user.warren("chaos", *fault, "--client", fault[0])
     began = time.monotonic()
@@ -82,7 +82,7 @@ def test_a_slow_connection_is_held_up_and_loses_nothing(user, fault, body):
     assert channel.basic_get(fault[0])[2] == body
 
 
-def test_a_silent_connection_of_another_protocol_continues_after_healing(user):
+def test_silenced_stomp_connection_continues_after_healing(user):
     with socket.create_connection(("127.0.0.1", local_port(61612, 1, OWN_OFFSET)), timeout=30) as client:
         client.sendall(b"CONNECT\nlogin:guest\npasscode:guest\n\n\0")
         assert client.recv(4096).startswith(b"CONNECTED")

@@ -1,4 +1,4 @@
-"""The web console in a browser: the login, a queue's life, and every page for every kind of user and screen."""
+"""The web console in a browser: login, a queue's life cycle, and every page for each user role and screen size."""
 import json
 import urllib.parse
 
@@ -18,7 +18,7 @@ def test_a_wrong_password_is_refused(cluster, page):
     assert page.send("Log in", name="guest", password="wrong") == "Login failed"
 
 
-def test_a_queue_from_its_declaration_to_its_end(cluster, page):
+def test_queue_can_be_declared_published_to_purged_and_deleted(cluster, page):
     page.log_in(2, "queues?q=console")
     assert page.send("New queue", name="console") == "Queue console was declared."
     page.click_link("console")
@@ -35,7 +35,7 @@ def test_a_queue_from_its_declaration_to_its_end(cluster, page):
     page.until(lambda: page.text("#notice") == "The queue was deleted.")
 
 
-def test_a_form_is_as_before_when_it_was_sent(cluster, page):
+def test_form_returns_to_its_defaults_after_submission(cluster, page):
     page.log_in(1, "access")
     for name in ("console-a", "console-b"):
         assert page.send("User", name=name, password="secret") == f"User {name} is there."
@@ -105,7 +105,7 @@ def test_the_banner_names_a_queue_without_a_leader(make, page):
     page.until(lambda: "no leader: " in page.text("#health .grave") and "<b>single" in page.text("#health"))
 
 
-def test_dropped_messages_and_failed_shovels_are_reported_with_every_column_in_sight(make, page):
+def test_dropped_messages_and_failed_shovels_are_reported_and_no_column_is_cut_off(make, page):
     name = "orders.europe.fulfilment.priority"
     make(f"queues/%2F/{name}", {"durable": True, "arguments": {"x-max-length": 2}})
     with connect(2) as connection:
@@ -125,7 +125,7 @@ def test_dropped_messages_and_failed_shovels_are_reported_with_every_column_in_s
             assert name in page.text("table") and page.script(AUDIT) == [], (place, width)
 
 
-def test_keys_lead_about(queue, page):
+def test_keyboard_shortcuts_navigate(queue, page):
     page.log_in()
     page.type("gq")
     page.until(lambda: page.text("h1") == "Queues")
@@ -134,7 +134,7 @@ def test_keys_lead_about(queue, page):
 
 
 @pytest.mark.parametrize("width", [pytest.param(1280, marks=pytest.mark.long), 390])
-def test_every_page_is_whole_and_readable(queue, page, width):
+def test_every_page_passes_the_ui_audit(queue, page, width):
     page.resize(width)
     page.log_in()
     loaded = page.script("return performance.getEntries().map(entry => [entry.name, entry.encodedBodySize ?? 0])")
@@ -155,7 +155,7 @@ def test_every_page_is_whole_and_readable(queue, page, width):
 
 
 @pytest.mark.parametrize("tag", ["management", "monitoring"])
-def test_pages_work_for_users_with_fewer_rights(queue, page, tag):
+def test_pages_work_for_non_administrators(queue, page, tag):
     rights = {"configure": ".*", "write": ".*", "read": ".*"}
     assert exchange(1, f"users/{queue}", json.dumps({"password": "x", "tags": tag}).encode(), "PUT")[0] == 201
     assert exchange(1, f"permissions/%2F/{queue}", json.dumps(rights).encode(), "PUT")[0] == 201

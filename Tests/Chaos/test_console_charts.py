@@ -1,4 +1,4 @@
-"""The console's charts: drawn from what the nodes keep, so that neither a reload nor a restart takes anything away."""
+"""The console's charts use the nodes' metrics history, so they survive a page reload and a node restart."""
 import re
 import time
 
@@ -11,8 +11,8 @@ from local_cluster import NODES, ask, connect, exchange, run, wait_for
 pytest_plugins = ["browsing"]
 
 CHART = "figure[key=Queued]"
-# Reads the chart from its right edge to its left, as the arrow key does: the ready messages by the time of day.
-READ = """
+# Steps through the chart from right to left with the arrow key, and returns the ready messages by time of day.
+READ_CHART = """
 const plot = document.querySelector(arguments[0] + " .plot"), found = {}
 for (let step = 0; plot && step < 120; step++) {
   plot.dispatchEvent(new KeyboardEvent("keydown", { key: "ArrowLeft" }))
@@ -34,7 +34,7 @@ def has_policy_mark(name, node):
 
 
 def test_a_policy_that_is_set_right_after_a_start_is_marked(make):
-    # Nodes take their readings at multiples of five seconds. The policy has to be set before the first one.
+    # Nodes take samples at multiples of five seconds. The policy has to be set before the first sample.
     wait_for(lambda: time.time() % 5 < 2)
     run("Cluster/up", "--fresh")
     make("policies/%2F/early", {"pattern": "^early$", "definition": {"max-length": 100}})
@@ -49,8 +49,8 @@ def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, pa
     make(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": {"max-length": 100}})
     page.log_in(1, f"queues/%2F/{queue}")
     agreed = page.until(lambda: set.intersection(*(times_with(37, queue, node) for node in NODES)))
-    known = {(time.strftime("%H:%M:%S", time.localtime(stamp / 1000)), "Ready 37") for stamp in agreed}
-    page.until(lambda: known <= page.script(READ, CHART).items())
+    known = {(time.strftime("%H:%M:%S", time.localtime(millis / 1000)), "Ready 37") for millis in agreed}
+    page.until(lambda: known <= page.script(READ_CHART, CHART).items())
     page.until(lambda: "Ready 37" in page.text(CHART + " .legend"))
 
     assert page.text(CHART + " figcaption") == "Queued messages"
@@ -64,12 +64,12 @@ def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, pa
     ActionChains(page.browser, duration=0).move_to_element(page.find("h1")).perform()
     plot.send_keys(Keys.ESCAPE)
 
-    # Each node marks the policy at its own next reading, and node 1 fetches the marks only once, from either peer.
+    # Each node records the policy's mark at its next sample, and node 1 fetches the marks only once, from either peer.
     page.until(lambda: all(has_policy_mark(queue, node) for node in NODES))
     run("Cluster/node", 1, "kill")
     run("Cluster/node", 1, "start")
     page.reload()
-    page.until(lambda: known <= page.script(READ, CHART).items())
+    page.until(lambda: known <= page.script(READ_CHART, CHART).items())
     page.until(lambda: page.find(CHART + " .happening.restart") and page.find(".marks .policy"))
     assert page.errors() == []
 
@@ -109,7 +109,7 @@ def test_charts_show_a_past_range(cluster, page):
     line = "figure[key=Memory] path.line"
 
     def positions():
-        """Of the line's points, in per cent of the chart's width."""
+        """The x positions of the line's points, in per cent of the chart's width."""
         return [float(x) for x in re.findall(r"[ML](\S+) ", page.find(line).get_attribute("d") or "")]
 
     page.until(lambda: page.find(".times text").text.count(":") == 2 and min(positions(), default=100) < 45)
@@ -127,7 +127,7 @@ def test_charts_show_a_past_range(cluster, page):
     assert page.errors() == []
 
 
-def test_the_range_is_kept_for_all_pages_and_over_a_reload(cluster, page):
+def test_time_range_persists_across_pages_and_reloads(cluster, page):
     page.log_in()
     page.press("1 min")
     page.go("nodes/warren-2@127.0.0.2")

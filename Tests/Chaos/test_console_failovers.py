@@ -1,4 +1,4 @@
-"""The console when a node dies: what it tells of the failover, and how it leads on when the node was its own."""
+"""The console when a node is killed: how it reports the failover, and how the user switches to another node."""
 import base64
 import http.server
 import re
@@ -13,8 +13,8 @@ from selenium.webdriver.common.by import By
 
 pytest_plugins = ["browsing"]
 
-# A page that opens the console and answers its greeting, as that of a node would.
-OFFER = """
+# Opens the console from the current page and answers its greeting with a login, as another node's console would.
+OFFER_LOGIN = """
 const [target, authorization] = arguments, opened = open(target)
 addEventListener("message", () => opened.postMessage({ authorization }, "*"))
 """
@@ -24,7 +24,7 @@ def milliseconds(text):
     return int(text.removesuffix(" ms").replace(",", ""))
 
 
-def test_a_killed_leaders_queues_are_counted_as_in_the_logs(queue, page):
+def test_failover_queue_count_matches_the_node_logs(queue, page):
     victim = leader(queue)
     gone = f"{queue}-gone"
     declaration = b'{"arguments": {"x-queue-leader-locator": "client-local"}}'
@@ -38,7 +38,7 @@ def test_a_killed_leaders_queues_are_counted_as_in_the_logs(queue, page):
     wait_for(lambda: exchange(others[1], f"queues/%2F/{gone}")[0] == 404, what="the deletion at both nodes")
 
     def logged():
-        """How many queues elected a new leader after the victim. Each node logs its own."""
+        """The number of queues that elected a successor to the victim. Each node logs the elections that it won."""
         lines = [
             dict(re.findall(r"(\w+)=(\d+)", line)) for path, size in logs.items()
             for line in path.read_bytes()[size:].decode().splitlines()
@@ -80,7 +80,7 @@ def test_a_failover_includes_detection_and_survives_deletion_and_a_rolling_resta
     wait_for(lambda: recorded(1) == recorded(2) == recorded(3), what="the same record at all nodes")
     failover = recorded(1)
     assert (failover["node"], failover["reason"], failover["queues"]) == ("warren-3@127.0.0.3", "silence", 1)
-    # A silent node is suspected after 200 ms at the earliest.
+    # An unresponsive node is suspected after 200 ms at the earliest.
     assert failover["detection_microseconds"] >= 150_000
     stages = [failover[stage + "_microseconds"] for stage in ("detection", "election", "recovery")]
     assert failover["unavailable_microseconds"] == sum(stages)
@@ -96,7 +96,7 @@ def test_a_failover_includes_detection_and_survives_deletion_and_a_rolling_resta
     assert page.errors() == []
 
 
-def test_a_dead_nodes_page_says_so_and_leads_on_without_a_login(cluster, page):
+def test_page_of_a_killed_node_links_to_another_node_and_keeps_the_login(cluster, page):
     page.log_in(1, "nodes")
     run("Cluster/node", 1, "kill")
     page.until(lambda: "warren-1@127.0.0.1 has not responded" in page.text("#lost"))
@@ -115,8 +115,8 @@ def test_a_dead_nodes_page_says_so_and_leads_on_without_a_login(cluster, page):
 
 
 @pytest.fixture
-def site():
-    """The address of an empty page that is no node's."""
+def foreign_site():
+    """The address of an empty page that no node serves."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(200)
@@ -133,12 +133,12 @@ def site():
     server.shutdown()
 
 
-def test_no_login_is_taken_from_a_page_that_is_no_nodes(cluster, page, site):
-    page.browser.get(site)
+def test_login_offered_by_a_foreign_page_is_ignored(cluster, page, foreign_site):
+    page.browser.get(foreign_site)
     tabs = set(page.browser.window_handles)
-    page.script(OFFER, page.address(1), "Basic " + base64.b64encode(b"guest:guest").decode())
+    page.script(OFFER_LOGIN, page.address(1), "Basic " + base64.b64encode(b"guest:guest").decode())
     page.browser.switch_to.window(*page.until(lambda: set(page.browser.window_handles) - tabs))
-    # It has asked who the nodes are. What it does about the answer comes before that to a later question.
+    # The console has requested the list of nodes. It handles that response before the response to the login below.
     page.until(lambda: page.script("return performance.getEntriesByName(location.origin + '/api/nodes').length"))
     assert page.send("Log in", name="nobody", password="wrong") == "Login failed"
     assert page.script("return sessionStorage.length") == 0

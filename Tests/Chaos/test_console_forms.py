@@ -1,4 +1,4 @@
-"""The console's forms: they answer where one looks, offer what there is to choose, and keep what nobody changed."""
+"""The console's forms show their result in the viewport, offer the valid choices, and keep unchanged values."""
 import json
 
 from selenium.webdriver.common.keys import Keys
@@ -8,7 +8,7 @@ from local_cluster import ask, connect, exchange
 pytest_plugins = ["browsing"]
 
 
-def test_a_policy_is_made_of_keys_to_choose_and_edited_not_overwritten(cluster, page):
+def test_policy_form_validates_keys_and_an_edit_keeps_the_other_keys(cluster, page):
     own = "policies/%2F/console-form"
     page.resize(390)
     page.log_in(1, "policies")
@@ -35,7 +35,7 @@ def test_a_policy_is_made_of_keys_to_choose_and_edited_not_overwritten(cluster, 
 
     page.press("Delete policy console-form", confirms=True)
     page.until(lambda: page.text("#notice") == "The policy was deleted.")
-    assert page.is_in_sight(page.find("#notice"))
+    assert page.is_in_viewport(page.find("#notice"))
 
 
 def test_a_headers_exchange_is_bound_and_published_to(queue, make, page):
@@ -69,7 +69,7 @@ def test_a_headers_exchange_is_bound_and_published_to(queue, make, page):
     page.until(lambda: page.rows("Bindings") == [])
 
 
-def test_definitions_go_out_and_come_in_after_a_preview(make, page, tmp_path):
+def test_definitions_are_exported_previewed_and_imported(make, page, tmp_path):
     host = "console-definitions"
     make(f"vhosts/{host}")
     make(f"permissions/{host}/guest", {"configure": ".*", "write": ".*", "read": ".*"})

@@ -1,4 +1,4 @@
-"""The console's lists: filtered, sorted and in pages as the address says, and changed in place under the hand."""
+"""The console's lists: the URL determines filter, order and page, and live updates do not disturb user input."""
 import json
 
 from local_cluster import connect, exchange
@@ -9,9 +9,9 @@ from traffic import PAUSE, Publisher
 
 pytest_plugins = ["browsing"]
 
-# The page is loaded again without a pause, so that changes fall on every part of a click. Clicks on a link are counted
-# and lead nowhere.
-HURRY = """
+# Refreshes the page continuously, so that updates occur during every phase of a click. Clicks on the link are counted
+# and do not navigate.
+REFRESH_CONTINUOUSLY = """
 const [link, done] = arguments
 Object.assign(window, { clicks: 0, changes: 0, isCounting: true })
 addEventListener("click", event => {
@@ -26,7 +26,7 @@ import("./console/live.js").then(async ({ refreshPage }) => {
 """
 
 
-def test_a_filter_and_its_page_are_kept_for_back_and_reload(make, page):
+def test_filter_and_page_survive_back_navigation_and_reload(make, page):
     host = "console lists"
     make("vhosts/console%20lists")
     names = [f"mail-{number:02}" for number in range(55)]
@@ -65,7 +65,7 @@ def test_a_filter_and_its_page_are_kept_for_back_and_reload(make, page):
     assert page.errors() == []
 
 
-def test_a_connection_is_found_by_its_own_name(cluster, page):
+def test_connection_is_found_by_its_client_provided_name(cluster, page):
     with connect(2, client_properties={"connection_name": "Invoices"}), connect(3):
         page.log_in(1, "clients")
         page.type("/invoice")
@@ -78,17 +78,17 @@ def test_no_click_and_no_selection_is_lost_under_load(queue, page):
     publisher = Publisher(2, queue, "p", PAUSE)
     page.log_in(1, f"queues?q={queue}")
     link = page.until(lambda: page.browser.find_element(By.LINK_TEXT, queue))
-    page.browser.execute_async_script(HURRY, queue)
+    page.browser.execute_async_script(REFRESH_CONTINUOUSLY, queue)
 
     def await_changes():
         before = page.script("return changes")
         page.until(lambda: page.script("return changes") > before + 1)
 
     for _ in range(10):
-        hand = ActionChains(page.browser, duration=0).move_to_element(link)
+        actions = ActionChains(page.browser, duration=0).move_to_element(link)
         for _ in range(20):
-            hand.click_and_hold().pause(0.02).release()
-        hand.perform()
+            actions.click_and_hold().pause(0.02).release()
+        actions.perform()
         await_changes()
     assert page.script("return clicks") == 200
 
@@ -98,7 +98,7 @@ def test_no_click_and_no_selection_is_lost_under_load(queue, page):
     publisher.stop()
 
 
-def test_rows_that_change_places_keep_focus_and_selection(cluster, page):
+def test_reordered_rows_keep_focus_and_selection(cluster, page):
     page.open()
     assert page.browser.execute_async_script("""
         const [done] = arguments
@@ -116,10 +116,10 @@ def test_rows_that_change_places_keep_focus_and_selection(cluster, page):
         })""") == [f"{keys},true,c" for keys in ("cabd", "dbac", "xcy", "c")]
 
 
-def test_on_a_phone_the_column_that_one_came_for_is_in_sight(queue, page):
+def test_main_column_is_visible_on_a_phone(queue, page):
     page.resize(390)
     page.log_in(1, f"queues?q={queue}")
     assert page.text("th:nth-child(2)") == "Ready" and page.text("td") == queue
-    assert page.is_in_sight(page.find("td:nth-child(2)"))
+    assert page.is_in_viewport(page.find("td:nth-child(2)"))
     page.go("nodes")
-    assert page.text("th:nth-child(2)") == "State" and page.is_in_sight(page.find("td:nth-child(2)"))
+    assert page.text("th:nth-child(2)") == "State" and page.is_in_viewport(page.find("td:nth-child(2)"))

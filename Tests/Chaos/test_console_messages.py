@@ -1,4 +1,4 @@
-"""The console's message browser. With WARREN_SCREENSHOTS set to a directory, the tests save what they see there."""
+"""The console's message browser. With WARREN_SCREENSHOTS set to a directory, the tests save screenshots there."""
 import base64
 import json
 import os
@@ -15,7 +15,7 @@ from selenium.webdriver.common.keys import Keys
 pytest_plugins = ["browsing"]
 
 MARKUP = "<img src=x onerror=alert(1)>"
-BIG = 2**53 + 1
+BIG_INT = 2**53 + 1
 
 
 def publish(queue, messages, **properties):
@@ -40,8 +40,8 @@ def drain(queue):
         return bodies(connection.channel(), queue)
 
 
-def await_count(queue, number, member="messages"):
-    wait_for(lambda: ask(f"queues/%2F/{queue}")[member] == number, what=f"{number} {member}")
+def await_count(queue, number, field="messages"):
+    wait_for(lambda: ask(f"queues/%2F/{queue}")[field] == number, what=f"{number} {field}")
 
 
 def await_rows(page, expected):
@@ -104,13 +104,13 @@ def test_messages_are_paged_searched_selected_and_deleted(queue, page):
     assert drain(queue) == [b"order 0", b"order 1", b"order 2", b"after the dry run"]
 
 
-def test_dead_letters_stay_text_and_exact_and_are_redriven(queue, make, page, tmp_path):
+def test_dead_letters_are_shown_verbatim_and_redriven(queue, make, page, tmp_path):
     orders, mails = f"{queue}-orders", f"{queue}-mails"
     for source in (orders, mails):
         make(f"queues/%2F/{source}",
              {"durable": True, "arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}})
-    sent = [b'{"id":%d,"price":1.10,"tags":[],"note":"\\",{"}' % BIG, MARKUP.encode(), b"\xff\xfe<b>"]
-    publish(orders, [(body, {MARKUP: MARKUP, "big": BIG}) for body in sent])
+    sent = [b'{"id":%d,"price":1.10,"tags":[],"note":"\\",{"}' % BIG_INT, MARKUP.encode(), b"\xff\xfe<b>"]
+    publish(orders, [(body, {MARKUP: MARKUP, "big": BIG_INT}) for body in sent])
     reject(orders, 3)
     await_count(queue, 3)
     publish(mails, [("mail\u202e".encode(), None)], expiration="1")
@@ -120,8 +120,8 @@ def test_dead_letters_stay_text_and_exact_and_are_redriven(queue, make, page, tm
 
     page.script("document.querySelectorAll('.message button').forEach(button => button.click())")
     assert page.text(".opened pre").splitlines() == [
-        "{", f'  "id": {BIG},', '  "price": 1.10,', '  "tags": [],', '  "note": "\\",{"', "}"]
-    assert page.text(".opened [key=big] dd") == str(BIG)
+        "{", f'  "id": {BIG_INT},', '  "price": 1.10,', '  "tags": [],', '  "note": "\\",{"', "}"]
+    assert page.text(".opened [key=big] dd") == str(BIG_INT)
     assert [(row["Queue"], row["Reason"], row["Count"]) for row in page.rows("x-death")] == [(orders, "rejected", "1")]
     assert "ff fe 3c 62 3e" in page.text() and not page.browser.find_elements(By.CSS_SELECTOR, ".messages :is(img, b)")
     audit(page, "details")
@@ -131,7 +131,7 @@ def test_dead_letters_stay_text_and_exact_and_are_redriven(queue, make, page, tm
     page.press("Select all")
     confirm(page, "Export", f"4 messages were exported to {file.name}.")
     lines = [json.loads(line) for line in page.until(lambda: file.exists() and file.read_bytes()).splitlines()]
-    assert lines[0]["properties"]["headers"]["big"] == BIG and base64.b64decode(lines[2]["payload"]) == sent[2]
+    assert lines[0]["properties"]["headers"]["big"] == BIG_INT and base64.b64decode(lines[2]["payload"]) == sent[2]
 
     page.click(By.CSS_SELECTOR, ".browser > details > summary")
     page.until(lambda: [(row["Origin"], row["Reason"], row["Messages"]) for row in page.rows("Origins")]

@@ -1,4 +1,4 @@
-"""A queue's page in the console says why messages pile up or vanish, and who holds them."""
+"""A queue's page in the console explains why messages accumulate or are dropped, and which consumers hold them."""
 import re
 
 import pika
@@ -42,7 +42,7 @@ def test_a_consumer_that_does_not_acknowledge_is_named_and_can_be_closed(queue, 
         connection.sleep(30)
 
 
-def test_a_page_of_the_list_is_diagnosed_like_each_queue(queue, make):
+def test_queue_list_has_the_same_diagnosis_as_each_queue(queue, make):
     names = [f"{queue}-{number}" for number in range(5)]
     with connect(2) as connection:
         channel = connection.channel()
@@ -72,23 +72,23 @@ def test_a_long_routing_key_leaves_room_for_the_body(queue, page):
     assert page.find(".message button").size["width"] > 400
 
 
-def test_what_a_policy_drops_is_told_with_the_policy(queue, make, page):
+def test_diagnosis_names_the_policy_that_drops_messages(queue, make, page):
     make("policies/%2F/console-cap", {"pattern": f"^{queue}$", "definition": {"max-length": 2}, "priority": 9})
     page.log_in(1, f"queues/%2F/{queue}")
     page.until(lambda: "max-length: 2" in page.text("[key='Effective policy']"))
 
-    def is_told():
+    def is_diagnosed():
         publish(queue, *[b"x"] * 5)
         return re.search(r"console-cap.* drop.* max-length 2", page.text(".verdict b"))
 
-    page.until(is_told)
+    page.until(is_diagnosed)
     page.until(lambda: page.column("Dropped", "Reason") == ["Over the length limit"])
     page.until(lambda: "discarded because there is no dead-letter exchange" in page.text())
     page.click_link("console-cap")
     page.until(lambda: page.column("Policies", "Name") == ["console-cap"])
 
 
-def test_bodies_stay_text_and_a_deleted_queue_offers_nothing(queue, page):
+def test_bodies_are_escaped_and_a_deleted_queue_has_no_actions(queue, page):
     publish(queue, b"<i>text</i>", b"\xff\xfe\x00")
     page.log_in(1, f"queues/%2F/{queue}")
     page.press("Browse messages")

@@ -9,12 +9,12 @@ from selenium.webdriver.common.by import By
 pytest_plugins = ["browsing"]
 
 DATA = "return [...document.querySelectorAll(arguments[0])].map(element => ({ ...element.dataset }))"
-# Votes are shown only for a moment, so the page itself notes them.
-NOTE_VOTES = """
+# Votes are shown only briefly, so an observer in the page records them.
+RECORD_VOTES = """
 new MutationObserver(() => window.sawVote ||= !!document.querySelector("[data-ballot=vote_granted]"))
   .observe(document.body, { subtree: true, childList: true, attributes: true })
 """
-# Shows readings in a view of its own, for the states that real nodes do not hold long enough.
+# Renders prepared reports in a separate view, for states that are too brief to observe on real nodes.
 SHOW = """
 const [readings, done] = arguments
 import("./console/raft-view.js").then(({ raftView }) => {
@@ -26,7 +26,7 @@ import("./console/raft-view.js").then(({ raftView }) => {
 """
 
 
-def agrees(page, queue, observer):
+def page_matches_api(page, queue, observer):
     shown = {one["node"]: one for one in page.script(DATA, "[data-node][data-term]")}
     replicas = {one["node"]: one.get("replica") for one in ask(f"warren/raft/%2F/{queue}", observer)["nodes"]}
     return shown == {
@@ -48,14 +48,14 @@ def test_the_view_follows_a_failover_and_the_loss_of_the_majority(queue, page):
         channel = connection.channel()
         channel.confirm_delivery()
         page.until(lambda: channel.basic_publish("", queue, b"") or page.text(".raft-figure")[0] in "123456789")
-    page.until(lambda: agrees(page, queue, observer))
+    page.until(lambda: page_matches_api(page, queue, observer))
 
-    page.script(NOTE_VOTES)
+    page.script(RECORD_VOTES)
     make_leader(victim, queue)
     kill(victim)
     page.until(lambda: f"Unreachable from warren-{observer}" in page.text(f"[data-node^=warren-{victim}]"))
     page.until(lambda: connections(page) == ["down", "down", "up"] and page.script("return window.sawVote"))
-    page.until(lambda: agrees(page, queue, observer))
+    page.until(lambda: page_matches_api(page, queue, observer))
 
     page.go("events")
     page.find("[aria-label=Failovers] a[href*='/raft?at=']")
@@ -112,7 +112,7 @@ def show(cluster, page):
     return lambda *readings: page.browser.execute_async_script(SHOW, readings)
 
 
-def test_entries_rates_and_keys_in_prepared_states(show, page):
+def test_view_renders_entries_and_rates_and_handles_the_keyboard(show, page):
     def indexes(node, state):
         return [int(one["index"]) for one in page.script(DATA, f"[data-node={node}] .raft-{state}")]
 
@@ -124,7 +124,7 @@ def test_entries_rates_and_keys_in_prepared_states(show, page):
     assert "Old leader" in page.text("[data-node=a]")
     assert "2 behind" in page.text("[data-node=c]")
 
-    # The conflict stays visible when the others have moved on.
+    # The conflict stays visible after the other replicas' logs have grown.
     terms = [1] * 3 + [2] * 500
     show(early, [deposed, report("b", "leader", terms, 503, 2, 100), report("c", "follower", terms, 503, 2)])
     assert indexes("a", "conflicting") == [4, 5]

@@ -1,4 +1,4 @@
-"""What a cluster does for the clients of every protocol. Tests/Clients/test_contract.py has the rest."""
+"""Cluster behaviour that is the same for every protocol. Tests/Clients/test_contract.py has the rest."""
 import contextlib
 import json
 import uuid
@@ -20,7 +20,7 @@ websockets_are_long = pytest.mark.parametrize("protocol", [
 
 @pytest.fixture(scope="module")
 def running():
-    """Other tests do not expect the MQTT store that these leave behind."""
+    """Replaces the cluster afterwards, because other tests do not expect the MQTT store that these tests create."""
     ensure_up()
     yield
     run("Cluster/up", "--fresh")
@@ -100,7 +100,7 @@ def test_an_alarm_blocks_only_publishers_until_it_ends(queue, log_in):
     assert received == sent
 
 
-def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in, protocol):
+def test_drained_node_disconnects_and_refuses_clients_until_revived(queue, log_in, protocol):
     client = log_in(3)
     client.subscribe(queue)
     publish(client, queue, b"unacknowledged")

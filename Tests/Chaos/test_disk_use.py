@@ -20,7 +20,7 @@ from scraping import scrape_port, total
 QUEUES = int(os.environ.get("WARREN_DISK_QUEUES", "180"))
 DISK_MIB = int(os.environ.get("WARREN_DISK_MIB", "640"))
 DATA = CLUSTER / "node-1/data"
-# 3.5 MB, which is less than a queue releases by itself.
+# 3.5 MB in total, which is too little to make a queue release its log entries by itself.
 BODIES = [random.Random(number).randbytes(125_000) for number in range(28)]
 
 pytestmark = needs_root
@@ -74,7 +74,7 @@ def test_empty_queues_do_not_fill_the_disk(small_disk):
     assert sum(queue["entry_bytes"] for queue in recovery["queues"]) < 100 << 20
 
 
-def test_a_disk_alarm_frees_the_log_of_quiet_streams_and_ends(small_disk):
+def test_disk_alarm_clears_by_freeing_the_log_of_idle_streams(small_disk):
     with connect(1) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
@@ -94,7 +94,7 @@ def test_a_disk_alarm_frees_the_log_of_quiet_streams_and_ends(small_disk):
 
 
 def leave_free(size):
-    """The node may allocate a segment meanwhile, so the free space is measured again after each attempt."""
+    """Fills the disk until `size` bytes are free. Measures repeatedly, because the node may allocate a segment too."""
     with (DATA / ".ballast").open("ab") as ballast:
         while (excess := shutil.disk_usage(DATA).free - size) > 0:
             try:

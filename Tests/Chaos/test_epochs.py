@@ -1,11 +1,11 @@
-"""A forced recovery reuses no queue ID, and completes even if an earlier release has begun it."""
+"""A forced recovery reuses no queue ID, and completes even if an earlier release has requested it."""
 import shutil
 
 import pytest
 
 from channels import publish_and_close
 from cluster_state import after, log_of
-from data_directories import await_new_number, data, keep_copy, put_back
+from data_directories import await_unused_incarnation, data, restore_copy, stop_and_copy
 from last_node import recover
 from local_cluster import NODES, ask, connect, run, wait_for
 from traffic import count, declare, drain, publish
@@ -27,19 +27,19 @@ def start_all(nodes):
 
 
 @pytest.mark.parametrize("then", ["kept", pytest.param("restored again", marks=pytest.mark.long)])
-def test_the_newest_copy_wins_even_if_its_node_does_not_vote(new_cluster, then):
+def test_forced_recovery_keeps_the_newest_metadata_even_from_a_learner(new_cluster, then):
     nodes = new_cluster(4)
     [learner] = wait_for(lambda: [n["id"] for n in ask("nodes", 1) if not n["metadata_voter"]], what="three voters")
     for node in set(nodes) - {learner}:
-        keep_copy(node)
+        stop_and_copy(node)
         run("Cluster/node", node, "start")
     payroll = fill(learner, "payroll", 12)
-    keep_copy(learner)
+    stop_and_copy(learner)
     for _ in range(1 if then == "kept" else 2):
         for node in nodes:
             run("Cluster/node", node, "kill", check=False)
         for node in nodes:
-            await_new_number(node)
+            await_unused_incarnation(node)
             shutil.rmtree(data(node))
             shutil.copytree(f"{data(node)}.copy", data(node))
             recover("--older-copy", "--unsafe", "--yes", node=node)
@@ -50,21 +50,22 @@ def test_the_newest_copy_wins_even_if_its_node_does_not_vote(new_cluster, then):
     assert not any((data(node) / "next-start").exists() for node in nodes)
 
 
-def test_a_recovery_that_an_earlier_release_has_ordered_completes(alone):
+def test_forced_recovery_requested_by_an_earlier_release_completes(alone):
     declare(1, "q")
     publish(1, "q", 10)
     for node in NODES:
-        keep_copy(node)
+        stop_and_copy(node)
     start_all(NODES)
     publish(1, "q", 10)
     for node in NODES:
         run("Cluster/node", node, "kill")
     for node in NODES:
-        await_new_number(node)
-        put_back(node)
+        await_unused_incarnation(node)
+        restore_copy(node)
+        # Without the file `stamp`, the node cannot detect that its directory is a copy.
         (data(node) / "stamp").unlink()
         (data(node) / "next-start").write_text("accept older-copy\n")
-    offset = len(log_of(1))
+    log_offset = len(log_of(1))
     start_all(NODES)
-    after(1, offset, "a forced recovery has begun epoch 1")
+    after(1, log_offset, "a forced recovery has begun epoch 1")
     assert [count(node, "q") for node in NODES] == [10] * 3

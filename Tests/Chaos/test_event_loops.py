@@ -35,8 +35,8 @@ def client(stack, node):
     return AMQPClient(stack.enter_context(open_socket(amqp_port(node), 5))).log_in()
 
 
-def place(queue, nodes):
-    """Declares a queue with these members, of which the last leads."""
+def declare_on(queue, nodes):
+    """Declares a queue with replicas on these nodes. The last node is the leader."""
     declare(nodes[-1], queue, arguments={"x-quorum-initial-group-size": 1})
     names = {node["id"]: node["name"] for node in ask("nodes", 1)}
     for node in nodes[:-1]:
@@ -66,16 +66,16 @@ def reported_leader(stack, node, queue):
 
 def test_every_loop_finds_the_leader(new_cluster, stack):
     new_cluster(5)
-    place("orders", [1, 4, 5])
+    declare_on("orders", [1, 4, 5])
     assert [reported_leader(stack, 2, "orders") for _ in range(LOOPS)] == ["warren-5"] * LOOPS
     warren("drain", node=5)
     successor = leader("orders")
     assert [reported_leader(stack, 4, "orders") for _ in range(LOOPS)] == [f"warren-{successor}"] * LOOPS
 
 
-def test_publishers_pass_a_member_that_knows_no_leader(new_cluster, stack):
+def test_publishes_bypass_a_replica_that_knows_no_leader(new_cluster, stack):
     new_cluster(5)
-    place("orders", [1, 4, 5])
+    declare_on("orders", [1, 4, 5])
     stack.callback(run, "Chaos/heal")
     for other in (4, 5):
         run("Chaos/partition", 1, "--from", other)
@@ -84,7 +84,7 @@ def test_publishers_pass_a_member_that_knows_no_leader(new_cluster, stack):
         publish(client(stack, 2), "orders", b"confirmed")
 
 
-def test_the_room_for_a_silent_nodes_queues_is_not_divided_among_the_loops(new_cluster):
+def test_buffer_limit_for_a_paused_nodes_queues_is_not_divided_among_the_loops(new_cluster):
     new_cluster(3, settings={"vm_memory_high_watermark.absolute": "4GiB"})
     with connect(3) as subscriber, connect(1) as publisher:
         channel = subscriber.channel()
@@ -118,7 +118,7 @@ def watched_sockets(pid):
     return counts
 
 
-def test_checks_of_another_port_do_not_steer_clients_to_one_loop(new_cluster, stack):
+def test_health_checks_on_another_port_do_not_unbalance_the_loops(new_cluster, stack):
     new_cluster(1)
     pid = int(run("Cluster/node", 1, "pid").stdout)
     before = watched_sockets(pid)

@@ -1,4 +1,4 @@
-"""A commit takes effect as a whole, and dead letters and moves arrive once, whichever client or node fails."""
+"""A commit is atomic, and dead letters and moved messages arrive exactly once, whichever client or node fails."""
 import json
 import os
 import signal
@@ -16,7 +16,7 @@ def length(channel, queue):
     return channel.queue_declare(queue, passive=True).method.message_count
 
 
-def test_a_commit_completes_although_its_client_has_gone(queue):
+def test_commit_completes_after_its_client_disconnects(queue):
     result = f"{queue}-result"
     with connect(1) as connection:
         watcher = confirming(connection)
@@ -40,7 +40,7 @@ def test_a_commit_completes_although_its_client_has_gone(queue):
 
 @pytest.mark.parametrize("size", [10, 600_000, 1_500_000])
 @pytest.mark.parametrize("limit", ["x-max-length", "x-max-length-bytes"])
-def test_a_queue_refuses_its_share_of_a_transaction_as_a_whole(queue, limit, size):
+def test_queue_refuses_its_part_of_a_transaction_atomically(queue, limit, size):
     name = f"{queue}-limited"
     arguments = {limit: 3 * size if limit.endswith("bytes") else 3, "x-overflow": "reject-publish"}
     with connect(1) as connection:
@@ -53,24 +53,24 @@ def test_a_queue_refuses_its_share_of_a_transaction_as_a_whole(queue, limit, siz
 
 @pytest.mark.parametrize("count, kills", [(15_000, 3), pytest.param(100_000, 20, marks=pytest.mark.long)])
 def test_dead_letters_arrive_once_and_in_order_through_kills(queue, count, kills):
-    source, share = f"{queue}-source", count // kills
+    source, per_kill = f"{queue}-source", count // kills
     arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
     with connect(1) as connection:
         connection.channel().queue_declare(source, durable=True, arguments=arguments)
     for kill in range(kills):
         leader = wait_for(lambda: ask(f"queues/%2F/{source}").get("leader"))
-        # Most kills hit the node that forwards the letters.
+        # Most kills hit the node that forwards the dead letters.
         victim = int(leader.split("@")[0].split("-")[1]) if kill % 4 != 3 else NODES[kill % len(NODES)]
         with connect(victim % len(NODES) + 1) as connection:
             channel = connection.channel()
             channel.tx_select()
-            for number in range(kill * share, (kill + 1) * share):
+            for number in range(kill * per_kill, (kill + 1) * per_kill):
                 channel.basic_publish("", source, b"%d" % number, pika.BasicProperties(expiration="0"))
             pid = int(run("Cluster/node", victim, "pid").stdout)
             channel.tx_commit()
-            wait_for(lambda kill=kill, channel=channel: length(channel, queue) > kill * share)
+            wait_for(lambda kill=kill, channel=channel: length(channel, queue) > kill * per_kill)
             os.kill(pid, signal.SIGKILL)
-            wait_for(lambda kill=kill, channel=channel: length(channel, queue) >= (kill + 1) * share)
+            wait_for(lambda kill=kill, channel=channel: length(channel, queue) >= (kill + 1) * per_kill)
         wait_for(lambda victim=victim: run("Cluster/node", victim, "pid", check=False).returncode)
         run("Cluster/node", victim, "start")
     wait_for(lambda: (found := ask(f"queues/%2F/{source}")).get("messages") == found.get("messages_dlx") == 0)
@@ -83,7 +83,7 @@ def test_dead_letters_arrive_once_and_in_order_through_kills(queue, count, kills
 
 
 @pytest.mark.parametrize("count, kills", [(10_000, 2), pytest.param(100_000, 20, marks=pytest.mark.long)])
-def test_a_move_arrives_once_and_in_order_although_nobody_resumes_it(queue, count, kills):
+def test_move_delivers_once_and_in_order_when_its_node_is_killed(queue, count, kills):
     source = f"{queue}-source"
     with connect(2) as connection:
         channel = connection.channel()
@@ -92,7 +92,7 @@ def test_a_move_arrives_once_and_in_order_although_nobody_resumes_it(queue, coun
             channel.basic_publish("", source, b"%d" % number)
         wait_for(lambda: length(channel, source) == count)
     for kill in range(kills):
-        # The node that runs the move dies, and with it the source's leader, the destination's, or any replica.
+        # The killed node runs the move. It also has the source's leader, the destination's leader, or just a replica.
         victim = [leader_of(source), leader_of(queue), NODES[kill // 3 % len(NODES)]][kill % 3]
         pid = int(run("Cluster/node", victim, "pid").stdout)
         with connect(victim % len(NODES) + 1) as connection, ThreadPoolExecutor() as pool:

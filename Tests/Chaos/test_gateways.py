@@ -1,4 +1,4 @@
-"""Nodes that clients are on while links are down: what they confirm is so, and what they serve stays."""
+"""Client-facing nodes while peer links or peers are down: no confirmed message is lost, and local queues survive."""
 import json
 import os
 import time
@@ -16,14 +16,14 @@ from traffic import drain
 pytestmark = needs_root
 
 
-def roles():
-    """The metadata's leader and the other nodes."""
-    leading = await_metadata_leader()
-    return leading, *[node for node in NODES if node != leading]
+def leader_and_followers():
+    """Returns the metadata leader, followed by the other nodes."""
+    leader = await_metadata_leader()
+    return leader, *[node for node in NODES if node != leader]
 
 
 def cut(node, other, seconds):
-    """Ends after so long, or with `heal`."""
+    """Cuts the link between two nodes for `seconds`, or until `heal` is called."""
     return start("Chaos/partition", node, "--from", other, "--for", seconds)[0]
 
 
@@ -33,17 +33,17 @@ def heal(process):
 
 
 @pytest.mark.parametrize("mandatory", [False, pytest.param(True, marks=pytest.mark.long)])
-def test_a_node_that_hears_no_news_confirms_nothing_that_is_lost(queue, mandatory):
-    """A queue is declared anew, and another one is bound, while a node with publishers does not hear of it."""
+def test_node_with_stale_metadata_confirms_no_message_that_is_lost(queue, mandatory):
+    """One queue is redeclared and another is bound while the publisher's node is cut off from the metadata leader."""
     bound = f"{queue}-bound"
-    leading, deaf, third = roles()
-    # Led where the node with the publishers can reach them.
+    leader, cut_off, third = leader_and_followers()
+    # Redeclare the queue on the third node, so that the publisher's node can reach its leader.
     near = connect(third).channel()
     near.queue_delete(queue)
     near.queue_declare(queue, durable=True)
     near.exchange_declare(bound, "direct", durable=True)
-    # Publishes to the queue that is gone wait until it hears of that.
-    process = cut(deaf, leading, 8)
+    # Publishes to the deleted queue wait until the node learns of the deletion.
+    process = cut(cut_off, leader, 8)
     confirmed = {queue: [], bound: []}
     try:
         other = connect(third).channel()
@@ -51,7 +51,7 @@ def test_a_node_that_hears_no_news_confirms_nothing_that_is_lost(queue, mandator
         other.queue_declare(queue, durable=True)
         other.queue_declare(bound, durable=True)
         other.queue_bind(bound, bound, "k")
-        channel = confirming(connect(deaf))
+        channel = confirming(connect(cut_off))
         end = time.monotonic() + 6
         number = 0
         while time.monotonic() < end or number < 4:
@@ -71,37 +71,37 @@ def test_a_node_that_hears_no_news_confirms_nothing_that_is_lost(queue, mandator
     other.exchange_delete(bound)
 
 
-def test_what_a_living_node_has_alone_stays(queue):
-    """Its link to the metadata's leader is down; another node hears it all the time."""
-    leading, deaf, _ = roles()
-    channel = connect(deaf).channel()
+def test_temporary_queues_survive_a_cut_link_to_the_metadata_leader(queue):
+    """The node is cut off from the metadata leader, but the third node receives its heartbeats throughout."""
+    leader, cut_off, _ = leader_and_followers()
+    channel = connect(cut_off).channel()
     own = f"{queue}-own"
     channel.queue_declare(own, exclusive=True)
     channel.basic_publish("", own, b"x")
-    left = connect(deaf).channel()
-    left.queue_declare(f"{queue}-left", durable=True, auto_delete=True)
-    left.basic_consume(f"{queue}-left", lambda *_: None)
-    process = cut(deaf, leading, 60)
+    temporary = connect(cut_off).channel()
+    temporary.queue_declare(f"{queue}-left", durable=True, auto_delete=True)
+    temporary.basic_consume(f"{queue}-left", lambda *_: None)
+    process = cut(cut_off, leader, 60)
     try:
-        # A node that is given up loses what it alone has after some seconds.
+        # If the node were declared unreachable, its temporary queues would be deleted after a few seconds.
         end = time.monotonic() + 12
         while time.monotonic() < end:
             channel.connection.process_data_events(0.2)
-            left.connection.process_data_events(0.2)
+            temporary.connection.process_data_events(0.2)
     finally:
         heal(process)
-    # Behind whatever the others have decided meanwhile.
+    # This declaration is ordered after any metadata change that the other nodes have made meanwhile.
     after = f"{queue}-after"
     channel.queue_declare(after, exclusive=True)
     assert channel.basic_get(own, auto_ack=True)[2] == b"x"
-    assert left.queue_declare(f"{queue}-left", passive=True).method.consumer_count == 1
+    assert temporary.queue_declare(f"{queue}-left", passive=True).method.consumer_count == 1
 
 
-def test_refusals_beside_a_silent_queue_end_no_node(queue):
-    """A full queue refuses what its publisher sends, while another one says nothing: the node counts both right."""
-    _, silent, node = roles()
-    alone, full = f"{queue}-alone", f"{queue}-full"
-    connect(silent).channel().queue_declare(alone, auto_delete=True)
+def test_nacks_while_another_queue_is_paused_do_not_crash_the_node(queue):
+    """A full queue nacks later publishes while an earlier publish still waits for a queue on a paused node."""
+    _, paused, node = leader_and_followers()
+    local_queue, full = f"{queue}-alone", f"{queue}-full"
+    connect(paused).channel().queue_declare(local_queue, auto_delete=True)
     owner = connect(node).channel()
     owner.queue_declare(full, durable=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"})
     with amqp.Connection(f"127.0.0.1:{5671 + node + OFFSET}") as connection:
@@ -111,8 +111,8 @@ def test_refusals_beside_a_silent_queue_end_no_node(queue):
             channel.events[answer].add(lambda tag, multiple, answer=answer: [
                 answers.setdefault(number, answer) for number in range(1 if multiple else tag, tag + 1)])
         channel.confirm_select()
-        pause = start("Chaos/pause-node", silent, "--for", 5)[0]
-        for target in (alone, full, full, full):
+        pause = start("Chaos/pause-node", paused, "--for", 5)[0]
+        for target in (local_queue, full, full, full):
             channel.basic_publish(amqp.Message("x"), routing_key=target)
         while not {2, 3, 4} <= answers.keys():
             connection.drain_events(timeout=5)
@@ -122,8 +122,8 @@ def test_refusals_beside_a_silent_queue_end_no_node(queue):
     owner.queue_delete(full)
 
 
-def consume_alone(node, queue):
-    """A connection with an exclusive consumer, and what it is told; nothing while another one has the queue."""
+def consume_exclusive(node, queue):
+    """Returns an exclusive consumer's connection and its list of cancellations, or None if the queue is in use."""
     connection = connect(node)
     channel = connection.channel()
     cancelled = []
@@ -137,30 +137,30 @@ def consume_alone(node, queue):
     return connection, cancelled
 
 
-def test_the_next_exclusive_consumer_need_not_wait_for_a_dead_one(queue):
-    """Nor for one whose node stands still; that one is told when its node goes on."""
-    leading, second, third = roles()
-    assert consume_alone(second, queue)
+def test_exclusive_consumer_on_a_killed_or_paused_node_is_replaced(queue):
+    """The consumer on the paused node is cancelled when its node resumes."""
+    leader, second, third = leader_and_followers()
+    assert consume_exclusive(second, queue)
     run("Chaos/kill-node", second)
-    # A session is kept for a minute.
-    successor, _ = wait_for(lambda: consume_alone(leading, queue), 30, "the next consumer")
+    # The old session is kept for a minute, so success within 30 seconds shows that the successor did not wait for it.
+    successor, _ = wait_for(lambda: consume_exclusive(leader, queue), 30, "the next consumer")
     run("Cluster/node", second, "start")
     successor.close()
-    silent, cancelled = wait_for(lambda: consume_alone(third, queue), what="a free queue")
+    paused, cancelled = wait_for(lambda: consume_exclusive(third, queue), what="a free queue")
     run("Cluster/node", third, "pause")
     try:
-        successor, others = wait_for(lambda: consume_alone(leading, queue), 30, "the next consumer")
+        successor, others = wait_for(lambda: consume_exclusive(leader, queue), 30, "the next consumer")
     finally:
         run("Cluster/node", third, "resume")
-    wait_for(lambda: silent.process_data_events(0.1) or cancelled, what="word of the other consumer")
+    wait_for(lambda: paused.process_data_events(0.1) or cancelled, what="word of the other consumer")
     successor.process_data_events(0)
     assert not others
 
 
 @pytest.mark.parametrize("place", [0, pytest.param(1, marks=pytest.mark.long)])
-def test_a_dead_nodes_clients_find_everything_free(queue, place):
-    """Its process is known to be dead. Whoever waits for a silent node waits for a minute."""
-    nodes = roles()
+def test_killed_nodes_exclusive_queues_and_deliveries_are_released(queue, place):
+    """The peers know that the process has exited, so they skip the one-minute wait for an unresponsive node."""
+    nodes = leader_and_followers()
     dead, other = nodes[place], nodes[2]
     name = f"{queue}-own"
     connect(dead).channel().queue_declare(name, exclusive=True)
@@ -170,7 +170,7 @@ def test_a_dead_nodes_clients_find_everything_free(queue, place):
     assert wait_for(lambda: worker.basic_get(queue)[2], what="the job") == b"job"
     run("Chaos/kill-node", dead)
 
-    def declares():
+    def can_declare():
         try:
             successor.channel().queue_declare(name, exclusive=True)
         except pika.exceptions.ChannelClosedByBroker as refusal:
@@ -179,16 +179,16 @@ def test_a_dead_nodes_clients_find_everything_free(queue, place):
         return True
 
     began = time.monotonic()
-    wait_for(declares, what="the name")
+    wait_for(can_declare, what="the name")
     wait_for(lambda: successor.channel().basic_get(queue, auto_ack=True)[2], what="the job")
     print(f"free after {time.monotonic() - began:.3f} s")
     run("Cluster/node", dead, "start")
 
 
-def test_a_lost_node_fails_one_message_of_each_consumer(queue):
-    """What else its consumers were sent nobody has tried."""
-    leading, second, _ = roles()
-    channel = confirming(connect(leading))
+def test_node_loss_counts_one_failed_delivery_per_consumer(queue):
+    """Only the oldest delivery counts as failed, because the consumer is assumed not to have started on the others."""
+    leader, second, _ = leader_and_followers()
+    channel = confirming(connect(leader))
     for number in range(10):
         channel.basic_publish("", queue, b"%d" % number, PERSISTENT)
     worker = connect(second)
@@ -205,49 +205,52 @@ def test_a_lost_node_fails_one_message_of_each_consumer(queue):
 
 
 @pytest.mark.skipif(not os.path.exists(FAKETIME), reason="libfaketime is not installed")
-def test_one_wrong_clock_ends_no_lives(queue):
-    """Messages have a quarter of an hour, and a node whose clock is 20 minutes ahead begins to lead them."""
-    wrong, name = 3, f"{queue}-mortal"
-    run("Cluster/node", wrong, "stop")
-    run("Cluster/node", wrong, "start", env=wrong_clock("+20m"))
+def test_leader_with_a_fast_clock_expires_no_messages(queue):
+    """The message TTL is 15 minutes, and a node whose clock is 20 minutes ahead becomes the queue's leader."""
+    skewed, name = 3, f"{queue}-mortal"
+    run("Cluster/node", skewed, "stop")
+    run("Cluster/node", skewed, "start", env=wrong_clock("+20m"))
     try:
         channel = confirming(connect(1))
         channel.queue_declare(name, durable=True, arguments={"x-message-ttl": 900_000})
         for number in range(100):
             channel.basic_publish("", name, b"%d" % number, PERSISTENT)
-        member = next(node["name"] for node in ask("nodes") if node["id"] == wrong)
+        member = next(node["name"] for node in ask("nodes") if node["id"] == skewed)
         status, _ = exchange(2, f"queues/quorum/%2f/{name}/transfer", json.dumps({"node": member}).encode())
         assert status // 100 == 2
         wait_for(lambda: ask(f"queues/%2f/{name}").get("leader") == member, what="the new leader")
-        # With the next entry everything would go.
+        # If the leader used its own clock, this entry would expire all earlier messages.
         channel.basic_publish("", name, b"last", PERSISTENT)
         assert len(drain(name, 1)) == 101
         assert f"The clock of {member} is 1" in run("Cluster/status", check=False).stdout
         channel.queue_delete(name)
     finally:
-        run("Cluster/node", wrong, "stop")
-        run("Cluster/node", wrong, "start")
+        run("Cluster/node", skewed, "stop")
+        run("Cluster/node", skewed, "start")
 
 
 @pytest.mark.parametrize("lease", ["expires", "auto-delete"])
-def test_a_queue_that_nobody_may_delete_yet_takes_nothing(queue, lease):
-    """Its end has come, and its node does not hear the metadata's leader: whoever comes finds it gone, or it stays."""
-    leading, deaf, _ = roles()
+def test_queue_due_for_deletion_refuses_clients_or_is_not_deleted(queue, lease):
+    """The queue is due for deletion while its node is cut off from the metadata leader.
+
+    A new client must either be refused, or keep the queue and its messages.
+    """
+    leader, cut_off, _ = leader_and_followers()
     own = f"{queue}-{lease}"
-    channel = connect(deaf).channel()
+    channel = connect(cut_off).channel()
     arguments = {"x-queue-leader-locator": "client-local"}
     if lease == "expires":
         arguments["x-expires"] = 1_500
     channel.queue_declare(own, durable=True, auto_delete=lease != "expires", arguments=arguments)
     if lease != "expires":
         tag = channel.basic_consume(own, lambda *_: None)
-    process = cut(deaf, leading, 8)
+    process = cut(cut_off, leader, 8)
     try:
         if lease == "expires":
             channel.connection.sleep(2.5)
         else:
             channel.basic_cancel(tag)
-        late = confirming(connect(deaf, blocked_connection_timeout=30))
+        late = confirming(connect(cut_off, blocked_connection_timeout=30))
         got, cancelled = [], []
         late.add_on_cancel_callback(cancelled.append)
         stored = 0
@@ -262,8 +265,8 @@ def test_a_queue_that_nobody_may_delete_yet_takes_nothing(queue, lease):
         heal(process)
     if stored:
         wait_for(lambda: late.connection.process_data_events(0.05) or len(got) == stored, what="the messages")
-        # Behind whatever the node has asked of the metadata meanwhile.
-        other = connect(deaf).channel()
+        # These changes are ordered after any metadata change that the node has requested meanwhile.
+        other = connect(cut_off).channel()
         other.queue_declare(f"{own}-other", durable=True)
         other.queue_delete(f"{own}-other")
         late.connection.process_data_events(0.2)

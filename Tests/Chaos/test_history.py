@@ -1,4 +1,4 @@
-"""The cluster's history as RabbitMQ's samples: the same at every node, and kept over a node's restart."""
+"""The metrics history, in RabbitMQ's sample format: it is the same on every node, and survives a node's restart."""
 import json
 import time
 import urllib.parse
@@ -10,16 +10,16 @@ from local_cluster import NODES, ask, connect, exchange, run, wait_for
 RANGES = "&".join(f"{name}_age=600&{name}_incr=5" for name in ("lengths", "msg_rates", "data_rates", "node_stats"))
 
 
-def samples(node, path, *members):
-    """The recorded samples of one figure by their times, newest first."""
+def samples(node, path, *keys):
+    """The recorded samples of one metric by timestamp, newest first."""
     found = ask(f"{path}?{RANGES}&recorded_samples=true", node)
-    for member in members:
-        found = found.get(member, {})
+    for key in keys:
+        found = found.get(key, {})
     return {one["timestamp"]: one["sample"] for one in found.get("samples", [])}
 
 
-def newest(node, path, *members):
-    return next(iter(samples(node, path, *members).values()), None)
+def newest(node, path, *keys):
+    return next(iter(samples(node, path, *keys).values()), None)
 
 
 def publish(channel, count, key, to=""):
@@ -27,7 +27,7 @@ def publish(channel, count, key, to=""):
         channel.basic_publish(to, key, b"x" * 1000)
 
 
-def test_every_node_has_the_samples_of_all_that_there_is(queue):
+def test_every_node_has_the_samples_of_all_objects(queue):
     connection = connect(3, client_properties={"connection_name": queue})
     channel = confirming(connection)
     channel.exchange_declare(queue, "direct", auto_delete=True)
@@ -47,7 +47,7 @@ def test_every_node_has_the_samples_of_all_that_there_is(queue):
     ]
     for node in NODES:
         wait_for(
-            lambda node=node: all(newest(node, path, *members) == number for path, members, number in expected), 60,
+            lambda node=node: all(newest(node, path, *keys) == number for path, keys, number in expected), 60,
             f"the samples at node {node}")
         assert newest(node, f"connections/{urllib.parse.quote(own)}", "recv_oct_details") > 37_000
         assert newest(node, "overview", "queue_totals", "messages_details") >= 20
@@ -60,28 +60,28 @@ def test_every_node_has_the_samples_of_all_that_there_is(queue):
     connection.close()
 
 
-def test_a_leader_that_was_killed_gathers_what_it_had_and_what_it_missed(queue):
-    path, figure = f"queues/%2F/{queue}", ("message_stats", "publish_details")
+def test_restarted_leader_fetches_its_old_and_missed_samples(queue):
+    path, metric = f"queues/%2F/{queue}", ("message_stats", "publish_details")
     lost = leader(queue)
     other = lost % 3 + 1
     connection = connect(other)
     channel = confirming(connection)
     publish(channel, 25, queue)
-    wait_for(lambda: newest(other, path, *figure) == 25, 60, "the first samples")
+    wait_for(lambda: newest(other, path, *metric) == 25, 60, "the first samples")
     policy = {"pattern": f"^{queue}$", "definition": {"max-length": 1000}}
     assert exchange(other, f"policies/%2F/{queue}", json.dumps(policy).encode(), "PUT")[0] == 201
     run("Chaos/kill-node", lost)
     publish(channel, 15, queue)
-    wait_for(lambda: newest(other, path, *figure) == 40, 60, "the next leader's samples")
-    before = samples(other, path, *figure)
+    wait_for(lambda: newest(other, path, *metric) == 40, 60, "the next leader's samples")
+    before = samples(other, path, *metric)
     run("Cluster/up")
 
     def kinds():
         return {mark["kind"] for mark in ask(f"warren/marks?age=600&vhost=%2F&queue={queue}", lost)}
 
-    wait_for(lambda: before.items() <= samples(lost, path, *figure).items(), 60, "the gathered samples")
+    wait_for(lambda: before.items() <= samples(lost, path, *metric).items(), 60, "the gathered samples")
     wait_for(lambda: kinds() >= {"election", "restart", "policy"}, 60, "the marks")
-    assert newest(lost, path, *figure) == 40
+    assert newest(lost, path, *metric) == 40
     assert exchange(other, f"policies/%2F/{queue}", method="DELETE")[0] == 204
     connection.close()
 
@@ -91,13 +91,13 @@ def test_a_queue_has_no_marks_from_before_its_declaration(queue):
         return [mark for mark in ask(f"warren/marks?age=600{query}", 1) if queue in mark["text"]]
 
     def is_marked():
-        """Policies that a node finds in its first report get no mark, so this one changes until it has one."""
+        """A policy that is already in a node's first report gets no mark, so change the policy until it has one."""
         policy = {"pattern": f"^{queue}", "definition": {"max-length": int(time.time())}}
         assert exchange(1, f"policies/%2F/{queue}", json.dumps(policy).encode(), "PUT")[0] in (201, 204)
         return marks()
 
     newest_mark = wait_for(is_marked, 60, "the policy's mark")[-1]
-    # Marks have whole seconds.
+    # Marks have a resolution of one second.
     wait_for(lambda: time.time() > newest_mark["timestamp"] / 1000 + 2)
     assert exchange(1, f"queues/%2F/{queue}-later", b"{}", "PUT")[0] == 201
     assert newest_mark in marks(f"&queue={queue}")
@@ -106,20 +106,20 @@ def test_a_queue_has_no_marks_from_before_its_declaration(queue):
         assert exchange(1, path, method="DELETE")[0] == 204
 
 
-def test_a_node_that_stood_still_goes_on(queue):
-    path, figure = f"queues/%2F/{queue}", ("message_stats", "publish_details")
-    # Across a report, and longer than it waits for their answers.
+def test_node_resumes_sampling_after_a_pause(queue):
+    path, metric = f"queues/%2F/{queue}", ("message_stats", "publish_details")
+    # The pause spans a sampling round, and exceeds the time for which the node waits for its peers' responses.
     run("Chaos/pause-node", 1, "--for", 8)
     connection = connect(1)
     channel = confirming(connection)
     publish(channel, 3, queue)
-    wait_for(lambda: newest(1, path, *figure) == 3, 60, "samples behind the pause")
+    wait_for(lambda: newest(1, path, *metric) == 3, 60, "samples behind the pause")
     connection.close()
 
 
 def test_a_partition_leaves_a_gap_that_is_filled_after_the_heal(queue):
     path, published = f"queues/%2F/{queue}", ("message_stats", "publish_details")
-    figures = [(path, *published), (path, "messages_details"), ("overview", *published),
+    metrics = [(path, *published), (path, "messages_details"), ("overview", *published),
                ("overview", "queue_totals", "messages_details")]
     wait_for(lambda: samples(1, path, *published), 60, "the first samples")
     run("Chaos/partition", 1)
@@ -134,15 +134,15 @@ def test_a_partition_leaves_a_gap_that_is_filled_after_the_heal(queue):
     finally:
         run("Chaos/heal")
 
-    def changes(node, figure):
+    def changes(node, metric):
         """Relative to the first sample, because earlier tests have restarted nodes."""
-        found = samples(node, *figure)
+        found = samples(node, *metric)
         return during <= found.keys() and [found[moment] - found[min(during)] for moment in sorted(during)]
 
     wait_for(
-        lambda: all(changes(1, figure) == changes(2, figure) == changes(3, figure) for figure in figures), 60,
+        lambda: all(changes(1, metric) == changes(2, metric) == changes(3, metric) for metric in metrics), 60,
         "the same samples on all nodes")
-    assert changes(1, figures[0])[-1] == changes(1, figures[2])[-1] == 20
+    assert changes(1, metrics[0])[-1] == changes(1, metrics[2])[-1] == 20
 
 
 def test_the_samples_count_the_messages_of_a_stream(queue):

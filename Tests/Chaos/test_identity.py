@@ -1,4 +1,4 @@
-"""Ordinary mistakes with data directories, numbers and clocks cost no confirmed message, and no node for good."""
+"""Common mistakes with data directories, node IDs and clocks lose no confirmed message and disable no node."""
 import json
 import os
 import pathlib
@@ -10,104 +10,107 @@ import time
 import pytest
 
 from cluster_state import after, await_metadata_leader, leader, log_of, members
-from data_directories import await_new_number, directory, keep_copy, put_back
+from data_directories import await_unused_incarnation, directory, restore_copy, stop_and_copy
 from last_node import recover
 from local_cluster import CLUSTER, NODES, ask, exchange, run, wait_for, warren
 from machine import FAKETIME, wrong_clock
 from traffic import Publisher, count, declare, publish
 
 
-def delete_through_a_deaf_node():
-    """Returns None if the node has given up its leader before it could send the deletion."""
+def delete_during_one_way_partition():
+    """Deletes a virtual host through a node that can send but not receive.
+
+    Returns None if the node has lost its leader before it could send the deletion.
+    """
     exchange(1, "vhosts/v", b"{}", method="PUT")
     leading = await_metadata_leader()
-    deaf, other = [node for node in NODES if node != leading]
-    wait_for(lambda: exchange(deaf, "vhosts/v")[0] == 200, what="the virtual host")
-    offset = len(log_of(deaf))
-    run("Chaos/partition", deaf, "--one-way", "in")
+    cut_off, other = [node for node in NODES if node != leading]
+    wait_for(lambda: exchange(cut_off, "vhosts/v")[0] == 200, what="the virtual host")
+    log_offset = len(log_of(cut_off))
+    run("Chaos/partition", cut_off, "--one-way", "in")
     answers = []
-    client = threading.Thread(target=lambda: answers.append(exchange(deaf, "vhosts/v", method="DELETE")[0]))
+    client = threading.Thread(target=lambda: answers.append(exchange(cut_off, "vhosts/v", method="DELETE")[0]))
     client.start()
     wait_for(lambda: not client.is_alive() or exchange(other, "vhosts/v")[0] == 404, 30, "the deletion")
     if exchange(other, "vhosts/v")[0] != 404:
         return None
-    return leading, deaf, other, offset, client, answers
+    return leading, cut_off, other, log_offset, client, answers
 
 
-def test_a_deletion_that_is_sent_again_happens_once(alone):
-    """Its answer is lost, and somebody makes the virtual host again before it is asked for once more."""
+def test_retried_deletion_is_applied_only_once(alone):
+    """The response is lost, and another client recreates the virtual host before the node retries the deletion."""
     for _ in range(5):
-        if deleted := delete_through_a_deaf_node():
+        if deleted := delete_during_one_way_partition():
             break
         run("Chaos/heal")
         run("Cluster/up", "--fresh")
     assert deleted, "the deaf node sent the deletion in none of five attempts"
-    leading, deaf, other, offset, client, answers = deleted
+    leading, cut_off, other, log_offset, client, answers = deleted
     assert exchange(other, "vhosts/v", b"{}", method="PUT")[0] == 201
     assert exchange(other, "permissions/v/guest", b'{"configure":".*","write":".*","read":".*"}', method="PUT")[0] < 300
     declare(other, "q", "v")
     publish(other, "q", 10, vhost="v")
-    # What waits in a connection is not said again; another one begins with what was never answered.
-    after(deaf, offset, f"lost the connection to warren-{leading}@")
+    # A node resends its unanswered requests only on a new connection, so wait until the old one is lost.
+    after(cut_off, log_offset, f"lost the connection to warren-{leading}@")
     run("Chaos/heal")
     client.join()
     assert answers, "the client was never answered"
-    # What comes behind everything that the deaf node had to say.
-    assert exchange(deaf, "vhosts/behind", b"{}", method="PUT")[0] == 201
+    # This request is ordered after all requests that the cut-off node has resent.
+    assert exchange(cut_off, "vhosts/behind", b"{}", method="PUT")[0] == 201
     assert count(other, "q", "v") == 10
 
 
-def test_a_disk_that_was_away_is_welcome_while_it_is_needed(alone):
-    """One volume is not mounted at a start, then another disk is lost: two of three are whole."""
+def test_remounted_data_directory_is_accepted_while_its_data_is_needed(alone):
+    """Node 2 starts once without its volume, and then node 1 loses its disk. Two of the three disks are intact."""
     messages = 250
     declare(1, "big")
     run("Cluster/node", 3, "stop")
     publish(1, "big", messages, size=1_000_000)
     run("Cluster/node", 2, "stop")
-    away = directory(2) + ".away"
-    shutil.move(directory(2), away)
-    offset = len(log_of(1))
+    unmounted = directory(2) + ".away"
+    shutil.move(directory(2), unmounted)
+    log_offset = len(log_of(1))
     run("Cluster/node", 2, "start", "--no-wait")
     run("Cluster/node", 3, "start", "--no-wait")
-    after(1, offset, "warren-2@127.0.0.2 lost its data directory")
+    after(1, log_offset, "warren-2@127.0.0.2 lost its data directory")
     run("Cluster/node", 1, "kill")
     shutil.rmtree(directory(1))
     run("Cluster/node", 2, "kill")
     shutil.rmtree(directory(2))
-    shutil.move(away, directory(2))
+    shutil.move(unmounted, directory(2))
     run("Cluster/node", 2, "start", "--no-wait")
     wait_for(lambda: count(2, "big") == messages, seconds=60, what="all messages on the disks that are left")
     run("Cluster/node", 1, "start")
 
 
-def test_what_a_discarded_copy_has_counts_for_nobody(alone):
-    """A node hears neither that it left a queue nor that it is to have it again, and stores messages all the while."""
+def test_removed_replica_does_not_count_towards_a_quorum_after_its_node_is_added_again(alone):
+    """A node misses both its removal from a queue and its addition back, so it keeps running its old replica."""
     run("Cluster/up", "--fresh", "--nodes", 5)
-    deciding = await_metadata_leader()
-    asked = next(node for node in NODES if node != deciding)
+    metadata_leader = await_metadata_leader()
+    entry_node = next(node for node in NODES if node != metadata_leader)
     for queue in (f"q{number}" for number in range(50)):
-        declare(asked, queue)
-        having = wait_for(lambda name=queue: members(name, asked), what="the queue's members")
-        if deciding not in having:
+        declare(entry_node, queue)
+        holders = wait_for(lambda name=queue: members(name, entry_node), what="the queue's members")
+        if metadata_leader not in holders:
             break
-    publish(asked, queue, 10)
+    publish(entry_node, queue, 10)
     leading = int(leader(queue))
-    deaf, other = [node for node in having if node != leading]
-    name = json.dumps({"node": next(node["name"] for node in ask("nodes", leading) if node["id"] == deaf)}).encode()
-    # Otherwise a node that reaches all others would take the metadata's leadership, and inform the deaf one.
-    (spare,) = set(range(1, 6)) - {deciding, *having}
-    for node in having:
+    cut_off, other = [node for node in holders if node != leading]
+    name = json.dumps({"node": next(node["name"] for node in ask("nodes", leading) if node["id"] == cut_off)}).encode()
+    # Otherwise a node that reaches all others would become the metadata leader, and inform the cut-off node.
+    (spare,) = set(range(1, 6)) - {metadata_leader, *holders}
+    for node in holders:
         run("Chaos/partition", spare, "--from", node)
-    run("Chaos/partition", deaf, "--from", deciding)
+    run("Chaos/partition", cut_off, "--from", metadata_leader)
     replicas = f"queues/quorum/%2F/{queue}/replicas"
     assert exchange(leading, f"{replicas}/delete", name, "DELETE")[0] == 204
-    wait_for(lambda: deaf not in members(queue, leading), what="the queue without it")
-    # What comes behind the leader's word that it is gone.
+    wait_for(lambda: cut_off not in members(queue, leading), what="the queue without it")
+    # This change is ordered after the queue leader's report that the replica was removed.
     assert exchange(leading, "vhosts/behind", b"{}", "PUT")[0] == 201
     assert exchange(leading, f"{replicas}/add", name)[0] == 204
-    wait_for(lambda: deaf in members(queue, leading), what="its return")
+    wait_for(lambda: cut_off in members(queue, leading), what="its return")
     with pytest.raises(AssertionError):
-        wait_for(lambda: members(queue, leading)[deaf] == "voter", seconds=2, what="a vote of the old copy")
+        wait_for(lambda: members(queue, leading)[cut_off] == "voter", seconds=2, what="a vote of the old copy")
     run("Cluster/node", other, "kill")
     publisher = Publisher(leading, queue, "p")
     with pytest.raises(AssertionError):
@@ -119,8 +122,8 @@ def test_what_a_discarded_copy_has_counts_for_nobody(alone):
 
 
 @pytest.mark.long
-def test_a_disk_that_is_back_is_ready_when_its_copies_vote(alone):
-    """One queue has gone on without it, while another still counted on it."""
+def test_node_with_a_remounted_directory_is_ready_only_once_its_replicas_vote(alone):
+    """One queue has replaced the replica of the unmounted directory, while another still counts that replica."""
     def readiness():
         try:
             return exchange(2, "health/checks/ready-to-serve-clients")[1].decode()
@@ -131,13 +134,13 @@ def test_a_disk_that_is_back_is_ready_when_its_copies_vote(alone):
     declare(1, "big")
     publish(1, "big", 200, size=1_000_000)
     run("Cluster/node", 2, "stop")
-    away = directory(2) + ".away"
-    shutil.move(directory(2), away)
+    unmounted = directory(2) + ".away"
+    shutil.move(directory(2), unmounted)
     run("Cluster/node", 2, "start", "--no-wait")
     wait_for(lambda: re.search('[12] of 2|"ok"', readiness()), seconds=60, what="the first queue on the empty disk")
     run("Cluster/node", 2, "kill")
     shutil.rmtree(directory(2))
-    shutil.move(away, directory(2))
+    shutil.move(unmounted, directory(2))
     publish(1, "q", 200, size=1_000_000)
     run("Cluster/node", 2, "start", "--no-wait")
     wait_for(lambda: '"ok"' in readiness(), seconds=60, what="a node that is ready")
@@ -145,14 +148,14 @@ def test_a_disk_that_is_back_is_ready_when_its_copies_vote(alone):
 
 
 @pytest.mark.parametrize("others", [pytest.param("run", marks=pytest.mark.long), "restart"])
-def test_a_directory_that_was_put_back_is_noticed(alone, others):
+def test_rolled_back_data_directory_is_detected_and_refilled(alone, others):
     declare(1, "q")
     publish(1, "q", 300)
-    keep_copy(2)
+    stop_and_copy(2)
     run("Cluster/node", 2, "start")
     publish(2, "q", 300)
     if others == "restart":
-        # What a node has heard of the others' directories outlives it.
+        # A node saves its peers' log positions in `known-stores`, so it still knows them after a restart.
         known = [pathlib.Path(directory(node)) / "known-stores" for node in (1, 3)]
         now = time.time()
         publish(2, "q", 10)
@@ -160,48 +163,51 @@ def test_a_directory_that_was_put_back_is_noticed(alone, others):
         for node in (1, 3):
             run("Cluster/node", node, "kill")
     run("Cluster/node", 2, "kill")
-    await_new_number(2)
-    put_back(2)
-    offset = len(log_of(2))
-    # The first two would be a majority, and one of them has forgotten half of the messages.
+    await_unused_incarnation(2)
+    restore_copy(2)
+    log_offset = len(log_of(2))
+    # Nodes 2 and 1 would form a majority, although node 2 has lost half of the messages.
     for node in (2, 1, 3) if others == "restart" else (2,):
         run("Cluster/node", node, "start", "--no-wait")
-    after(2, offset, "was rolled back to an older copy")
-    after(2, offset, "node 2 has caught up on all of its")
+    after(2, log_offset, "was rolled back to an older copy")
+    after(2, log_offset, "node 2 has caught up on all of its")
     aside = CLUSTER / "node-2" / "data" / "set-aside-1"
-    assert (aside / "store").exists() and str(aside) in log_of(2)[offset:]
-    # It is worth as much as the others.
+    assert (aside / "store").exists() and str(aside) in log_of(2)[log_offset:]
+    # The refilled node counts as a full replica.
     run("Cluster/node", 1, "kill")
     wait_for(lambda: count(2, "q") == (610 if others == "restart" else 600), what="all messages without node 1")
     publish(3, "q", 10)
 
 
 @pytest.mark.long
-def test_a_witness_that_was_stopped_notices_an_older_copy(alone):
-    """It stops right after it has heard the node get on; the only other one that knows stays down."""
+def test_restarted_peer_detects_a_rolled_back_data_directory(alone):
+    """Node 3 stops right after it has seen node 1's log advance. Node 2, which has also seen that, stays down."""
     declare(1, "q")
-    keep_copy(1)
+    stop_and_copy(1)
     run("Cluster/node", 1, "start")
     publish(1, "q", 300)
     for node in (3, 1, 2):
         run("Cluster/node", node, "stop")
-    await_new_number(1)
-    put_back(1)
-    offset = len(log_of(1))
+    await_unused_incarnation(1)
+    restore_copy(1)
+    log_offset = len(log_of(1))
     for node in (3, 1):
         run("Cluster/node", node, "start", "--no-wait")
-    after(1, offset, "was rolled back to an older copy", seconds=20)
+    after(1, log_offset, "was rolled back to an older copy", seconds=20)
 
 
 @pytest.mark.parametrize("mistake", ["start", pytest.param("clock", marks=pytest.mark.long)])
-def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake):
-    """All nodes lose power. One comes back on an older copy, and first meets one that had been away and has started
-    twice, or knows it with a number from a wrong clock."""
+def test_rolled_back_node_does_not_lead_before_all_peers_are_back(alone, mistake):
+    """All nodes go down, and node 1 restarts from an older copy of its data directory.
+
+    Node 1 first connects to node 2, which missed the last writes. Node 2 has either started twice since then, or knows
+    node 1 by an incarnation number from a wrong clock.
+    """
     if mistake == "clock" and not os.path.exists(FAKETIME):
         pytest.skip("libfaketime is not installed")
     declare(1, "q")
     publish(1, "q", 100)
-    keep_copy(1)
+    stop_and_copy(1)
     run("Cluster/node", 1, "start", env=wrong_clock("+6h") if mistake == "clock" else {})
     publish(1, "q", 100)
     known = pathlib.Path(directory(2)) / "known-stores"
@@ -213,73 +219,73 @@ def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake)
     run("Cluster/node", 1, "kill")
     run("Cluster/node", 3, "kill")
     if mistake == "start":
-        await_new_number(1)
-    put_back(1)
+        await_unused_incarnation(1)
+    restore_copy(1)
     if mistake == "start":
-        offset = len(log_of(2))
+        log_offset = len(log_of(2))
         run("Cluster/node", 2, "start", "--no-wait")
-        after(2, offset, "unavailable because there is no leader")
+        after(2, log_offset, "unavailable because there is no leader")
         run("Cluster/node", 2, "stop")
-    offset = len(log_of(1))
+    log_offset = len(log_of(1))
     run("Cluster/node", 2, "start", "--no-wait")
     run("Cluster/node", 1, "start", "--no-wait")
-    after(1, offset, "was rolled back to an older copy")
+    after(1, log_offset, "was rolled back to an older copy")
     run("Cluster/node", 3, "start", "--no-wait")
-    after(1, offset, "node 1 has caught up on all of its")
+    after(1, log_offset, "node 1 has caught up on all of its")
     assert count(2, "q") == 510
 
 
 @pytest.mark.parametrize("has_late_link", [False, True], ids=["together", "late-link"])
-def test_most_nodes_that_were_put_back_wait_for_an_operator(alone, has_late_link):
+def test_rolled_back_majority_does_not_vote_until_an_operator_forces_recovery(alone, has_late_link):
     known = pathlib.Path(directory(3)) / "known-stores"
 
-    def heights():
-        """How far node 3 has noted the other two to be."""
+    def known_positions():
+        """The log positions that node 3 has recorded for the other two nodes."""
         return {line.split()[1]: int(line.split()[3]) for line in known.read_text().splitlines()}
 
     declare(1, "q")
     publish(1, "q", 100)
     for node in (1, 2):
-        keep_copy(node)
+        stop_and_copy(node)
         run("Cluster/node", node, "start")
     started = int(time.time())
     publish(3, "q", 100)
     wait_for(lambda: known.exists() and known.stat().st_mtime > started, what="word of the other two")
-    before = heights()
+    before = known_positions()
     assert len(before) == 2
-    # A queue does without its third member for a while.
-    wait_for(lambda: publish(3, "q", 10) or all(heights()[store] > before[store] for store in before),
+    # A queue can commit without its third replica, so publish until both recorded positions have advanced.
+    wait_for(lambda: publish(3, "q", 10) or all(known_positions()[store_id] > before[store_id] for store_id in before),
              seconds=60, what="something new on both")
     stored = count(3, "q")
     for node in (1, 2):
         run("Cluster/node", node, "kill")
     for node in (1, 2):
-        await_new_number(node)
-    offsets = {node: len(log_of(node)) for node in (1, 2)}
+        await_unused_incarnation(node)
+    log_offsets = {node: len(log_of(node)) for node in (1, 2)}
     for node in (1, 2):
-        put_back(node)
+        restore_copy(node)
         run("Cluster/node", node, "start", "--no-wait")
     for node in (1, 2):
-        after(node, offsets[node], "this node will not vote until this is resolved")
+        after(node, log_offsets[node], "this node will not vote until this is resolved")
     with pytest.raises(AssertionError):
         wait_for(lambda: run("Cluster/leader", "q", check=False).stdout, seconds=3, what="a leader without an operator")
     assert "was rolled back to an older copy" in exchange(1, "health/checks/ready-to-serve-clients")[1].decode()
-    # The one that has everything comes last.
+    # Node 3, which has all messages, starts last.
     run("Cluster/node", 3, "stop")
     for node in (1, 2):
         run("Cluster/node", node, "stop")
         assert "will be lost" in recover("--older-copy", "--unsafe", "--yes", node=node).stdout
-        offsets[node] = len(log_of(node))
+        log_offsets[node] = len(log_of(node))
         run("Cluster/node", node, "start", "--no-wait")
     for node in (1, 2):
-        after(node, offsets[node], "waits for all surviving nodes")
+        after(node, log_offsets[node], "waits for all surviving nodes")
     if has_late_link:
         run("Chaos/partition", 2, "--from", 3)
     run("Cluster/node", 3, "start", "--no-wait")
     leader("q")
     run("Chaos/heal")
     wait_for(lambda: count(1, "q") == stored, what="all messages")
-    # From now on they are a majority like any other.
+    # After the recovery, nodes 1 and 2 form a normal majority.
     run("Cluster/up")
     wait_for(lambda: exchange(3, "health/checks/node-is-quorum-critical")[0] == 200, what="two whole copies")
     run("Cluster/node", 3, "kill")
@@ -287,37 +293,37 @@ def test_most_nodes_that_were_put_back_wait_for_an_operator(alone, has_late_link
     publish(1, "q", 10)
 
 
-def test_a_directory_belongs_to_its_number(alone):
-    """Two lines of the node list change places in one node's file."""
+def test_node_refuses_a_data_directory_with_another_node_id(alone):
+    """Two entries of the node list are swapped in one node's configuration."""
     run("Cluster/node", 1, "stop")
     file = CLUSTER / "node-1" / "warren.conf"
     text = file.read_text()
-    places = dict(re.findall(r"(nodes\.[12]) = (\S+)", text))
-    swapped = {"nodes.1": places["nodes.2"], "nodes.2": places["nodes.1"]}
+    entries = dict(re.findall(r"(nodes\.[12]) = (\S+)", text))
+    swapped = {"nodes.1": entries["nodes.2"], "nodes.2": entries["nodes.1"]}
     file.write_text(re.sub(r"(nodes\.[12]) = \S+", lambda line: f"{line[1]} = {swapped[line[1]]}", text))
-    offset = len(log_of(1))
+    log_offset = len(log_of(1))
     run("Cluster/node", 1, "start", "--no-wait")
-    after(1, offset, "belongs to node 1, but this node is configured as node 2")
+    after(1, log_offset, "belongs to node 1, but this node is configured as node 2")
     wait_for(lambda: run("Cluster/node", 1, "pid", check=False).returncode != 0, what="the end of the process")
     file.write_text(text)
     run("Cluster/node", 1, "start")
 
 
 @pytest.mark.skipif(not os.path.exists(FAKETIME), reason="libfaketime is not installed")
-def test_a_new_machine_whose_clock_is_behind_gets_in(alone):
+def test_wiped_node_with_a_slow_clock_rejoins(alone):
     declare(1, "q")
     publish(1, "q", 10)
     run("Cluster/node", 2, "kill")
     shutil.rmtree(directory(2))
-    offset = len(log_of(2))
+    log_offset = len(log_of(2))
     run("Cluster/node", 2, "start", "--no-wait", env=wrong_clock("-1h"))
-    after(2, offset, "node 2 has caught up on all of its")
+    after(2, log_offset, "node 2 has caught up on all of its")
     wait_for(lambda: leader("q") is not None, what="a leader")
     assert count(2, "q") == 10
 
 
-def test_the_first_node_of_a_grown_cluster_founds_no_second_one(alone):
-    """Its file still names itself alone, and its disk is lost."""
+def test_wiped_first_node_of_a_grown_cluster_does_not_bootstrap_a_second_cluster(alone):
+    """Node 1 loses its disk while its configuration still lists only node 1."""
     run("Cluster/up", "--fresh", "--nodes", 1)
     file = CLUSTER / "node-1" / "warren.conf"
     single = file.read_text()

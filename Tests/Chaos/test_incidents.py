@@ -1,7 +1,8 @@
-"""Incidents are induced, and the API and `warren queue why` have to name each one right.
+"""Causes incidents, and checks that the API and `warren queue why` diagnose each one correctly.
 
-Those that concern one queue go on side by side, as they take some seconds to show, and each has to be told from the
-others. A full disk and a lost majority concern all queues, and come afterwards."""
+Incidents of a single queue run concurrently, because each takes seconds to appear and must be distinguished from the
+others. A full disk and a lost majority affect all queues, so they run afterwards.
+"""
 import base64
 import datetime
 import json
@@ -19,58 +20,58 @@ from local_cluster import NODES, OFFSET, ask, connect, exchange, is_healthy, run
 from machine import needs_root
 from single import ROOT
 
-PATIENCE = 90
+TIMEOUT = 90
 RATE = r"[\d.,]+ messages?/s"
 SINCE = r" since (\d{4}-\d\d-\d\d )?\d\d:\d\d"
 
 
-def told(queue, cause, sentence, node, began=None):
-    """Waits until the API and the command line say so. With `began`, they have to know since when."""
-    said = None
+def await_cause(queue, cause, sentence, node, began=None):
+    """Waits until the API and the command line report this cause. With `began`, they must also report its start."""
+    result = None
 
-    def fits(answer):
+    def matches(answer):
         return answer["cause"] == cause and re.fullmatch(sentence, answer["sentence"]) and (
             began is None or "since" in answer)
 
     def api():
-        nonlocal said
-        said = ask(f"queues/%2F/{queue}/why", node)
-        return fits(said)
+        nonlocal result
+        result = ask(f"queues/%2F/{queue}/why", node)
+        return matches(result)
 
     def as_json():
-        nonlocal said
-        said = json.loads(warren("queue", "why", queue, "--format", "json", node=node).stdout)
-        return fits(said) and said
+        nonlocal result
+        result = json.loads(warren("queue", "why", queue, "--format", "json", node=node).stdout)
+        return matches(result) and result
 
     def as_text():
-        nonlocal said
-        said = warren("queue", "why", queue, node=node).stdout
-        return re.fullmatch(sentence + (SINCE if began else f"({SINCE})?"), said.splitlines()[0])
+        nonlocal result
+        result = warren("queue", "why", queue, node=node).stdout
+        return re.fullmatch(sentence + (SINCE if began else f"({SINCE})?"), result.splitlines()[0])
 
-    deadline = time.monotonic() + PATIENCE
-    for says_so in (api, as_text, as_json):
-        while not says_so():
-            assert time.monotonic() < deadline, f"node {node} does not say '{cause}: {sentence}', but {said}"
+    deadline = time.monotonic() + TIMEOUT
+    for check in (api, as_text, as_json):
+        while not check():
+            assert time.monotonic() < deadline, f"node {node} does not say '{cause}: {sentence}', but {result}"
             time.sleep(0.25)
-    assert said["findings"][0] == {key: value for key, value in said.items() if key != "findings"}
-    # The history has a point every five seconds, and an incident begins with the point before it.
-    assert began is None or began - 15 <= said["since"] / 1000 <= time.time() + 5
-    return said
+    assert result["findings"][0] == {key: value for key, value in result.items() if key != "findings"}
+    # The metrics history has a sample every five seconds. An incident is dated to the last sample before it.
+    assert began is None or began - 15 <= result["since"] / 1000 <= time.time() + 5
+    return result
 
 
-class Shop:
-    """A queue for each incident, ten messages a second for each, and consumers with their faults."""
+class Scenario:
+    """One queue for each incident, with ten messages a second, and the faulty consumers."""
 
     QUEUES = {
         "deaf": {}, "slow": {}, "abandoned": {}, "single": {}, "stale": {"x-message-ttl": 500}, "capped": {},
         "poisoned": {"x-delivery-limit": 2}, "misrouted": {}, "healthy": {}}
 
     def __init__(self):
-        self.mark, self.began, self.stopped = uuid.uuid4().hex[:8], time.time(), threading.Event()
+        self.tag, self.began, self.stopped = uuid.uuid4().hex[:8], time.time(), threading.Event()
         self.threads = []
 
     def name(self, what):
-        return f"{what}-{self.mark}"
+        return f"{what}-{self.tag}"
 
     def open(self):
         policy = {"pattern": f"^{self.name('capped')}$", "definition": {"max-length": 10}, "apply-to": "queues"}
@@ -104,7 +105,7 @@ class Shop:
                 connection.sleep(0.1)
 
     def consume(self, queue, node, prefetch, seconds):
-        """Takes so many seconds for a message; with None it never answers."""
+        """Takes `seconds` to process each message. If `seconds` is None, it never acknowledges."""
         with connect(node) as connection:
             channel = connection.channel()
             channel.basic_qos(prefetch_count=prefetch)
@@ -127,15 +128,15 @@ class Shop:
 
 
 @pytest.fixture(scope="class")
-def shop():
+def scenario():
     run("Cluster/up")
-    wait_for(is_healthy, PATIENCE, "a healthy cluster")
-    shop = Shop()
+    wait_for(is_healthy, TIMEOUT, "a healthy cluster")
+    scenario = Scenario()
     try:
-        shop.open()
-        yield shop
+        scenario.open()
+        yield scenario
     finally:
-        shop.close()
+        scenario.close()
 
 
 BACKLOG = rf"processes {RATE} while publishers send {RATE}\. The queue has had a backlog \(now [\d,]+ messages\)"
@@ -156,69 +157,69 @@ INCIDENTS = [
 
 class TestSideBySide:
     @pytest.mark.parametrize("queue, cause, sentence", INCIDENTS, ids=[cause for _, cause, _ in INCIDENTS])
-    def test_every_node_names_the_incident(self, shop, queue, cause, sentence):
+    def test_every_node_names_the_incident(self, scenario, queue, cause, sentence):
         for node in NODES:
-            told(shop.name(queue), cause, sentence.replace("MARK", shop.mark), node, shop.began)
+            await_cause(scenario.name(queue), cause, sentence.replace("MARK", scenario.tag), node, scenario.began)
 
-    def test_a_healthy_queue_among_them_has_nothing(self, shop):
+    def test_healthy_queue_has_no_incident(self, scenario):
         for node in NODES:
             sentence = f"The queue is keeping up: it receives {RATE} and delivers {RATE}"
-            said = told(shop.name("healthy"), "none", sentence, node)
-            assert len(said["findings"]) == 1 and "since" not in said
+            result = await_cause(scenario.name("healthy"), "none", sentence, node)
+            assert len(result["findings"]) == 1 and "since" not in result
 
-    def test_a_routing_key_is_for_who_may_read_its_exchange(self, shop):
+    def test_routing_key_is_hidden_from_users_who_cannot_read_the_exchange(self, scenario):
         queue, cause, sentence = INCIDENTS[-1]
-        told(shop.name(queue), cause, sentence.replace("MARK", shop.mark), 1)
-        user = shop.name("watcher")
+        await_cause(scenario.name(queue), cause, sentence.replace("MARK", scenario.tag), 1)
+        user = scenario.name("watcher")
         account = json.dumps({"password": "secret", "tags": "monitoring"}).encode()
         assert exchange(1, f"users/{user}", account, "PUT")[0] == 201
-        request = urllib.request.Request(f"http://127.0.0.1:{15672 + OFFSET}/api/queues/%2F/{shop.name(queue)}/why")
+        request = urllib.request.Request(f"http://127.0.0.1:{15672 + OFFSET}/api/queues/%2F/{scenario.name(queue)}/why")
         request.add_header("Authorization", "Basic " + base64.b64encode(f"{user}:secret".encode()).decode())
         with urllib.request.urlopen(request, timeout=20) as answer:
-            said = answer.read().decode()
+            result = answer.read().decode()
         assert exchange(1, f"users/{user}", method="DELETE")[0] == 204
-        assert "unable to route" in said and "payed" not in said
+        assert "unable to route" in result and "payed" not in result
 
-    def test_the_time_is_the_readers(self, shop, monkeypatch):
+    def test_start_time_is_printed_in_the_local_time_zone(self, scenario, monkeypatch):
         queue, cause, sentence = INCIDENTS[0]
-        since = told(shop.name(queue), cause, sentence, 1, shop.began)["since"]
+        since = await_cause(scenario.name(queue), cause, sentence, 1, scenario.began)["since"]
         monkeypatch.setenv("TZ", "Asia/Kolkata")
-        there = datetime.datetime.fromtimestamp(since / 1000, datetime.timezone(datetime.timedelta(hours=5.5)))
-        assert warren("queue", "why", shop.name(queue), node=1).stdout.splitlines()[0].endswith(f" {there:%H:%M}")
+        local = datetime.datetime.fromtimestamp(since / 1000, datetime.timezone(datetime.timedelta(hours=5.5)))
+        assert warren("queue", "why", scenario.name(queue), node=1).stdout.splitlines()[0].endswith(f" {local:%H:%M}")
 
 
-def test_there_is_no_reason_without_a_queue(cluster):
+def test_diagnosis_of_a_missing_queue_fails(cluster):
     done = warren("queue", "why", "no such", check=False)
     assert (done.returncode, done.stdout) == (1, "")
     assert done.stderr == "warren: there is no queue 'no such' in virtual host '/'\n"
 
 
 @needs_root
-def test_a_full_disk(queue):
+def test_disk_alarm_is_diagnosed(queue):
     began = time.time()
     filling = subprocess.Popen([ROOT / "Chaos/fill-disk", "3", "--for", "600"], stdout=subprocess.PIPE, text=True)
     try:
-        # The node may be started anew first, on a file system of its own.
+        # The script may first restart the node on a separate file system.
         assert "its disk is full" in next((line for line in filling.stdout if "full" in line), "")
         for node in NODES:
-            told(queue, "disk_alarm", r"A disk alarm on warren-3\S* has been blocking publishers", node, began)
+            await_cause(queue, "disk_alarm", r"A disk alarm on warren-3\S* has been blocking publishers", node, began)
     finally:
         filling.send_signal(signal.SIGINT)
         filling.communicate(timeout=60)
     for node in NODES:
-        told(queue, "none", "The queue is empty and idle", node)
+        await_cause(queue, "none", "The queue is empty and idle", node)
 
 
-def test_a_minority(queue):
+def test_lost_majority_is_diagnosed(queue):
     began = time.time()
     for node in (2, 3):
         run("Cluster/node", node, "kill")
     sentence = (
         r"warren-1\S* cannot reach warren-2\S* or warren-3\S*; they may still be serving\. "
         r"The queue has been unavailable through warren-1\S*")
-    told(queue, "minority", sentence, 1, began)
+    await_cause(queue, "minority", sentence, 1, began)
     run("Cluster/node", 2, "start")
-    told(queue, "none", "The queue is empty and idle", 1)
+    await_cause(queue, "none", "The queue is empty and idle", 1)
 
 
 def test_a_node_without_a_majority_can_be_diagnosed(cluster):
@@ -231,8 +232,8 @@ def test_a_node_without_a_majority_can_be_diagnosed(cluster):
     assert "missing for warren-2" in done.stderr
 
 
-def test_a_second_outage_has_its_own_start(alone, queue):
-    """A node that returns without a restart leaves no mark in the history, so its earlier loss is its last mark."""
+def test_second_outage_has_its_own_start_time(alone, queue):
+    """A node that resumes without a restart adds no mark to the metrics history, so its last mark is the old outage."""
     def marked_as_lost():
         marks = ask("warren/marks?age=60", 1)
         # A node that has no majority when it reports a loss names itself as the observer.
@@ -244,7 +245,7 @@ def test_a_second_outage_has_its_own_start(alone, queue):
         run("Cluster/node", node, "pause")
     try:
         wait_for(lambda: marked_as_lost() == {"warren-2", "warren-3"}, what="the marks of the first outage")
-        # Marks have whole seconds.
+        # Marks have a resolution of one second.
         wait_for(lambda: time.time() > first + 4)
     finally:
         for node in (2, 3):
@@ -253,5 +254,5 @@ def test_a_second_outage_has_its_own_start(alone, queue):
     second = time.time()
     for node in (2, 3):
         run("Cluster/node", node, "kill")
-    said = wait_for(lambda: (why := ask(f"queues/%2F/{queue}/why", 1))["cause"] == "minority" and why)
-    assert said["since"] / 1000 >= int(second) - 1
+    result = wait_for(lambda: (why := ask(f"queues/%2F/{queue}/why", 1))["cause"] == "minority" and why)
+    assert result["since"] / 1000 >= int(second) - 1

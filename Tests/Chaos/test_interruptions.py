@@ -1,4 +1,4 @@
-"""Ctrl-C at a measuring command, at the moments that chance seldom hits: it blames nobody and leaves nothing down."""
+"""Ctrl-C at rarely hit moments of a measuring command: it reports no broker failure and leaves no node down."""
 import contextlib
 import http.server
 import signal
@@ -26,23 +26,25 @@ def warren(*arguments):
 
 
 def interrupt(process):
-    """The exit status and all that it said."""
+    """Sends SIGINT, and returns the exit status and the output."""
     process.send_signal(signal.SIGINT)
     output, _ = process.communicate(timeout=100)
     return process.returncode, output
 
 
 @contextlib.contextmanager
-def holding(word):
-    """Addresses of a management API that is content with everything, but never answers the first request with this
-    word in its path; and the event that it has come."""
-    is_asked, first = threading.Event(), threading.Lock()
+def stalling_api(word):
+    """A fake management API that answers 204, but never answers the first request with `word` in its path.
+
+    Yields its addresses, and an event that is set when that request arrives.
+    """
+    requested, first = threading.Event(), threading.Lock()
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def answer(self):
             self.rfile.read(int(self.headers.get("content-length", 0)))
             if word in self.path and first.acquire(blocking=False):
-                is_asked.set()
+                requested.set()
                 self.rfile.read()
                 return
             self.send_response(204)
@@ -53,21 +55,21 @@ def holding(word):
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever).start()
         try:
-            yield ",".join([f"http://127.0.0.1:{server.server_port}"] * len(NODES)), is_asked
+            yield ",".join([f"http://127.0.0.1:{server.server_port}"] * len(NODES)), requested
         finally:
             server.shutdown()
 
 
 @pytest.mark.parametrize("word", ["ready-to-serve-clients", pytest.param("events", marks=pytest.mark.long)])
-def test_a_request_of_the_probe_that_is_broken_off_is_no_fault_of_the_node(cluster, word):
-    with holding(word) as (nodes, is_asked), warren(
+def test_interrupted_probe_request_is_not_reported_as_a_node_failure(cluster, word):
+    with stalling_api(word) as (nodes, requested), warren(
             "failover", "--amqp", AMQP, "--node", nodes, "--leader-command", ROOT / "Cluster/leader",
             "--restart-command", ROOT / "Cluster/node") as probe:
-        assert is_asked.wait(60)
+        assert requested.wait(60)
         assert interrupt(probe) == (130, "")
 
 
-def test_a_handshake_that_fails_behind_the_signal_is_no_fault_of_the_broker():
+def test_handshake_that_fails_after_the_signal_is_not_reported_as_a_broker_failure():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(60)
         with warren("bench", "--amqp", f"amqp://127.0.0.1:{listener.getsockname()[1]}/") as bench:
@@ -79,7 +81,7 @@ def test_a_handshake_that_fails_behind_the_signal_is_no_fault_of_the_broker():
 
 @contextlib.contextmanager
 def stopping_leader(tmp_path, restart):
-    """The probe, once it has told a process to stop that takes two seconds for it and stands in for the leader."""
+    """Yields the probe once it has sent SIGTERM to a fake leader, which takes two seconds to exit."""
     slow = "trap 'kill $!; echo stopping; sleep 2; exit' TERM; sleep 200 & wait"
     with subprocess.Popen(["sh", "-c", slow], stdout=subprocess.PIPE, text=True) as leader:
         try:
@@ -93,19 +95,19 @@ def stopping_leader(tmp_path, restart):
             leader.terminate()
 
 
-def test_a_node_that_still_stops_is_started_when_it_is_gone(cluster, tmp_path):
-    """A start finds nothing to do while the node is there."""
+def test_stopping_node_is_restarted_only_after_it_has_exited(cluster, tmp_path):
+    """The restart command would do nothing while the old process is still running."""
     with stopping_leader(tmp_path, f"cut -d' ' -f3 /proc/{{pid}}/stat >{tmp_path}/state") as probe:
         assert interrupt(probe) == (130, "")
     assert (tmp_path / "state").read_text() == "Z\n"
 
 
-def test_the_probe_tells_of_a_node_that_it_leaves_down(cluster, tmp_path):
+def test_probe_reports_a_node_that_it_cannot_restart(cluster, tmp_path):
     with stopping_leader(tmp_path, "echo its disk is gone; exit 1") as probe:
         assert interrupt(probe) == (130, "cannot restart node 1: its disk is gone\n")
 
 
-def test_the_storm_tells_of_what_it_cannot_heal(cluster, tmp_path):
+def test_storm_reports_a_fault_that_it_cannot_heal(cluster, tmp_path):
     for directory in ("Chaos", "Cluster"):
         (tmp_path / directory).mkdir()
     script(tmp_path / "Cluster/node", "exit 0")
@@ -117,7 +119,7 @@ def test_the_storm_tells_of_what_it_cannot_heal(cluster, tmp_path):
     assert status == 130 and output.endswith("Chaos/heal --quiet: the rules stay\n"), output
 
 
-def test_a_script_ends_although_its_command_outlives_the_signal(tmp_path):
+def test_script_exits_on_sigint_even_if_its_command_ignores_it(tmp_path):
     command = script(tmp_path / "command", "trap '' INT; kill -INT 0")
     done = subprocess.run(
         ["bash", "-c", 'source "$0"; "$1"; echo went on', ROOT / "Cluster/common.sh", command], capture_output=True,
@@ -125,7 +127,7 @@ def test_a_script_ends_although_its_command_outlives_the_signal(tmp_path):
     assert (done.returncode, done.stdout) == (-signal.SIGINT, "")
 
 
-def test_a_fresh_cluster_keeps_nothing_of_one_that_was_half_wiped(alone):
+def test_fresh_start_deletes_the_data_of_a_partly_deleted_cluster(alone):
     with connect(1) as connection:
         connection.channel().queue_declare("old", durable=True)
     run("Cluster/down")

@@ -25,7 +25,7 @@ def metric(name, text):
     return float(re.search(rf"^{name} (\S+)$", text, re.MULTILINE)[1])
 
 
-def ask_all_at_once():
+def request_concurrently():
     """Returns None if a leader has moved meanwhile, because its queue may then be counted twice or not at all."""
     terms = metric("rabbitmq_raft_term", get("metrics"))
     paths = [
@@ -39,7 +39,7 @@ def ask_all_at_once():
 
 
 def check_sorted_pages():
-    """Queues with one replica make the nodes ask each other for the figures."""
+    """Queues with one replica force the nodes to fetch statistics from each other."""
     singles = [f"single-{node}" for node in NODES]
     for node, name in zip(NODES, singles, strict=True):
         with connect(node) as connection:
@@ -55,14 +55,14 @@ def check_sorted_pages():
     for order in ["most=messages", "sort=message_bytes&sort_reverse=true", "most=message_bytes_ready"]:
         wait_for(lambda order=order: page(f"page=1&page_size=3&{order}") == singles[::-1], seconds=60, what=order)
     assert page("page=2&page_size=2&name=SINGLE&sort=messages") == singles[2:]
-    whole = get("api/queues?columns=name,messages")
-    ascending = [queue["name"] for queue in sorted(whole, key=lambda queue: queue["messages"])]
+    all_queues = get("api/queues?columns=name,messages")
+    ascending = [queue["name"] for queue in sorted(all_queues, key=lambda queue: queue["messages"])]
     assert page("page=2&sort=messages") == ascending[100:200]
     assert page("page=1&sort=messages&sort_reverse=true") == ascending[::-1][:100]
 
 
 def check_no_failed_leader_is_listed():
-    """Idle replicas learn of a failure late, but the list must not."""
+    """Idle replicas learn of a leader's failure late, but the queue list must never show a failed leader."""
     def has_noticed():
         queues = get("api/queues?page=2&columns=leader,online")["items"]
         assert [queue for queue in queues if queue.get("leader") not in [None, *queue["online"]]] == []
@@ -84,9 +84,9 @@ def test_concurrent_requests_for_all_queues_are_complete(sharded):
             channel.basic_publish("", name, b"message")
     wait_for(lambda: exchange(1, "health/checks/quorum")[0] == 200, seconds=120, what="the leaders")
 
-    answers, overviews, scrapes = wait_for(ask_all_at_once, seconds=120, what="a round without an election")
-    whole, page, fullest, definitions, hosts, health = answers
-    assert sorted(queue["name"] for queue in whole) == NAMES
+    answers, overviews, scrapes = wait_for(request_concurrently, seconds=120, what="a round without an election")
+    all_queues, page, fullest, definitions, hosts, health = answers
+    assert sorted(queue["name"] for queue in all_queues) == NAMES
     assert [queue["name"] for queue in page["items"]] == NAMES[100:200]
     assert [queue["name"] for queue in fullest["items"] if queue["messages"]] == filled
     assert [queue["name"] for queue in definitions["queues"]] == NAMES

@@ -1,4 +1,4 @@
-"""Leaders move when they should, and only then."""
+"""Queue leadership moves on a transfer or rebalance, and not after a short network fault."""
 import subprocess
 
 import pytest
@@ -12,7 +12,7 @@ QUEUES = [f"led-{number}" for number in range(6)]
 
 
 @pytest.fixture
-def start(request, monkeypatch):
+def start_cluster(request, monkeypatch):
     """Starts an empty cluster with these settings."""
     def with_settings(**settings):
         for key, value in settings.items():
@@ -27,7 +27,7 @@ def terms():
     return [max(member["Term"] for member in ask(f"queues/quorum/%2F/{queue}/status")) for queue in QUEUES]
 
 
-def leads():
+def leader_counts():
     """Returns the number of queues that each node leads."""
     leaders = ask("warren/leaders")["leaders"]
     return [sum(count for name, count in leaders.items() if name.startswith(f"warren-{node}")) for node in NODES]
@@ -38,13 +38,13 @@ def log(node):
 
 
 @needs_root
-def test_an_idle_connection_that_a_firewall_forgets_is_replaced(start):
-    start(shards=4)
+def test_idle_peer_connection_dropped_by_a_firewall_is_replaced(start_cluster):
+    start_cluster(shards=4)
     wait_for(lambda: len(connections(2, 3)) == 6, what="all connections")
     listed = subprocess.run(
         ["ss", "-HtniO", "state", "established", "src", "127.0.0.2", "dst", f"127.0.0.3:{25674 + OFFSET}"],
         capture_output=True, text=True, check=True).stdout.splitlines()
-    # Without queues, a worker's connection has sent the least.
+    # Without queues, the connection that has sent the fewest bytes belongs to a worker shard.
     idle = min(listed, key=lambda line: int(line.split("bytes_sent:")[1].split()[0])).split()[2]
     rules = [["INPUT", "-p", "tcp", host, "127.0.0.2", port, idle.split(":")[1], "-j", "DROP"]
              for host, port in (("-s", "--sport"), ("-d", "--dport"))]
@@ -59,10 +59,10 @@ def test_an_idle_connection_that_a_firewall_forgets_is_replaced(start):
 
 
 @needs_root
-def test_a_long_failure_timeout_holds_and_a_different_one_is_reported(start):
-    start(cluster_failure_timeout=10000)
+def test_long_failure_timeout_prevents_elections_and_a_mismatch_is_reported(start_cluster):
+    start_cluster(cluster_failure_timeout=10000)
     fill(QUEUES, 6)
-    wait_for(lambda: leads() == [6, 0, 0], seconds=30, what="the preferred leaders")
+    wait_for(lambda: leader_counts() == [6, 0, 0], seconds=30, what="the preferred leaders")
     before = terms()
     load = Load(1, QUEUES, b"m")
     run("Chaos/partition", 1, "--for", 2.5)
@@ -78,21 +78,21 @@ def test_a_long_failure_timeout_holds_and_a_different_one_is_reported(start):
     wait_for(lambda: "another cluster.failure_timeout" in log(1), what="a warning")
 
 
-def test_transfer_and_rebalance_move_the_real_leader(start):
-    start(shards=2, cluster_failure_timeout=2000)
+def test_transfer_and_rebalance_move_the_real_leader(start_cluster):
+    start_cluster(shards=2, cluster_failure_timeout=2000)
     fill(QUEUES, 6)
     warren("cluster", "transfer", node=1)
-    wait_for(lambda: leads()[0] == 0, what="no leaders on node 1")
+    wait_for(lambda: leader_counts()[0] == 0, what="no leaders on node 1")
     # Node 1 is still the preferred leader, so the metadata does not change.
     warren("queue", "transfer", QUEUES[0], 1)
-    assert leads()[0] >= 1
+    assert leader_counts()[0] >= 1
 
     warren("queue", "rebalance")
-    wait_for(lambda: leads() == [2, 2, 2], what="even leaders")
+    wait_for(lambda: leader_counts() == [2, 2, 2], what="even leaders")
     warren("cluster", "transfer", node=1)
-    wait_for(lambda: sum(leads()[1:]) == 6, what="no leaders on node 1")
+    wait_for(lambda: sum(leader_counts()[1:]) == 6, what="no leaders on node 1")
     assert "moving 2 queues" in warren("queue", "rebalance").stdout
-    wait_for(lambda: leads() == [2, 2, 2], what="even leaders")
+    wait_for(lambda: leader_counts() == [2, 2, 2], what="even leaders")
 
     run("Cluster/node", 3, "stop")
     done = warren("queue", "transfer", QUEUES[0], 3, check=False)

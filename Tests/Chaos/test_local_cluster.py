@@ -40,7 +40,7 @@ def has_relay(user):
     return any(line.startswith("local relay") for line in user.processes().values())
 
 
-def test_the_demo_leaves_a_load_on_which_its_hints_have_an_effect(user):
+def test_demo_leaves_a_load_running_and_its_suggested_commands_work(user):
     output = user.warren("demo")
     assert "no confirmed message was lost in 4 trials" in " ".join(output.split()) and names_the_build(output)
     assert "<svg" in (user.cluster / "failover-report.html").read_text()
@@ -70,7 +70,7 @@ def test_a_demo_needs_three_nodes_and_commands_find_the_cluster_without_its_offs
     assert "found" in user.warren("local", "status")
 
 
-def test_a_partition_does_not_outlast_all_processes(user):
+def test_partition_ends_when_all_processes_are_killed(user):
     user.warren("local", "up", "--relay")
     user.warren("chaos", "partition", 1)
     for process in user.processes():
@@ -126,7 +126,7 @@ def test_a_partition_in_the_relay_lasts_until_it_is_healed(user, scope):
     assert len(nodes) == 3 and nodes < set(user.processes())
 
 
-def test_latency_and_delays_add_up_and_the_latency_outlasts_a_restart(user):
+def test_latency_and_delays_add_up_and_the_latency_survives_a_restart(user):
     assert "delays each message by 20 ms" in user.warren("local", "up", "--latency", 20)
     assert confirm_seconds(1) >= 0.04
     assert "delayed by 15 ms ± 5 ms" in user.warren("chaos", "delay", "all", "--by", 15, "--jitter", 5)
@@ -161,7 +161,7 @@ def test_a_taken_port_is_reported_with_an_offset_that_works(user):
 
 
 @needs_root
-def test_nodes_and_files_stay_the_users_after_faults_under_sudo(user):
+def test_user_still_owns_nodes_and_files_after_faults_under_sudo(user):
     user.warren("local", "up")
     output = user.sudo("failover", "--fault", "kill,partition,stall", "--report", "report.html")
     assert "kernel's packet filter" in " ".join(output.split())
@@ -177,7 +177,7 @@ def test_nodes_and_files_stay_the_users_after_faults_under_sudo(user):
     user.warren("local", "up", "--fresh")
 
 
-def at_once(function, commands):
+def run_concurrently(function, commands):
     with ThreadPoolExecutor(len(commands)) as pool:
         list(pool.map(lambda words: function(*words), commands))
 
@@ -186,12 +186,12 @@ def test_nodes_that_start_at_once_share_one_relay(user):
     user.warren("local", "up", "--relay")
     for _ in range(3):
         user.warren("local", "down")
-        at_once(user.warren, [("local", "node", node, "start", "--no-wait") for node in (1, 2, 3, 1)])
+        run_concurrently(user.warren, [("local", "node", node, "start", "--no-wait") for node in (1, 2, 3, 1)])
         recorded = int((user.cluster / "relay/relay.pid").read_text().split()[0])
         assert user.processes()[recorded].startswith("local relay") and len(user.processes()) == 4
 
 
-def test_files_that_are_not_the_clusters_stay(user):
+def test_files_that_do_not_belong_to_the_cluster_are_kept(user):
     user.warren("local", "up", "--nodes", 1, "--relay")
     (user.cluster / "relay/main.go").touch()
     user.warren("local", "up", "--nodes", 1, "--fresh")
@@ -201,14 +201,14 @@ def test_files_that_are_not_the_clusters_stay(user):
 
 
 @needs_root
-def test_data_comes_back_from_its_disk_whatever_has_happened_to_that(user):
+def test_down_recovers_the_data_from_a_disk_image_after_interrupted_commands(user):
     user.warren("local", "up", "--nodes", 1)
     user.warren("queue", "declare", "kept")
     node = user.cluster / "node-1"
     user.sudo("chaos", "slow-disk", 1, "--prepare")
-    at_once(user.sudo, [("local", "down")] * 4)
+    run_concurrently(user.sudo, [("local", "down")] * 4)
     user.sudo("chaos", "slow-disk", 1, "--prepare")
-    # As after a reboot, and after an interrupted move.
+    # Simulate a reboot, and an interrupted move of the data.
     subprocess.run(["umount", node / "data"], check=True)
     (node / "disk.mount").mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "none", node / "disk.mount"], check=True)
@@ -257,7 +257,7 @@ def test_sudo_runs_the_command_of_chaos_run_as_the_user(user):
     assert user.sudo("chaos", "run", "--faults", "none", "--", "id", "-ru", env={"TMPDIR": shared}) == f"{UID}\n"
 
 
-def test_a_wrong_configuration_is_named_and_changes_nothing(user):
+def test_invalid_configuration_is_reported_and_changes_nothing(user):
     environment = {"WARREN_CLUSTER_DIR": str(user.home / "c #2")}
     (user.home / "own.conf").write_text("heartbeat = 5\nnosuch.key = 1\n")
     try:
@@ -271,7 +271,7 @@ def test_a_wrong_configuration_is_named_and_changes_nothing(user):
 
 
 @needs_root
-def test_a_file_system_that_the_user_has_mounted_is_the_nodes_disk(user):
+def test_user_mounted_data_directory_can_be_filled_but_not_frozen_or_powered_off(user):
     user.warren("local", "up", "--nodes", 1)
     user.warren("local", "down")
     with mounted(user.cluster / "node-1/data", "-t", "tmpfs", "-o", "size=1m", "none") as data:
@@ -299,7 +299,7 @@ def test_a_file_system_that_others_use_is_neither_filled_nor_emptied(user):
 
 
 @needs_root
-def test_a_directory_of_a_file_system_that_is_mounted_out_of_sight_is_not_filled(user):
+def test_bind_mount_from_a_hidden_file_system_is_not_filled(user):
     user.warren("local", "up", "--nodes", 1)
     user.warren("local", "down")
     with mounted(user.cluster.parent / "host", "-t", "tmpfs", "-o", "size=1m", "none") as host:
@@ -320,8 +320,8 @@ def test_a_mount_that_hides_an_image_does_not_replace_its_data(user):
 
 
 @needs_root
-def test_a_disk_fault_ends_when_another_command_takes_the_disk_away(user):
-    """The directory below is a tmpfs, so that a failure cannot freeze the machine's disk."""
+def test_disk_fault_ends_when_another_command_removes_the_disk_image(user):
+    """The cluster directory is a tmpfs, so that a failing test cannot freeze the machine's disk."""
     user.cluster.mkdir(parents=True)
     with mounted(user.cluster, "-t", "tmpfs", "-o", f"size=600m,uid={UID}", "none", umount="--recursive", check=True):
         user.warren("local", "up", "--nodes", 1)

@@ -1,4 +1,4 @@
-"""The local commands touch only what the cluster has made, and refuse before they stop or delete anything."""
+"""The local commands modify only the cluster's own files, and validate before they stop or delete anything."""
 import contextlib
 import os
 import pathlib
@@ -48,7 +48,7 @@ class Namespace:
 
 
 @pytest.fixture
-def private(user):
+def sandbox(user):
     command = ["unshare", "--mount", "--propagation", "private", "sh", "-c", "echo; read _"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout.readline()
@@ -68,33 +68,33 @@ def create(directory, *names):
         os.chown(path, UID, -1)
 
 
-def own_files(directory):
+def user_files(directory):
     return {str(path.relative_to(directory)) for path in directory.rglob("*")
             if path.is_file() and path.stat().st_size == 4 and path.read_bytes() == b"mine"}
 
 
 @needs_root
-def test_a_leftover_image_does_not_make_a_shared_file_system_the_nodes_own(private):
-    private.sudo("local", "node", 1, "stop")
-    private.sudo("chaos", "slow-disk", 1, "--prepare")
-    # As after a reboot.
-    private.run("umount", private.data)
-    private.mount(private.data, "--bind", private.other)
+def test_leftover_image_does_not_allow_disk_faults_on_a_shared_file_system(sandbox):
+    sandbox.sudo("local", "node", 1, "stop")
+    sandbox.sudo("chaos", "slow-disk", 1, "--prepare")
+    # Simulate a reboot.
+    sandbox.run("umount", sandbox.data)
+    sandbox.mount(sandbox.data, "--bind", sandbox.other)
     for fault in ("fill-disk", "slow-disk"):
-        assert "mounted elsewhere too" in private.sudo("chaos", fault, 1, "--for", 0.1, status=1)
-    assert "not Warren's own image" in private.sudo("chaos", "cut-power", 1, status=1)
-    private.sudo("local", "down")
-    assert private.is_other_untouched() and private.inside(private.data / "store").exists()
+        assert "mounted elsewhere too" in sandbox.sudo("chaos", fault, 1, "--for", 0.1, status=1)
+    assert "not Warren's own image" in sandbox.sudo("chaos", "cut-power", 1, status=1)
+    sandbox.sudo("local", "down")
+    assert sandbox.is_other_untouched() and sandbox.inside(sandbox.data / "store").exists()
 
 
 @needs_root
 @pytest.mark.parametrize(("place", "command"), [
     ("backup", "local down --delete"), ("my files/backup", "local up --fresh"), ("data/backup", "chaos cut-power 1")])
-def test_nothing_is_deleted_through_a_mount(private, place, command):
-    private.mount(private.cluster / "node-1" / place, "--bind", private.other)
-    nodes = private.user.processes()
-    output = private.sudo(*command.split(), status=None)
-    assert private.is_other_untouched() and private.user.processes() == nodes
+def test_nothing_is_deleted_through_a_mount(sandbox, place, command):
+    sandbox.mount(sandbox.cluster / "node-1" / place, "--bind", sandbox.other)
+    nodes = sandbox.user.processes()
+    output = sandbox.sudo(*command.split(), status=None)
+    assert sandbox.is_other_untouched() and sandbox.user.processes() == nodes
     assert f"node-1/{place} is a mount point" in output and output.count("\n") == 1
 
 
@@ -105,19 +105,19 @@ def test_nothing_is_deleted_in_a_directory_that_has_no_cluster(user):
     output = user.warren("local", "up", "--fresh", "--nodes", 1, status=None, env=environment)
     for command in ("chaos heal", "local down", "local down --delete"):
         user.warren(*command.split(), env=environment)
-    assert own_files(user.home / "project") == files
+    assert user_files(user.home / "project") == files
     assert "node-1/data does not belong to a local cluster" in output
 
 
 @needs_root
-def test_a_first_fresh_start_unmounts_the_users_disk_and_keeps_its_files(private):
-    private.sudo("local", "down", "--delete")
-    private.mount(private.data, "--bind", private.other)
-    private.sudo("local", "up", "--fresh", "--nodes", 1)
-    assert private.is_other_untouched()
+def test_a_first_fresh_start_unmounts_the_users_disk_and_keeps_its_files(sandbox):
+    sandbox.sudo("local", "down", "--delete")
+    sandbox.mount(sandbox.data, "--bind", sandbox.other)
+    sandbox.sudo("local", "up", "--fresh", "--nodes", 1)
+    assert sandbox.is_other_untouched()
 
 
-def test_a_cluster_leaves_the_files_that_it_has_found(user):
+def test_cluster_commands_keep_preexisting_files(user):
     files = {"zones/eu", "filtered-orders.csv", "node-1/notes"}
     create(user.home / "project", *files)
     secret = user.home / "project/secret"
@@ -125,12 +125,12 @@ def test_a_cluster_leaves_the_files_that_it_has_found(user):
     for command in ("local up --nodes 1", "local up --nodes 1 --fresh", "local down --delete",
                     "local up --nodes 1 --fresh", "local down --delete"):
         words, environment = command.split(), {"WARREN_CLUSTER_DIR": "project"}
-        # Only root looks for what a partition has left.
+        # Only root cleans up the files that a partition leaves.
         (user.sudo if os.geteuid() == 0 else user.warren)(*words, env=environment)
-    assert own_files(user.home / "project") == files and secret.exists()
+    assert user_files(user.home / "project") == files and secret.exists()
 
 
-def test_a_reused_process_id_is_not_the_node(user):
+def test_down_does_not_signal_a_process_that_reuses_the_nodes_pid(user):
     user.warren("local", "up", "--nodes", 1)
     user.warren("local", "down")
     command = ["sh", "-c", "read _", user.cluster / "node-1/warren.conf"]
@@ -154,7 +154,7 @@ def test_a_taken_port_of_the_relay_stops_no_node(user):
                 assert f"port {port} " in output and "--no-relay" in output and "WARREN_PORT_OFFSET=" in output
 
 
-def test_a_node_whose_relay_port_was_taken_meanwhile_starts_without_the_relay(user):
+def test_node_whose_relay_port_is_taken_can_start_with_no_relay(user):
     user.warren("local", "up", "--nodes", 2, "--relay")
     user.warren("chaos", "kill-node", 1)
 
@@ -183,13 +183,13 @@ def test_a_node_is_not_stopped_for_a_start_that_would_fail(user):
 
 
 @needs_root
-def test_files_of_root_are_returned_around_a_mount(private):
-    private.mount(private.cluster / "node-1/my files/backup", "--bind", private.other)
-    left = [private.inside(path) for path in [private.data / "left", private.cluster / "node-1/my files/left"]]
+def test_root_owned_files_are_returned_to_the_user_except_inside_a_mount(sandbox):
+    sandbox.mount(sandbox.cluster / "node-1/my files/backup", "--bind", sandbox.other)
+    left = [sandbox.inside(path) for path in [sandbox.data / "left", sandbox.cluster / "node-1/my files/left"]]
     for file in left:
         file.touch()
-    private.sudo("local", "rolling-restart")
-    assert private.is_other_untouched() and [file.stat().st_uid for file in left] == [UID, UID]
+    sandbox.sudo("local", "rolling-restart")
+    assert sandbox.is_other_untouched() and [file.stat().st_uid for file in left] == [UID, UID]
 
 
 def test_a_folder_that_becomes_a_node_keeps_its_files(user):
@@ -198,4 +198,4 @@ def test_a_folder_that_becomes_a_node_keeps_its_files(user):
     for command in ("local up --fresh --nodes 2", "local down --delete"):
         user.warren(*command.split())
     left = {str(path.relative_to(user.cluster)) for path in user.cluster.rglob("*") if path.is_file()}
-    assert left == own_files(user.cluster) == {"node-2/notes", "node-2/data.old/store"}
+    assert left == user_files(user.cluster) == {"node-2/notes", "node-2/data.old/store"}

@@ -42,7 +42,7 @@ def events(node, kind):
     return [event for event in report(node)["events"] if event["event"] == kind]
 
 
-def hears(node, other):
+def sees_as_up(node, other):
     return next(peer["up"] for peer in report(node)["peers"] if peer["node"] == full_name(other))
 
 
@@ -55,7 +55,7 @@ def pid(node):
 
 
 def process_state(process):
-    """The kernel's letter for it; Z also if it is gone."""
+    """The process's state code in /proc. Returns Z if the process no longer exists."""
     try:
         return pathlib.Path(f"/proc/{process}/stat").read_text().rpartition(") ")[2][0]
     except OSError:
@@ -86,7 +86,7 @@ def await_role(ui, node, role):
 
 
 @pytest.fixture(scope="module")
-def served():
+def ui_server():
     run("Cluster/up", "--fresh", "--relay")
     run("Cluster/ui")
     yield
@@ -95,7 +95,7 @@ def served():
 
 
 @pytest.fixture
-def ui(page, served):
+def ui(page, ui_server):
     ui = LocalPage(page.browser)
     ui.resize(1280)
     ui.visit()
@@ -108,13 +108,13 @@ def ui(page, served):
 
 
 def test_the_buttons_of_a_node_act_on_its_process(ui):
-    for fault, role, letter, repair in [
+    for fault, role, state_code, repair in [
             ("Kill", "killed", "Z", "Start"), ("Pause", "paused", "T", "Resume"), ("Stop", "stopped", "Z", "Start")]:
         node = await_agreement(ui)
         process = pid(node)
         ui.operate(f"{fault} warren-{node}")
         await_role(ui, node, role)
-        ui.until(lambda process=process, letter=letter: process_state(process) == letter)
+        ui.until(lambda process=process, state_code=state_code: process_state(process) == state_code)
         await_agreement(ui, others(node))
         ui.until(lambda: re.fullmatch(r"[<\d. ]+ m?s", ui.rows("Outages")[0]["Failover time"]))
         assert ui.rows("Outages")[0]["Action"] == f"{role.title()} warren-{node}"
@@ -131,10 +131,10 @@ def test_a_connection_is_cut_by_mouse_and_restored_by_keyboard(ui):
     connection = "[data-connection='warren-2 warren-3']"
     ui.click(By.CSS_SELECTOR, connection)
     ui.find(connection + "[data-state=cut]")
-    ui.until(lambda: not hears(2, 3) and not hears(3, 2) and hears(1, 2) and hears(1, 3))
+    ui.until(lambda: not sees_as_up(2, 3) and not sees_as_up(3, 2) and sees_as_up(1, 2) and sees_as_up(1, 3))
     ui.type("\n")
     ui.find(connection + "[data-state=up]")
-    ui.until(lambda: hears(2, 3) and hears(3, 2))
+    ui.until(lambda: sees_as_up(2, 3) and sees_as_up(3, 2))
 
 
 def test_a_delay_slows_the_election_in_the_timeline(ui):
@@ -152,7 +152,7 @@ def test_a_delay_slows_the_election_in_the_timeline(ui):
     await_agreement(ui)
 
 
-def test_the_account_and_the_logs_come_to_rest_without_the_load(ui):
+def test_message_totals_and_commit_indexes_converge_when_the_load_stops(ui):
     ui.until(lambda: " at risk" in ui.text("#account") and ui.text("[data-count=lost]") == "0")
     ui.find("[data-clients*=publisher]")
     ui.find("[data-clients*=consumer]")
@@ -164,7 +164,7 @@ def test_the_account_and_the_logs_come_to_rest_without_the_load(ui):
         ui.nodes()[f"warren-{node}"].get("commit") == str(replica(node)["last_index"]) for node in NODES))
 
 
-def test_scenario_of_a_killed_leader_begins_with_all_nodes_down(ui):
+def test_killed_leader_scenario_passes_even_if_all_nodes_are_down_at_first(ui):
     for node in NODES:
         ui.operate(f"Kill warren-{node}")
         await_role(ui, node, "killed")
@@ -178,7 +178,7 @@ def test_scenario_of_a_killed_leader_begins_with_all_nodes_down(ui):
 
 
 @pytest.mark.long
-def test_scenario_of_an_isolated_leader(ui):
+def test_isolated_leader_scenario_shows_the_truncation_of_uncommitted_entries(ui):
     def term_at(node, index):
         return {entry["index"]: entry["term"] for entry in replica(node)["entries"]}[index]
 
@@ -193,7 +193,7 @@ def test_scenario_of_an_isolated_leader(ui):
     ui.step("Switch the load on", "passed")
 
 
-def test_scenario_of_a_stale_replica(ui):
+def test_stale_replica_scenario_shows_the_refused_pre_vote(ui):
     ui.begin("A stale replica campaigns")
     stale, end = numbers(r"The log of warren-(\d) ends at ([\d,]+)", ui.step("Isolate a follower"))
     assert replica(stale)["last_index"] == end < replica(await_agreement(ui, others(stale)))["commit_index"]
@@ -205,20 +205,20 @@ def test_scenario_of_a_stale_replica(ui):
 
 
 @pytest.mark.long
-def test_scenario_of_a_lost_majority(ui):
+def test_lost_majority_scenario_shows_commits_stopping_and_resuming(ui):
     ui.begin("A majority is lost")
     [survivor] = numbers(r"warren-(\d) has stepped down", ui.step("Kill a majority"))
     stalled = replica(survivor)
-    assert "leader" not in stalled and not any(hears(survivor, node) for node in others(survivor))
+    assert "leader" not in stalled and not any(sees_as_up(survivor, node) for node in others(survivor))
     ui.step("Start one node")
     ui.until(lambda: replica(survivor)["commit_index"] > stalled["commit_index"])
     ui.step("Heal the cluster", "passed")
 
 
-def test_a_scenario_is_readable_and_can_be_left(ui):
+def test_scenario_passes_the_ui_audit_and_can_be_aborted(ui):
     ui.begin("A majority is lost")
     ui.script("scrollTo(0, 0)")
-    assert all(ui.is_in_sight(ui.find(part)) for part in ("#controls", "#guide", ".raft-picture", ".raft-replicas"))
+    assert all(ui.is_in_viewport(ui.find(part)) for part in ("#controls", "#guide", ".raft-picture", ".raft-replicas"))
     for width, scheme in [(390, "dark"), (1280, "light")]:
         ui.resize(width)
         ui.prefer(scheme)

@@ -40,12 +40,12 @@ def act(action, **members):
     assert status == 204, body
 
 
-def readings():
+def raft_reports():
     return {node["node"]: node for node in state()["raft"]["nodes"] if "replica" in node}
 
 
 def agreed_leader():
-    leaders = [node["replica"].get("leader") for node in readings().values()]
+    leaders = [node["replica"].get("leader") for node in raft_reports().values()]
     return len(leaders) == 3 and len(set(leaders)) == 1 and leaders[0]
 
 
@@ -62,8 +62,8 @@ def await_confirms():
     wait_for(lambda: state()["load"]["confirmed"] > confirmed + 50)
 
 
-def check_account():
-    """Switches the load off once it has delivered all that was confirmed before."""
+def check_totals():
+    """Waits until all messages confirmed so far are delivered, stops the load, and checks that none is lost."""
     await_confirms()
     newest = state()["load"]["newest_confirmed"]
     wait_for(lambda: state()["load"]["checked_through"] >= newest, 90)
@@ -75,10 +75,10 @@ def check_account():
 
 @pytest.fixture(scope="module")
 def owner():
-    with new_user() as person:
-        assert "there is no cluster" in person.warren("local", "ui", status=1)
-        person.warren("local", "up")
-        yield person
+    with new_user() as account:
+        assert "there is no cluster" in account.warren("local", "ui", status=1)
+        account.warren("local", "up")
+        yield account
 
 
 @pytest.fixture(autouse=True)
@@ -144,7 +144,7 @@ def test_the_page_shows_and_ends_the_faults_of_the_command_line(owner):
     assert cuts() == ["13", "23"] and last_fault()["text"].startswith("Cut warren-1 from warren-3")
     act("reconnect", a="warren-3", b="warren-1")
     assert cuts() == ["23"]
-    wait_for(lambda: {peer["node"]: peer["up"] for peer in readings().get("warren-3", {}).get("peers", [])}
+    wait_for(lambda: {peer["node"]: peer["up"] for peer in raft_reports().get("warren-3", {}).get("peers", [])}
              == {"warren-1": True, "warren-2": False})
     owner.warren("chaos", "delay", 1, "--by", 7)
     assert [link["delay_ms"] for link in state()["connections"]] == [7, 7, 0]
@@ -155,7 +155,7 @@ def test_the_page_shows_and_ends_the_faults_of_the_command_line(owner):
     owner.warren("chaos", "kill-node", 2)
     assert state()["processes"] == dict(zip(NODES, ["paused", "killed", "running"], strict=True))
     assert last_fault()["text"] == "Killed warren-2"
-    wait_for(lambda: list(readings()) == ["warren-3"])
+    wait_for(lambda: list(raft_reports()) == ["warren-3"])
     act("resume", node="warren-1")
     act("restart", node="warren-2")
     assert state()["processes"] == dict.fromkeys(NODES, "running")
@@ -175,7 +175,7 @@ def test_the_command_line_heals_the_faults_of_the_page(owner):
     assert not any(link["cut"] or link["delay_ms"] for link in state()["connections"])
 
 
-def test_outages_timelines_and_the_account_outlast_all_nodes():
+def test_outages_timelines_and_totals_survive_the_loss_of_all_nodes():
     act("load", on=True)
     await_confirms()
     leader = wait_for(agreed_leader)
@@ -195,25 +195,25 @@ def test_outages_timelines_and_the_account_outlast_all_nodes():
     assert state()["load"] == before["load"] | {"running": True}
     act("heal")
     assert wait_for(lambda: state()["load"]["confirmed"] - before["load"]["confirmed"]) > 0
-    check_account()
+    check_totals()
     assert [each["term"] for each in state()["failovers"]].count(term) == 1
 
 
-def test_an_isolated_leader_takes_entries_that_are_then_overwritten():
+def test_isolated_leader_appends_entries_that_are_later_truncated():
     act("load", on=False)
     leader = wait_for(lambda: (node := agreed_leader()) and attempt("isolate", node=node, publish=3)[0] == 204 and node)
 
     def uncommitted():
-        replica = readings().get(leader, {}).get("replica")
+        replica = raft_reports().get(leader, {}).get("replica")
         return replica and replica["role"] != "leader" and replica["last_index"] - replica["commit_index"]
 
     assert wait_for(uncommitted) >= 3
     assert attempt("isolate", node=leader, publish=1)[0] == 409
-    wait_for(lambda: any(node["replica"]["role"] == "leader" for node in readings().values()))
+    wait_for(lambda: any(node["replica"]["role"] == "leader" for node in raft_reports().values()))
     act("heal")
-    wait_for(lambda: any(event["event"] == "truncated" for event in readings().get(leader, {}).get("events", [])))
+    wait_for(lambda: any(event["event"] == "truncated" for event in raft_reports().get(leader, {}).get("events", [])))
     act("load", on=True)
-    check_account()
+    check_totals()
 
 
 @pytest.mark.long
@@ -229,7 +229,7 @@ def test_a_measurement_keeps_the_relay_and_pauses_the_load(owner):
 
 @needs_root
 @pytest.mark.long
-def test_a_cut_in_the_packet_filter_shows_too(owner):
+def test_link_cut_by_the_packet_filter_is_shown(owner):
     owner.warren("local", "ui", "off")
     owner.warren("local", "up", "--no-relay")
     assert "relay" not in owner.sudo("chaos", "partition", 2, "--from", 3)
@@ -240,7 +240,7 @@ def test_a_cut_in_the_packet_filter_shows_too(owner):
     assert "in the relay" in owner.sudo("chaos", "partition", 2)
 
 
-def test_a_load_that_nobody_has_asked_for_ends_without_a_viewer(owner):
+def test_load_started_by_the_page_stops_without_a_viewer(owner):
     act("load", on=False)
     act("load", on=True)
     wait_for(lambda: state()["clients"]["publisher"] and state()["load"]["pending"])

@@ -33,7 +33,7 @@ def site(empty_site):
     return empty_site
 
 
-def confirm(site, node, bodies):
+def publish_confirmed(site, node, bodies):
     with site.connect(node) as connection:
         channel = connection.channel()
         channel.queue_declare("orders", durable=True)
@@ -43,7 +43,7 @@ def confirm(site, node, bodies):
 
 
 def publish(site, bodies):
-    confirm(site, 1, bodies)
+    publish_confirmed(site, 1, bodies)
     # Tests that keep only one disk need all messages to be on it.
     for node in site.nodes:
         site.shell(node, "until warren check quorum; do sleep 0.1; done")
@@ -76,7 +76,7 @@ def test_every_section_has_a_test():
 
 
 class TestRoutineWork:
-    """These procedures leave the same three nodes intact, so they follow each other on one cluster."""
+    """These procedures leave the three nodes intact, so they run in sequence on one cluster."""
 
     @pytest.fixture(scope="class")
     def shared_site(self, tmp_path_factory):
@@ -182,22 +182,22 @@ def rescue(site, options=LOST):
     site.run(load)
 
 
-def test_runbook_9_rescues_what_a_snapshot_lacked(site):
+def test_runbook_9_rescues_messages_missing_from_a_volume_snapshot(site):
     site.shell(3, "systemctl stop")
     site.shell(2, SAVE)
-    confirm(site, 1, LATER)
+    publish_confirmed(site, 1, LATER)
     site.shell(1, "systemctl stop")
-    # Like a snapshot, a directory without a stamp shows no trace of having been copied.
+    # Without the file `stamp`, the node cannot detect that its directory is a copy, as with a volume snapshot.
     site.shell(2, f"{RESTORE}; rm /var/lib/warren/stamp; systemctl start")
     site.shell(3, f"systemctl start; {READY}")
-    confirm(site, 3, [b"meanwhile"])
+    publish_confirmed(site, 3, [b"meanwhile"])
     site.shell(1, "systemctl start")
     rescue(site)
     assert_healthy(site, [*FIRST, b"meanwhile", *FIRST, *LATER])
 
 
 @pytest.mark.long
-def test_runbook_9_rescues_what_a_copy_of_the_first_node_confirmed_alone(empty_site):
+def test_runbook_9_rescues_messages_confirmed_by_a_standalone_copy_of_the_first_node(empty_site):
     site = empty_site
     site.install(1)
     site.shell(1, SAVE)

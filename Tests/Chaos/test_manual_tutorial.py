@@ -26,7 +26,7 @@ def run(commands, tmp_path):
     return done
 
 
-def test_the_tutorial(tmp_path):
+def test_tutorial_commands_succeed(tmp_path):
     steps = sections("tutorial")
     done = run([block for text in steps.values() for block in blocks(text, "sh")], tmp_path)
     assert "exit code 1" in done.stdout
@@ -34,6 +34,6 @@ def test_the_tutorial(tmp_path):
     assert "<svg" in (tmp_path / "failover.html").read_text()
 
 
-def test_the_rehearsal_of_a_lost_disk(tmp_path):
+def test_lost_disk_rehearsal_restores_all_replicas(tmp_path):
     done = run(blocks(sections("recovery")["1. Replace a lost disk"], "bash"), tmp_path)
     assert re.search(r"(?s)\b2/3\b.*\b3/3\b.*\bbefore\b.*\bduring\b", done.stdout)

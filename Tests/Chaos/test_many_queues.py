@@ -33,7 +33,7 @@ def suspicions(nodes=NODES):
 
 
 def rebalance_over_all_nodes():
-    """Returns False if a node may have been suspected, and so have got no leaders."""
+    """Returns False if a node may have been suspected, because the rebalance gives a suspected node no leaders."""
     before = suspicions([1])
     if not all(node["running"] for node in json.loads(fetch(1, "api/nodes"))):
         return False
@@ -50,7 +50,7 @@ def await_preferred_leaders(expected):
     wait_for(is_settled, seconds=TIMEOUT, what="every queue at its preferred leader")
 
 
-def test_many_queues_recover(alone):
+def test_many_idle_queues_recover_from_a_restart_a_pause_and_expensive_requests(alone):
     names = [f"idle-{number}" for number in range(COUNT)]
     for first in range(0, COUNT, 2000):
         queues = [{"name": name, "vhost": "/", "durable": True, "auto_delete": False, "arguments": {}}

@@ -30,7 +30,7 @@ def own_queues():
     pytest.param(
         "kill-during-slow-disk", r".*slow-disk \d \(follower\);kill-node \d \(leader\);.*", "", marks=needs_root),
 ])
-def test_a_scenario_names_its_faults_and_loses_nothing(alone, tmp_path, name, faults, cause):
+def test_scenario_reports_its_faults_and_loses_nothing(alone, tmp_path, name, faults, cause):
     if name == "flapping-link":
         run("Cluster/up", "--relay")
     done, results = measure(tmp_path, "--", SCENARIOS / name)
@@ -63,7 +63,7 @@ def test_the_scenario_of_pods_marks_each_deletion(cluster, tmp_path):
 
 @pytest.mark.parametrize("which", [0, 1], ids=["measured queue", "backlog"])
 @pytest.mark.parametrize("path", ["/contents", pytest.param("", marks=pytest.mark.long)], ids=["purged", "deleted"])
-def test_messages_that_are_removed_are_lost(cluster, tmp_path, which, path):
+def test_purged_or_deleted_messages_are_reported_as_lost(cluster, tmp_path, which, path):
     with measuring(tmp_path) as measurement:
         assert exchange(1, f"queues/%2F/{own_queues()[which]['name']}{path}", method="DELETE")[0] == 204
         status, results = measurement.finish()
@@ -71,7 +71,7 @@ def test_messages_that_are_removed_are_lost(cluster, tmp_path, which, path):
     assert "FAILED: Warren" in measurement.output and "FAILED: Warren" in measurement.page()
 
 
-def test_a_node_that_drops_a_confirmed_message_is_found_out(tmp_path):
+def test_node_that_drops_a_confirmed_message_is_detected(tmp_path):
     environment = {
         "WARREN_CLUSTER_DIR": str(tmp_path / "cluster"), "WARREN_PORT_OFFSET": str(OFFSET + 100),
         "WARREN_TEST_SABOTAGE": "drop"}
@@ -102,7 +102,7 @@ def test_a_long_outage_and_a_failed_command_fail_the_run_and_faults_are_healed(c
     assert is_healthy()
 
 
-def test_it_is_safe_beside_other_traffic(cluster, tmp_path):
+def test_measure_needs_only_its_own_queues_and_hides_passwords(cluster, tmp_path):
     assert exchange(1, "users/prober", b'{"password": "s3cret", "tags": ""}', "PUT")[0] // 100 == 2
     rights = dict.fromkeys(["configure", "read"], r"^warren\.measure\.") | {"write": r"^amq\.default$"}
     exchange(1, "permissions/%2F/prober", json.dumps(rights).encode(), "PUT")
@@ -122,14 +122,14 @@ def test_it_is_safe_beside_other_traffic(cluster, tmp_path):
         exchange(1, "users/prober", method="DELETE")
 
 
-def test_its_own_pause_is_no_outage_and_the_arguments_of_its_command_stay_private(cluster, tmp_path):
+def test_pause_of_measure_itself_is_not_an_outage_and_command_arguments_stay_private(cluster, tmp_path):
     pauses = "for _ in 1 2 3 4; do kill -STOP $PPID; sleep 0.5; kill -CONT $PPID; sleep 0.1; done # s3cret"
     done, results = measure(tmp_path, "--rate", 2000, "--report", tmp_path / "r.html", "--", "sh", "-c", pauses)
     assert all(outage["duration_ms"] < 450 for outage in results["outages"]) and "itself held up" in done.stdout
     assert "s3cret" not in (tmp_path / "r.html").read_text()
 
 
-def test_it_leaves_the_faults_of_others_alone(cluster, tmp_path):
+def test_measure_does_not_record_or_heal_the_faults_of_other_runs(cluster, tmp_path):
     (tmp_path / "remote").mkdir()
     with (WarrenCluster(tmp_path) as other, measuring(tmp_path) as local,
           measuring(tmp_path / "remote", "--amqp", other[0].uri()) as remote):
@@ -140,7 +140,7 @@ def test_it_leaves_the_faults_of_others_alone(cluster, tmp_path):
         assert local.finish()[0] == 0 and is_healthy()
 
 
-def test_a_role_needs_a_queue(queue):
+def test_leader_or_follower_target_requires_a_queue(queue):
     done = run("Chaos/pause-node", "leader", "--for", "10ms", check=False)
     assert done.returncode == 1 and "--queue" in done.stderr
     leader = run("Cluster/leader", queue).stdout.split()[0]
@@ -149,7 +149,7 @@ def test_a_role_needs_a_queue(queue):
     assert "no measurement is running" in run(BINARY, "chaos", "mark", "nothing").stderr
 
 
-def test_runs_with_other_conditions_are_compared(cluster, tmp_path):
+def test_compare_reports_the_differing_options_of_runs(cluster, tmp_path):
     pause = ["--", "warren", "chaos", "pause-node", "leader", "--for", 1]
     for rate in (100, 300):
         run("Chaos/measure", "--rate", rate, "--json", tmp_path / f"at-{rate}.json", *pause)
@@ -159,6 +159,6 @@ def test_runs_with_other_conditions_are_compared(cluster, tmp_path):
     assert "pause-node (leader), at-300" in (tmp_path / "r.html").read_text()
     assert re.search(r"measured by +measure +failover", run(BINARY, "compare", *tmp_path.glob("at-1*"),
                                                         tmp_path / "trial.json").stdout)
-    for file, complaint in (("r.html", "is not JSON"), ("missing", "cannot be read")):
+    for file, error in (("r.html", "is not JSON"), ("missing", "cannot be read")):
         done = run(BINARY, "compare", tmp_path / file, check=False)
-        assert done.returncode == 1 and complaint in done.stderr
+        assert done.returncode == 1 and error in done.stderr

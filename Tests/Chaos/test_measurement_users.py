@@ -1,4 +1,4 @@
-"""What a user does to a running `failover` or `storm`: Ctrl-C, a second terminal, and a baseline that does not fit."""
+"""User actions during `failover` or `storm`: Ctrl-C, commands in a second terminal, and an incompatible baseline."""
 import contextlib
 import json
 import signal
@@ -36,7 +36,7 @@ def test_an_interrupted_failover_keeps_its_trials_and_the_baseline(cluster, tmp_
     assert output.endswith("lost 0, duplicates 0, reordered 0\n")
 
 
-def test_an_interrupted_storm_gives_a_verdict_and_admits_no_second_one(cluster, tmp_path):
+def test_running_storm_refuses_a_second_measurement_and_gives_a_verdict_when_interrupted(cluster, tmp_path):
     with started("storm", "--seed", 3, "--faults", "pause,kill", "--json", tmp_path / "r.json") as storm:
         assert " node " in storm.stdout.readline()
         for command in "failover", "storm":
@@ -49,7 +49,7 @@ def test_an_interrupted_storm_gives_a_verdict_and_admits_no_second_one(cluster, 
     assert output.endswith("lost 0, unexplained duplicates 0, order violations 0, acks undone 0\n")
 
 
-def test_a_trial_that_another_terminal_has_healed_is_marked(cluster, tmp_path):
+def test_trial_healed_by_another_command_is_marked_as_disturbed(cluster, tmp_path):
     with started("failover", "--fault", "pause", "--hold", 3, "--warmup", 0.2, "--json", tmp_path / "r.json") as probe:
         wait_for(lambda: "Resumed node" in run("Chaos/heal").stdout)
         output = " ".join(probe.stdout.read().split())

@@ -1,4 +1,4 @@
-"""What clients took goes back to the system when they have gone, also when the node grows no more."""
+"""A node returns memory to the system when its clients disconnect, even if it allocates nothing further."""
 import pathlib
 
 from leader_faults import pid_of
@@ -6,13 +6,13 @@ from local_cluster import ask, connect, run, wait_for
 
 
 def resident(pid, kind="RssAnon"):
-    """KiB; by default those that no file is behind."""
+    """A field of /proc/PID/status in KiB. The default is the anonymous resident memory."""
     lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith(kind))
 
 
-def holder(node):
-    """A connection for which the node keeps a message, in a block too small to be mapped by itself."""
+def hold_memory(node):
+    """Returns a connection with an uncommitted message, which is too small for the allocator to map separately."""
     connection = connect(node, heartbeat=0)
     channel = connection.channel()
     channel.tx_select()
@@ -21,18 +21,18 @@ def holder(node):
     return connection
 
 
-def test_memory_comes_back_wave_by_wave(alone):
-    # No script, because the program must be measured in the node's first ten seconds.
+def test_memory_is_released_as_each_batch_of_connections_closes(alone):
+    # Read the PID without a script, because the first measurement must be taken in the node's first ten seconds.
     pid = pid_of(2)
     owner = connect(2, heartbeat=0)
     owner.channel().queue_declare("held", durable=True)
-    # What comes back of the program once the start has let it go is growth, too.
-    program = resident(pid, "RssFile")
-    wait_for(lambda: resident(pid, "RssFile") < 0.8 * program, 60, "the end of the start")
+    # The node releases its program pages after startup. Wait for that, because reloading them also counts as growth.
+    program_pages = resident(pid, "RssFile")
+    wait_for(lambda: resident(pid, "RssFile") < 0.8 * program_pages, 60, "the end of the start")
     start = resident(pid)
-    waves = [[holder(2) for _ in range(50)] for _ in range(4)]
-    # It stays, so that what the others leave is not at the heap's end, which the allocator cuts by itself.
-    last = holder(2)
+    waves = [[hold_memory(2) for _ in range(50)] for _ in range(4)]
+    # This one stays open, so that the freed memory is not at the top of the heap, which the allocator trims anyway.
+    last = hold_memory(2)
     taken = resident(pid) - start
     assert taken > 15_000
     for connections, left in zip(waves, (0.9, 0.65, 0.4, 0.15), strict=True):
@@ -43,7 +43,7 @@ def test_memory_comes_back_wave_by_wave(alone):
     owner.close()
 
 
-def test_any_node_tells_what_a_heap_has_in_use(alone):
+def test_any_node_reports_the_heap_usage_of_any_other(alone):
     names = {node["id"]: node["name"] for node in ask("nodes")}
 
     def in_use(node, asked):
@@ -53,7 +53,7 @@ def test_any_node_tells_what_a_heap_has_in_use(alone):
     owner = connect(2, heartbeat=0)
     owner.channel().queue_declare("held", durable=True)
     start, others = in_use(2, asked=2), in_use(1, asked=1)
-    holders = [holder(2) for _ in range(100)]
+    holders = [hold_memory(2) for _ in range(100)]
     assert in_use(2, asked=2) > start + 9_000_000
     assert in_use(2, asked=1) > start + 9_000_000
     assert in_use(1, asked=2) < others + 3_000_000

@@ -1,4 +1,4 @@
-"""Any node lists and searches the messages of a queue, and no consumer can tell."""
+"""Any node can list and search the messages of a queue, with no effect on consumers."""
 import base64
 import concurrent.futures
 import json
@@ -43,7 +43,7 @@ def publish(queue, *payloads, **properties):
     publish_and_close(connect(1), queue, payloads, pika.BasicProperties(**properties))
 
 
-def test_every_node_lists_and_searches_without_a_trace(queue, make):
+def test_every_node_lists_and_searches_without_side_effects(queue, make):
     # Only a quorum queue has priorities without declaring them.
     queue += "-quorum"
     make(f"queues/%2F/{queue}", {"arguments": {"x-queue-type": "quorum"}})
@@ -158,7 +158,7 @@ def confirm_p99(channel, queue, is_done):
 
 @pytest.mark.long
 def test_a_filter_finds_one_message_in_a_million(queue):
-    """The targets are five seconds and twice the usual confirm latency. They depend on the machine, so are printed."""
+    """The targets are five seconds and twice the normal confirm latency. They vary by machine, so are only printed."""
     def search():
         start = time.monotonic()
         [found] = browse(queue, filter="m.body LIKE '%order 999990,%'")
@@ -175,8 +175,8 @@ def test_a_filter_finds_one_message_in_a_million(queue):
         idle = search()
         assert ask(path(queue)) == before
         channel.confirm_delivery()
-        usual = confirm_p99(channel, queue, lambda waits: len(waits) == 3000)
+        baseline = confirm_p99(channel, queue, lambda waits: len(waits) == 3000)
         searches = pool.submit(lambda: max(search() for _ in range(3)))
         during = confirm_p99(channel, queue, lambda _: searches.done())
     print(f"search: {idle:.2f} s, with a publisher {searches.result():.2f} s; "
-          f"confirm p99: usually {usual:.2f} ms, during searches {during:.2f} ms")
+          f"confirm p99: usually {baseline:.2f} ms, during searches {during:.2f} ms")

@@ -146,7 +146,7 @@ def test_a_paused_node_confirms_no_message_that_missed_a_new_binding(queue):
         binder.queue_delete(late)
 
 
-class Watcher:
+class BlockedWatcher:
     """A connection that records when it is blocked and unblocked."""
 
     def __init__(self, node):
@@ -161,7 +161,7 @@ class Watcher:
 
 
 def test_clients_are_blocked_while_their_node_is_in_a_minority(queue, log_in):
-    isolated, healthy = Watcher(1), Watcher(2)
+    isolated, healthy = BlockedWatcher(1), BlockedWatcher(2)
     clients = [log_in(name, 1) for name in ("amqp", "stomp", "amqp10")]
     for client in clients:
         publish(client, queue, b"before")
@@ -184,18 +184,18 @@ def test_clients_are_blocked_while_their_node_is_in_a_minority(queue, log_in):
         watcher.connection.close()
 
 
-def test_a_node_in_a_minority_keeps_no_message_of_a_client_that_has_left(start_cluster, log_in):
+def test_node_in_a_minority_drops_unconfirmed_publishes_of_disconnected_clients(start_cluster, log_in):
     start_cluster()
     names = ("amqp", "stomp", "stream")
     for name in names:
         change(1, "PUT", f"queues/%2F/{name}", BY_NAME[name].queue)
-    isolated = Watcher(1)
+    isolated = BlockedWatcher(1)
     clients = [(name, log_in(name, 1)) for name in names for _ in range(3)]
     for name, client in clients:
         publish(client, name, b"before")
-    orderly, unconfirmed = connect(1), connect(1)
+    local_publisher, unconfirmed = connect(1), connect(1)
     closing = log_in("amqp", 1)
-    private = orderly.channel()
+    private = local_publisher.channel()
     private.confirm_delivery()
     own = private.queue_declare("", exclusive=True).method.queue
     run("Chaos/partition", 1)
@@ -218,15 +218,15 @@ def test_a_node_in_a_minority_keeps_no_message_of_a_client_that_has_left(start_c
         return [ask(f"queues/%2F/{name}", 2).get("messages") for name in names]
 
     wait_for(lambda: lengths() == [5, 4, 4], describe=lambda: f"the lengths are {lengths()}")
-    for connection in (orderly, unconfirmed, isolated.connection):
+    for connection in (local_publisher, unconfirmed, isolated.connection):
         connection.close()
 
 
-def test_a_node_in_a_minority_keeps_the_result_of_a_job_that_was_acknowledged(start_cluster):
+def test_node_in_a_minority_keeps_a_publish_that_precedes_an_acknowledgement(start_cluster):
     start_cluster()
     for name in ("jobs", "results"):
         change(1, "PUT", f"queues/%2F/{name}", {"durable": True})
-    isolated = Watcher(1)
+    isolated = BlockedWatcher(1)
     worker = amqp.Connection(f"127.0.0.1:{isolated.connection._impl.params.port}")
     worker.connect()
     channel = worker.channel()

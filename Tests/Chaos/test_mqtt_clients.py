@@ -6,7 +6,7 @@ import threading
 
 import pytest
 from local_cluster import CLUSTER, NODES, run, wait_for
-from local_mqtt import await_all_nodes, keep, port, running, store_leader  # noqa: F401
+from local_mqtt import await_all_nodes, closing, port, running, store_leader  # noqa: F401
 from mqtt_clients import Paho, accepts_mqtt
 from mqtt_wire import MQTT, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, V311, Will
 
@@ -70,7 +70,7 @@ class Device(threading.Thread):
 
 
 class Subscriber(Device):
-    """Takes a QoS 2 message when it first arrives, and ignores its packet identifier from then until PUBREL."""
+    """Accepts a QoS 2 message when it first arrives, and ignores duplicates of its packet identifier until PUBREL."""
 
     def prepare(self, wire):
         self.received, self.unreleased = [], set()
@@ -122,7 +122,7 @@ class Publisher(Device):
 
 
 @pytest.mark.parametrize("kills", [4, pytest.param(20, marks=pytest.mark.long)])
-def test_qos_2_delivers_every_message_once_through_kills(keep, kills):
+def test_qos_2_delivers_every_message_once_through_kills(closing, kills):
     subscriber, publisher = Subscriber("subscriber", 1), Publisher("publisher", 2)
     limit = float("inf")
     publisher.may_send = lambda: publisher.sent < min(limit, len(subscriber.received) + 50)
@@ -140,7 +140,7 @@ def test_qos_2_delivers_every_message_once_through_kills(keep, kills):
 
     for device in (subscriber, publisher):
         device.start()
-        keep(device)
+        closing(device)
     for kill in range(kills):
         await_progress()
         victim = store_leader() if kill % 2 else (publisher if kill % 4 else subscriber).node
@@ -157,14 +157,14 @@ def test_qos_2_delivers_every_message_once_through_kills(keep, kills):
 
 
 @pytest.mark.parametrize("fault, is_leader", [("kill", False), ("kill", True), ("pause", True)])
-def test_a_will_is_published_when_its_node_is_lost(keep, fault, is_leader):
-    keep(MQTT.open(port(1))).connect(will=Will("creates/the/store")).disconnect()
+def test_a_will_is_published_when_its_node_is_lost(closing, fault, is_leader):
+    closing(MQTT.open(port(1))).connect(will=Will("creates/the/store")).disconnect()
     leader = store_leader()
     victim = leader if is_leader else leader % len(NODES) + 1
     survivor = victim % len(NODES) + 1
-    watcher = keep(MQTT.open(port(survivor))).connect().subscribe("will/#")
-    keep(MQTT.open(port(survivor))).connect(will=Will("will/survivor"))
-    keep(MQTT.open(port(victim))).connect(will=Will("will/victim", qos=2))
+    watcher = closing(MQTT.open(port(survivor))).connect().subscribe("will/#")
+    closing(MQTT.open(port(survivor))).connect(will=Will("will/survivor"))
+    closing(MQTT.open(port(victim))).connect(will=Will("will/victim", qos=2))
     try:
         run("Cluster/node", victim, fault)
         assert watcher.take().topic == "will/victim"
@@ -174,32 +174,32 @@ def test_a_will_is_published_when_its_node_is_lost(keep, fault, is_leader):
         run("Cluster/node", victim, "kill", check=False)
 
 
-def test_a_node_in_a_minority_sends_its_clients_away(keep):
-    client = keep(MQTT.open(port(1))).connect()
+def test_node_in_a_minority_disconnects_its_clients(closing):
+    client = closing(MQTT.open(port(1))).connect()
     for node in (2, 3):
         run("Cluster/node", node, "kill")
     assert client.ending() == 0x9C
-    assert keep(MQTT.open(port(1))).try_connect().code == 0x88
+    assert closing(MQTT.open(port(1))).try_connect().code == 0x88
     run("Cluster/node", 2, "start")
     wait_for(lambda: accepts_mqtt(port(1)), what="MQTT with a majority")
 
 
 @pytest.mark.parametrize("transport, version", [
     ("tcp", V311), pytest.param("tls", V5, marks=pytest.mark.long), ("websockets", V5)])
-def test_paho_loses_nothing_when_its_node_is_killed(keep, transport, version):
-    """Both clients are connected to the store's leader, and paho itself resumes their sessions at another node."""
-    keep(MQTT.open(port(1))).connect(will=Will("creates/the/store")).disconnect()
+def test_paho_loses_nothing_when_its_node_is_killed(closing, transport, version):
+    """Both clients are connected to the MQTT store's leader, and paho resumes their sessions at another node."""
+    closing(MQTT.open(port(1))).connect(will=Will("creates/the/store")).disconnect()
     victim, topic = store_leader(), f"paho/{transport}"
     options = {"transport": transport}
     if transport == "tls":
         options = {"tls": ssl.create_default_context(cafile=CLUSTER / "tls/cluster.pem")}
 
     def connect(name, successor):
-        made = keep(Paho(f"{name}-{transport}", version, is_persistent=True, **options))
-        made.client.reconnect_delay_set(0.1, 0.5)
-        made.client.on_disconnect = lambda client, _data, _flags, code, _more: (
-            code.is_failure and client.connect_async("127.0.0.1", port(successor, transport), **made.options))
-        return made.connect(port(victim, transport))
+        paho = closing(Paho(f"{name}-{transport}", version, is_persistent=True, **options))
+        paho.client.reconnect_delay_set(0.1, 0.5)
+        paho.client.on_disconnect = lambda client, _data, _flags, code, _more: (
+            code.is_failure and client.connect_async("127.0.0.1", port(successor, transport), **paho.options))
+        return paho.connect(port(victim, transport))
 
     subscriber, publisher = map(connect, ("subscriber", "publisher"), (node for node in NODES if node != victim))
     subscriber.subscribe(topic, 2)
@@ -207,7 +207,7 @@ def test_paho_loses_nothing_when_its_node_is_killed(keep, transport, version):
     for payload in payloads[:190]:
         publisher.client.publish(topic, payload, 2)
     received = [subscriber.message().payload for _ in range(50)]
-    # The node is frozen first, so that messages are on their way when it dies.
+    # The node is paused first, so that messages are in flight when it is killed.
     run("Cluster/node", victim, "pause")
     for payload in payloads[190:]:
         publisher.client.publish(topic, payload, 2)

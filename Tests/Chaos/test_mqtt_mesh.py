@@ -4,7 +4,7 @@ import contextlib
 import amqp
 import pytest
 from local_cluster import NODES, OFFSET, ask, connect as connect_amqp, run, wait_for
-from local_mqtt import await_all_nodes, keep, port, running, store_leader  # noqa: F401
+from local_mqtt import await_all_nodes, closing, port, running, store_leader  # noqa: F401
 from machine import needs_root
 from mqtt_wire import MQTT, PUBACK, PUBLISH, Will, connect_packet
 from traffic import drain
@@ -13,20 +13,20 @@ BODIES = [b"%d" % number for number in range(100)]
 
 
 @pytest.fixture
-def connect(keep):  # noqa: F811
+def connect(closing):  # noqa: F811
     wait_for(
         lambda: all(flag["state"] == "enabled" for node in NODES for flag in ask("feature-flags", node)),
         what="the newest feature level")
 
     def connected(node, client_id="", **options):
-        client = keep(MQTT.open(port(node)))
+        client = closing(MQTT.open(port(node)))
         client.stream.settimeout(15)
         return client.connect(client_id, **options)
 
     return connected
 
 
-def await_absence(node, seen_from):
+def await_unreachable(node, seen_from):
     wait_for(
         lambda: not next(each for each in ask("nodes", seen_from) if each["id"] == node)["running"],
         what=f"node {seen_from} losing node {node}")
@@ -51,21 +51,22 @@ def publish_all(publisher, topic):
 
 
 @pytest.mark.parametrize("next_node", [1, 2])
-def test_a_will_precedes_the_next_connections_first_message(connect, keep, next_node):  # noqa: F811
+def test_a_will_precedes_the_next_connections_first_message(connect, closing, next_node):  # noqa: F811
     monitor = connect(3).subscribe(f"status/{next_node}/#")
     for number in range(20):
         topic = f"status/{next_node}/{number}"
         will = Will(topic, b"Offline", retain=True)
         connect(1, topic, will=will)
         # The next connection need not have a will itself.
-        device = keep(MQTT.open(port(next_node)))
+        device = closing(MQTT.open(port(next_node)))
         device.write(connect_packet(topic, will=will if number % 2 else None))
         device.send(topic, b"Online", retain=True)
         assert monitor.payloads(2) == [b"Offline", b"Online"], topic
 
 
 def test_a_new_subscriber_gets_a_retained_value_that_is_being_replaced(connect):
-    """Other clients of the same event loop have the filter, so the subscription is no news to other nodes."""
+    """Other clients on the same event loop have the same filter, so the subscription is not announced to other nodes.
+    """
     connect(1).publish("config/fleet", b"0", retain=True)
     leader = store_leader()
     publishing, subscribing = (node for node in NODES if node != leader)
@@ -78,7 +79,7 @@ def test_a_new_subscriber_gets_a_retained_value_that_is_being_replaced(connect):
         second.unsubscribe("config/fleet")
         second.kept.clear()
         value = b"%d" % number
-        # The store commits this first, which delays the new value there but not on its way to the subscribers.
+        # The MQTT store commits this large message first. That delays storing the new value, but not its delivery.
         publisher.send("config/firmware", bytes(4 << 20), qos=0, retain=True)
         publisher.send("config/fleet", value, retain=True)
         assert first.take().payload == value
@@ -100,14 +101,14 @@ def test_a_restart_disconnects_no_subscriber_of_other_nodes(connect, fault):
 
 @needs_root
 def test_a_cut_link_is_bridged_by_the_third_node(connect):
-    early, publisher, twin = connect(2).subscribe("cut/early"), connect(1), connect(1, "twin")
+    early, publisher, same_id = connect(2).subscribe("cut/early"), connect(1), connect(1, "twin")
     with cut(1, 2):
-        await_absence(2, seen_from=1)
-        await_absence(1, seen_from=2)
+        await_unreachable(2, seen_from=1)
+        await_unreachable(1, seen_from=2)
         publish_all(publisher, "cut/early")
         assert early.payloads(len(BODIES)) == BODIES
         connect(2, "twin")
-        assert twin.ending() == 0x8E
+        assert same_id.ending() == 0x8E
         early.subscribe("cut/late")
         publish_all(publisher, "cut/late")
         assert early.payloads(len(BODIES)) == BODIES
@@ -117,11 +118,11 @@ def test_a_cut_link_is_bridged_by_the_third_node(connect):
 
 
 @pytest.mark.parametrize("restarts_publisher", [pytest.param(False, marks=pytest.mark.long), True])
-def test_a_subscriber_that_was_skipped_is_disconnected(connect, restarts_publisher):
+def test_subscriber_that_missed_messages_during_a_pause_is_disconnected(connect, restarts_publisher):
     subscriber, publisher = connect(2).subscribe("skipped"), connect(1)
     run("Cluster/node", 2, "pause")
     try:
-        await_absence(2, seen_from=1)
+        await_unreachable(2, seen_from=1)
         publish_all(publisher, "skipped")
         if restarts_publisher:
             run("Cluster/node", 1, "kill")
@@ -132,10 +133,10 @@ def test_a_subscriber_that_was_skipped_is_disconnected(connect, restarts_publish
 
 
 @pytest.mark.long
-def test_a_subscription_that_skipped_a_running_node_is_ended(connect):
+def test_subscriber_is_disconnected_if_a_paused_node_missed_its_subscription(connect):
     run("Cluster/node", 1, "pause")
     try:
-        await_absence(1, seen_from=2)
+        await_unreachable(1, seen_from=2)
         subscriber = connect(2).subscribe("unannounced")
     finally:
         run("Cluster/node", 1, "resume")
@@ -143,7 +144,7 @@ def test_a_subscription_that_skipped_a_running_node_is_ended(connect):
 
 
 @pytest.mark.long
-def test_subscribers_are_disconnected_when_a_node_stays_silent(connect):
+def test_subscribers_are_disconnected_when_another_node_stays_unresponsive(connect):
     subscriber = connect(2).subscribe("silent")
     subscriber.stream.settimeout(40)
     run("Cluster/node", 1, "pause")
@@ -156,7 +157,7 @@ def test_subscribers_are_disconnected_when_a_node_stays_silent(connect):
         run("Cluster/node", 1, "resume")
 
 
-def test_a_will_for_an_unavailable_queue_holds_up_only_its_clients_messages(connect):
+def test_will_for_an_unavailable_queue_delays_only_messages_of_the_same_client(connect):
     with contextlib.closing(connect_amqp(3)) as owner:
         channel = owner.channel()
         channel.queue_declare("wills", durable=True, arguments={"x-quorum-initial-group-size": 1})
@@ -169,7 +170,7 @@ def test_a_will_for_an_unavailable_queue_holds_up_only_its_clients_messages(conn
     assert connect(1, "other").publish("commands", b"reboot") == 0
     assert device.take().payload == b"reboot"
     monitor = connect(1).subscribe("other/#", options=0)
-    # More wills than a session has packet identifiers in use.
+    # Publish more wills than a session can have packet identifiers in use.
     for number in range(1_100):
         connect(1, f"bystander-{number}", will=Will("other/will")).close()
     assert len(monitor.payloads(1_100)) == 1_100
@@ -189,8 +190,10 @@ def test_a_will_for_an_unavailable_queue_holds_up_only_its_clients_messages(conn
 
 @needs_root
 def test_wills_reach_a_queue_that_has_closed_the_session_of_their_node(alone, connect):
-    """The store must keep its leader, so the queue's node is cut off from both others. Another leader would forward
-    the wills in a session of its own."""
+    """The queue's node is cut off from both others, so that the MQTT store keeps its leader.
+
+    A new leader would forward the wills in a new session.
+    """
     first = connect(1, "first", will=Will("lost/state", b"first"))
     leader = store_leader()
     remote = next(node for node in NODES if node != leader)
@@ -204,7 +207,7 @@ def test_wills_reach_a_queue_that_has_closed_the_session_of_their_node(alone, co
         assert wait_for(lambda: channel.basic_get("lost", auto_ack=True)[2]) == b"first"
     monitor = connect(leader).subscribe("lost/#", options=0)
     with cut(remote):
-        await_absence(leader, seen_from=remote)
+        await_unreachable(leader, seen_from=remote)
         for body in BODIES[:3]:
             connect(leader, body.decode(), will=Will("lost/state", body)).close()
             assert monitor.take().payload == body
@@ -217,7 +220,7 @@ def test_wills_reach_a_queue_that_has_closed_the_session_of_their_node(alone, co
 
 @needs_root
 def test_an_isolated_node_confirms_nothing_that_a_new_subscriber_misses(alone, connect):
-    """The node has a queue of its own for the message, and has never heard of an MQTT client."""
+    """The node routes the message to a local queue, and does not know of any MQTT client."""
     with amqp.Connection(f"127.0.0.1:{5672 + OFFSET}") as connection:
         channel, confirmed = connection.channel(), set()
         own = channel.queue_declare(exclusive=True).queue
@@ -227,7 +230,7 @@ def test_an_isolated_node_confirms_nothing_that_a_new_subscriber_misses(alone, c
         channel.basic_publish(amqp.Message("before", delivery_mode=2), "amq.topic", "news")
         connection.drain_events(timeout=10)
         with cut(1, 2, 3):
-            await_absence(1, seen_from=2)
+            await_unreachable(1, seen_from=2)
             subscriber = connect(2).subscribe("news", options=0x21)
             blocked = []
             connection.on_blocked = blocked.append
@@ -245,7 +248,7 @@ def test_an_isolated_node_confirms_nothing_that_a_new_subscriber_misses(alone, c
 
 @needs_root
 @pytest.mark.parametrize("delivery_mode", [1, 2])
-def test_an_isolated_node_confirms_nothing_that_a_new_store_lacks(alone, connect, delivery_mode):
+def test_isolated_node_confirms_nothing_that_a_new_mqtt_store_misses(alone, connect, delivery_mode):
     with amqp.Connection(f"127.0.0.1:{5672 + OFFSET}") as connection:
         channel, answers = connection.channel(), {}
         channel.queue_declare("audit", durable=True, auto_delete=False)
@@ -256,7 +259,7 @@ def test_an_isolated_node_confirms_nothing_that_a_new_store_lacks(alone, connect
         channel.basic_publish(amqp.Message("before", delivery_mode=delivery_mode), "amq.topic", "news")
         connection.drain_events(timeout=10)
         with cut(1, 2, 3):
-            await_absence(1, seen_from=2)
+            await_unreachable(1, seen_from=2)
             connect(2, "device", clean=False, session_expiry=3600).subscribe("news").disconnect()
             channel.basic_publish(amqp.Message("after SUBACK", delivery_mode=delivery_mode), "amq.topic", "news")
             # The node has read the message when it answers this.

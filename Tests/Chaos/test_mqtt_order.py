@@ -1,4 +1,4 @@
-"""An MQTT 3 client resends what was not acknowledged, so nothing may be stored past a refused message."""
+"""An MQTT 3 client resends unacknowledged messages, so no message after a refused one may be stored."""
 import contextlib
 
 import pytest
@@ -10,7 +10,7 @@ from traffic import count, declare
 
 
 @pytest.mark.long
-def test_no_message_passes_one_that_has_to_be_sent_again(new_cluster):
+def test_no_message_is_stored_after_a_refused_one(new_cluster):
     with LoginService() as service:
         settings = (*CHAIN, *service.settings, "mqtt.disconnect_on_unauthorized=false")
         new_cluster(3, settings=dict(line.split("=", 1) for line in settings))

@@ -14,7 +14,7 @@ pytest_plugins = ["browsing"]
 
 @pytest.fixture(autouse=True)
 def without_store(cluster):
-    """Other tests count the cluster's Raft groups."""
+    """Deletes the MQTT store afterwards, because other tests count the cluster's Raft groups."""
     yield
     exchange(1, "warren/mqtt/%2F", method="DELETE")
 

@@ -1,5 +1,7 @@
-"""A cluster as users have it: machines with host names and networks of all kinds. Whatever happens to one of them,
-clients of the others go on, and nothing that was confirmed is lost."""
+"""Clusters on simulated machines with host names, in several network layouts.
+
+When one machine fails, the clients of the other machines continue, and no confirmed message is lost.
+"""
 import json
 import os
 import shutil
@@ -21,7 +23,7 @@ pytestmark = pytest.mark.skipif(
 
 
 class Cluster:
-    """A node on each machine. Ports are those of the local cluster, so that its helpers serve here, too."""
+    """One node on each machine. The ports are those of the local cluster, so that its helpers work here too."""
 
     def __init__(self, machines, directory, *settings):
         self.machines, self.directory, self.processes = machines, directory, {}
@@ -45,19 +47,19 @@ class Cluster:
         self.processes[node].kill()
         self.processes[node].wait()
 
-    def at(self, node):
-        """Helpers that connect to a node do it on its machine."""
+    def on_machine(self, node):
+        """A context in which this thread opens its connections in the network namespace of the node's machine."""
         return inside(self.machines.name(node))
 
-    def is_whole(self):
-        """Every node serves, has links to all others and hears them, and no queue would miss it."""
+    def is_healthy(self):
+        """Whether every node is ready, is not quorum-critical, and has recent heartbeats from all other nodes."""
         try:
             for node in NODES:
-                with self.at(node):
+                with self.on_machine(node):
                     for check in ("ready-to-serve-clients", "node-is-quorum-critical"):
                         if exchange(node, f"health/checks/{check}")[0] != 200:
                             return False
-            with self.at(1):
+            with self.on_machine(1):
                 status, answer = exchange(1, "nodes")
         except OSError:
             return False
@@ -67,43 +69,43 @@ class Cluster:
         return all(len(one) == len(NODES) - 1 for one in links) and all(
             link["silence_microseconds"] < 1_000_000 for one in links for link in one)
 
-    def wait_until_whole(self):
-        wait_for(self.is_whole, seconds=30, what="a whole cluster")
+    def await_healthy(self):
+        wait_for(self.is_healthy, seconds=30, what="a whole cluster")
 
 
 class Client(Load):
-    """Publishes to a node, on its machine."""
+    """A publisher that connects to a node from that node's machine."""
 
-    def __init__(self, cluster, node, mark):
+    def __init__(self, cluster, node, prefix):
         self.cluster = cluster
-        super().__init__(node, [QUEUE], mark)
+        super().__init__(node, [QUEUE], prefix)
 
     def run(self):
-        with self.cluster.at(self.node):
+        with self.cluster.on_machine(self.node):
             super().run()
 
 
 @pytest.fixture
 def start(tmp_path):
-    """Starts a cluster on machines of a kind."""
-    made = []
+    """Yields a function that starts a cluster on machines of the given `Machines` class."""
+    created = []
 
     def start(kind, *settings):
-        made.append(kind(len(NODES)))
-        made.append(Cluster(made[0], tmp_path, *settings))
-        return made[1]
+        created.append(kind(len(NODES)))
+        created.append(Cluster(created[0], tmp_path, *settings))
+        return created[1]
 
     yield start
-    for cluster in made[1:]:
+    for cluster in created[1:]:
         for node in NODES:
             cluster.kill(node)
             print(f"node {node}:", *(tmp_path / f"{node}.log").read_text().splitlines()[-30:], sep="\n")
-    for machines in made[:1]:
+    for machines in created[:1]:
         machines.remove()
 
 
-def publish_during(cluster, victim, fault, end):
-    """Has the clients of two nodes publish while something happens to the third; what was confirmed."""
+def publish_during(cluster, victim, fault, repair):
+    """Publishes through the other two nodes during a fault of `victim`, and returns the confirmed bodies."""
     clients = [Client(cluster, node, b"%d%d" % (victim, node)) for node in NODES if node != victim]
 
     def wait_for_confirms(what):
@@ -115,16 +117,16 @@ def publish_during(cluster, victim, fault, end):
     wait_for_confirms("before the fault")
     fault()
     wait_for_confirms("without the node")
-    end()
-    cluster.wait_until_whole()
+    repair()
+    cluster.await_healthy()
     wait_for_confirms("with all nodes")
     return [body for client in clients for body in client.stop()[QUEUE]]
 
 
-def survive(cluster):
-    """One node is killed, one cut off, and one comes back with another address."""
-    cluster.wait_until_whole()
-    with cluster.at(1):
+def check_survives_faults(cluster):
+    """Kills one node, cuts off another, and restarts the third with a new address. Checks that nothing is lost."""
+    cluster.await_healthy()
+    with cluster.on_machine(1):
         connection = connect(1)
     connection.channel().queue_declare(QUEUE, durable=True)
     connection.close()
@@ -132,47 +134,48 @@ def survive(cluster):
     confirmed += publish_during(
         cluster, 3, lambda: cluster.machines.cut_off(3), lambda: cluster.machines.heal(3))
 
-    def come_back_elsewhere():
+    def restart_with_new_address():
         cluster.machines.move(2)
         cluster.start(2)
 
-    confirmed += publish_during(cluster, 2, lambda: cluster.kill(2), come_back_elsewhere)
-    with cluster.at(2):
+    confirmed += publish_during(cluster, 2, lambda: cluster.kill(2), restart_with_new_address)
+    with cluster.on_machine(2):
         judge(confirmed, drain(QUEUE, 2))
 
 
 @pytest.mark.parametrize("kind", [
     pytest.param(Machines, marks=pytest.mark.long), MachinesWithIPv6Alone, MachinesWithTwoAddresses,
     pytest.param(MachinesWithRouter, marks=pytest.mark.long)])
-def test_machines_with_host_names(start, kind):
-    survive(start(kind, "cluster.allow_unencrypted = true"))
+def test_cluster_with_host_names_survives_node_faults(start, kind):
+    check_survives_faults(start(kind, "cluster.allow_unencrypted = true"))
 
 
-def test_nodes_with_certificates(start, tmp_path):
+def test_cluster_with_tls_survives_node_faults(start, tmp_path):
     authority = Authority(tmp_path)
     certificate, key = authority.sign("node", "/CN=node")
-    survive(start(
+    check_survives_faults(start(
         Machines, f"cluster.ssl_options.cacertfile = {tmp_path / 'ca.pem'}",
         f"cluster.ssl_options.certfile = {certificate}", f"cluster.ssl_options.keyfile = {key}"))
 
 
-def test_connections_that_a_firewall_has_forgotten(start):
-    """As after its failover: what belongs to no connection that it knows is dropped, and new ones are let through."""
+def test_peer_connections_dropped_by_a_firewall_are_replaced(start):
+    """Simulates a firewall that has lost its state: it drops the packets of existing connections, and allows new ones.
+    """
     cluster = start(Machines, "cluster.allow_unencrypted = true")
-    cluster.wait_until_whole()
-    with cluster.at(1):
+    cluster.await_healthy()
+    with cluster.on_machine(1):
         connection = connect(1)
     connection.channel().queue_declare(QUEUE, durable=True)
     connection.close()
     client = Client(cluster, 2, b"2")
     wait_for(lambda: len(client.gaps) > 20, what="confirms")
     old = {node: cluster.machines.peer_connections(node) for node in NODES}
-    cluster.machines.forget_connections()
-    # The silence itself lasts at most two seconds, so polling could miss it.
+    cluster.machines.drop_peer_connections()
+    # The nodes reconnect within two seconds, so polling could miss the outage. Wait for new connections instead.
     wait_for(lambda: all(cluster.machines.peer_connections(node) - old[node] for node in NODES), what="new connections")
-    cluster.wait_until_whole()
+    cluster.await_healthy()
     count = len(client.gaps)
     wait_for(lambda: len(client.gaps) > count + 20, what="confirms over new connections")
     confirmed = client.stop()[QUEUE]
-    with cluster.at(2):
+    with cluster.on_machine(2):
         judge(confirmed, drain(QUEUE, 2))

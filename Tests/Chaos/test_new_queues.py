@@ -1,6 +1,6 @@
-"""Queues that are declared through one node and published to at once through another have what was confirmed.
+"""A message that is published through one node right after a declaration through another is stored if confirmed.
 
-WARREN_NEW_QUEUES says how many there are (200), WARREN_LONGEST_CUT how many seconds a cut may last (2).
+WARREN_NEW_QUEUES sets the number of queues (200), and WARREN_LONGEST_CUT the longest link cut in seconds (2).
 """
 import os
 import random
@@ -19,7 +19,7 @@ CLIENTS = 4
 
 
 def declare_and_publish(client):
-    """The queues whose message was confirmed. A node that is cut off may refuse either step."""
+    """Returns the queues whose message was confirmed. A node that is cut off may refuse either step."""
     confirmed, channels = [], []
     for number in range(client, QUEUES, CLIENTS):
         if not channels:
@@ -45,18 +45,18 @@ def close(channels):
 
 
 def cut_pairs(done):
-    """One pair after the other, with a second between them; how many."""
-    chance, cuts = random.Random(1), 0
+    """Cuts the links of random node pairs, one second apart, until `done` is set. Returns the number of cuts."""
+    rng, cuts = random.Random(1), 0
     while not cuts or not done.wait(1):
-        node, other = chance.sample(NODES, 2)
-        run("Chaos/partition", node, "--from", other, "--for", chance.randint(1, LONGEST_CUT))
+        node, other = rng.sample(NODES, 2)
+        run("Chaos/partition", node, "--from", other, "--for", rng.randint(1, LONGEST_CUT))
         cuts += 1
     return cuts
 
 
 @pytest.mark.parametrize("links", [
     pytest.param("whole", marks=pytest.mark.long), pytest.param("cut", marks=needs_root)])
-def test_what_is_confirmed_is_there(alone, links):
+def test_confirmed_messages_of_new_queues_are_stored(alone, links):
     done = threading.Event()
     with ThreadPoolExecutor(CLIENTS + 1) as pool:
         cuts = pool.submit(cut_pairs, done) if links == "cut" else None

@@ -1,4 +1,4 @@
-"""A stall is only a wait, a publisher behind cut links is told, and a node that waits counts as no replica."""
+"""Publishing and readiness while a node is paused, cut off, or waiting for its data directory to be verified."""
 import json
 import shutil
 import signal
@@ -8,13 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 import pika
 import pytest
 from channels import confirming
-from data_directories import directory, keep_copy, put_back
+from data_directories import directory, restore_copy, stop_and_copy
 from leader_faults import make_leader, send_signal
 from local_cluster import ask, connect, exchange, run, wait_for, warren
 from machine import needs_root
 
 
-def await_features():
+def await_feature_flags():
     wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="all features")
 
 
@@ -32,8 +32,8 @@ def readiness(node):
 
 @pytest.mark.parametrize("seconds", [0.5, 0.7, 2])
 @pytest.mark.parametrize("name, commits", [("amq.direct", False), ("amq.topic", False), ("amq.topic", True)])
-def test_a_pause_refuses_nothing_for_a_binding_that_matches_nothing(queue, seconds, name, commits):
-    await_features()
+def test_publish_during_a_pause_is_not_refused_because_of_an_unrelated_binding(queue, seconds, name, commits):
+    await_feature_flags()
     make_leader(1, queue)
     with connect(1) as other, connect(3) as connection, ThreadPoolExecutor(1) as pool:
         admin = other.channel()
@@ -65,7 +65,7 @@ def test_a_pause_refuses_nothing_for_a_binding_that_matches_nothing(queue, secon
 
 
 def outcome(node, queue):
-    """Publishes one message, and returns what the node says about it."""
+    """Publishes one message, and returns "confirmed" or "blocked"."""
     connection = connect(node, blocked_connection_timeout=0.1)
     start = time.monotonic()
     try:
@@ -82,7 +82,7 @@ def outcome(node, queue):
 @pytest.mark.parametrize("cuts", [[["ring"]], [[1, "--from", 4], [2, "--from", 5]]], ids=["ring", "two-links"])
 def test_every_publisher_behind_cut_links_is_confirmed_or_blocked(new_cluster, cuts):
     nodes = new_cluster(5)
-    await_features()
+    await_feature_flags()
     declare("q", 3)
     with ThreadPoolExecutor(len(nodes)) as pool:
         try:
@@ -97,16 +97,16 @@ def test_every_publisher_behind_cut_links_is_confirmed_or_blocked(new_cluster, c
             run("Chaos/heal")
 
 
-def test_a_node_that_waits_for_its_witness_is_no_replica(new_cluster):
+def test_restored_node_awaiting_verification_does_not_count_as_a_replica(new_cluster):
     nodes = new_cluster(5)
-    await_features()
+    await_feature_flags()
     declare("q", 3)
     members = sorted(int(name.split("@")[0][-1]) for name in ask("queues/%2F/q", 1)["members"])
     _, waiting, absent = members
     others = [node for node in nodes if node not in (waiting, absent)]
     run("Cluster/node", absent, "stop")
-    keep_copy(waiting)
-    put_back(waiting)
+    stop_and_copy(waiting)
+    restore_copy(waiting)
     run("Cluster/node", waiting, "start", "--no-wait")
     wait_for(lambda: b"must confirm that it is up to date" in readiness(waiting)[1], what="the waiting node")
     for node in others:
@@ -118,7 +118,7 @@ def test_a_node_that_waits_for_its_witness_is_no_replica(new_cluster):
 
 
 def test_readiness_names_a_queue_of_two_replicas_that_cannot_catch_up(alone):
-    await_features()
+    await_feature_flags()
     declare("pair", 2)
     lost = max(int(name.split("@")[0][-1]) for name in ask("queues/%2F/pair", 1)["members"])
     run("Cluster/node", lost, "kill")

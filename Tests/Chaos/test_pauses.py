@@ -1,4 +1,4 @@
-"""The clients of a paused node keep what they hold, and the clients of a lost node can take it over elsewhere."""
+"""The clients of a paused node keep their queues and deliveries. Those of a lost node can reclaim them elsewhere."""
 import contextlib
 import json
 import os
@@ -14,12 +14,12 @@ from channels import confirming
 from leader_faults import make_leader
 from local_cluster import CLUSTER, ask, connect, exchange, run, wait_for
 
-SINGLE = {"x-single-active-consumer": True}
+SINGLE_ACTIVE = {"x-single-active-consumer": True}
 
 
 @contextlib.contextmanager
 def paused(node, at_most=60):
-    """Stops a node's process. The block begins when node 1 has suspected it."""
+    """Pauses a node's process with SIGSTOP. The block begins once node 1 suspects the node."""
     pid = int(run("Cluster/node", node, "pid").stdout)
     # A node that is already suspected would not be reported again.
     await_reachable_nodes()
@@ -62,8 +62,8 @@ class Consumer:
 
 
 @pytest.fixture
-def filled(queue):
-    """Declares a queue with the messages 1 and 2, which the given node leads."""
+def filled_queue(queue):
+    """Yields a function that declares a queue with the messages 1 and 2, led by the given node."""
     names = []
 
     def declare(arguments=None, node=1):
@@ -80,8 +80,8 @@ def filled(queue):
         exchange(1, f"queues/%2F/{name}", method="DELETE")
 
 
-def test_a_short_pause_does_not_replace_a_single_active_consumer(filled):
-    names = [filled(SINGLE, leader) for leader in (1, 2)]
+def test_a_short_pause_does_not_replace_a_single_active_consumer(filled_queue):
+    names = [filled_queue(SINGLE_ACTIVE, leader) for leader in (1, 2)]
     active = [Consumer(2, name) for name in names]
     assert [consumer.next() for consumer in active] == [(b"1", False)] * 2
     waiting = [Consumer(3, name) for name in names]
@@ -96,8 +96,8 @@ def test_a_short_pause_does_not_replace_a_single_active_consumer(filled):
 
 
 @pytest.mark.parametrize("first_is_exclusive", [True, False])
-def test_a_short_pause_does_not_break_exclusive_use(filled, first_is_exclusive):
-    name = filled()
+def test_a_short_pause_does_not_break_exclusive_use(filled_queue, first_is_exclusive):
+    name = filled_queue()
     first = Consumer(2, name, exclusive=first_is_exclusive)
     assert first.next() == (b"1", False)
     with paused(2, at_most=2), pytest.raises(pika.exceptions.ChannelClosedByBroker, match="exclusive use"):
@@ -105,26 +105,26 @@ def test_a_short_pause_does_not_break_exclusive_use(filled, first_is_exclusive):
     assert first.next() == (b"2", False)
 
 
-def test_only_a_long_pause_moves_a_shovel(filled):
-    name = filled(node=2)
+def test_only_a_long_pause_moves_a_shovel(filled_queue):
+    name = filled_queue(node=2)
     path = f"parameters/shovel/%2F/{name}"
-    value = {"src-uri": "amqp://", "src-queue": name, "dest-uri": "amqp://", "dest-queue": filled(node=2)}
+    value = {"src-uri": "amqp://", "src-queue": name, "dest-uri": "amqp://", "dest-queue": filled_queue(node=2)}
 
-    def runners():
+    def shovel_nodes():
         return [one["node"] for one in ask("shovels", 1) if one["name"] == name and one["state"] == "running"]
 
     # A new shovel runs at the leader of its queue.
     make_leader(2, name, value["dest-queue"])
     assert exchange(1, path, json.dumps({"value": value}).encode(), "PUT")[0] == 201
     try:
-        before = wait_for(runners)
+        before = wait_for(shovel_nodes)
         assert before[0].startswith("warren-2")
         with paused(2, at_most=2):
             # The metadata's leader reviews the placement ten times a second.
             time.sleep(0.5)
-        assert wait_for(runners) == before
+        assert wait_for(shovel_nodes) == before
         with paused(2):
-            wait_for(lambda: set(runners()) - set(before), what="another node's shovel")
+            wait_for(lambda: set(shovel_nodes()) - set(before), what="another node's shovel")
     finally:
         exchange(1, path, method="DELETE")
 
@@ -137,7 +137,7 @@ def test_a_pause_of_ten_seconds_keeps_exclusive_and_auto_delete_queues(cluster):
             channel.basic_publish("", name, b"confirmed")
         with paused(2):
             time.sleep(10)
-        # This declaration follows whatever the other nodes have decided meanwhile.
+        # This declaration is ordered after any metadata change that the other nodes have made meanwhile.
         channel.queue_declare("", exclusive=True)
         for name in names:
             assert channel.basic_get(name, auto_ack=True)[2] == b"confirmed"
@@ -162,13 +162,13 @@ def test_messages_for_an_exclusive_queue_on_a_paused_node_are_neither_refused_no
         wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 5)
 
 
-def test_a_subscriber_on_a_silent_node_does_not_stop_the_other_queues_of_its_exchange(queue):
+def test_subscriber_on_a_paused_node_does_not_block_other_bound_queues(queue):
     with connect(2) as subscriber, connect(1) as publisher:
         owner, channel, plain = subscriber.channel(), confirming(publisher), publisher.channel()
         own = owner.queue_declare("", exclusive=True).method.queue
         for name in (own, queue):
             owner.queue_bind(name, "amq.direct", queue)
-        # Half as long as the queue is kept.
+        # The pause is at most half the time for which the cluster keeps an unresponsive node's exclusive queue.
         with paused(2, at_most=30):
             channel.basic_publish("amq.direct", queue, b"confirmed")
             with connect(3) as leaving:
@@ -196,7 +196,7 @@ def subscribe(connection, key, count):
     return lambda: {channel.queue_declare(name, passive=True).method.message_count for name in queues}
 
 
-def test_the_subscribers_on_a_silent_node_share_one_copy_of_a_message(queue):
+def test_subscribers_on_a_paused_node_share_one_copy_of_a_message(queue):
     with connect(2) as subscriber, connect(1) as publisher:
         counts, channel = subscribe(subscriber, queue, 100), confirming(publisher)
         with paused(2, at_most=30):
@@ -206,7 +206,7 @@ def test_the_subscribers_on_a_silent_node_share_one_copy_of_a_message(queue):
         wait_for(lambda: counts() == {60})
 
 
-def test_a_confirming_publisher_waits_when_a_silent_nodes_queue_has_no_room(queue):
+def test_publisher_waits_when_the_buffer_for_a_paused_node_is_full(queue):
     with connect(2) as subscriber, connect(1) as publisher, ThreadPoolExecutor() as pool:
         counts, channel, confirmed = subscribe(subscriber, queue, 1), confirming(publisher), []
 
@@ -240,7 +240,7 @@ def test_a_node_that_is_cut_off_confirms_nothing_for_a_queue_that_the_others_hav
         channel.queue_delete(name)
 
 
-def test_messages_that_were_confirmed_for_a_silent_node_outlast_the_timeout_of_its_sessions(new_cluster):
+def test_messages_confirmed_for_a_cut_off_node_survive_its_session_timeout(new_cluster):
     new_cluster(3)
     # Only the queue's node has the short timeout, so the others keep the queue.
     run("Cluster/node", 3, "stop")
@@ -258,7 +258,7 @@ def test_messages_that_were_confirmed_for_a_silent_node_outlast_the_timeout_of_i
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_messages_that_were_confirmed_for_a_silent_node_outlast_the_publishers_node(cluster, restarts):
+def test_messages_confirmed_for_a_paused_node_survive_the_loss_of_the_publishers_node(cluster, restarts):
     bodies = [b"first", os.urandom(1_500_000), b"last"]
     with connect(2) as subscriber:
         owner = subscriber.channel()
@@ -300,15 +300,15 @@ def killed(node):
 
 
 @pytest.mark.parametrize("fault", [paused, killed])
-def test_clients_that_reconnect_are_not_locked_out_by_their_old_connections(queue, filled, fault):
+def test_clients_that_reconnect_are_not_locked_out_by_their_old_connections(queue, filled_queue, fault):
     """To the other nodes, a pause looks the same as a loss of power."""
-    single, alone = filled({**SINGLE, "x-consumer-disconnected-timeout": 1_800_000}), filled()
-    old = [Consumer(2, single), Consumer(2, alone, exclusive=True)]
+    single, plain_queue = filled_queue({**SINGLE_ACTIVE, "x-consumer-disconnected-timeout": 1_800_000}), filled_queue()
+    old = [Consumer(2, single), Consumer(2, plain_queue, exclusive=True)]
     assert [consumer.next() for consumer in old] == [(b"1", False)] * 2
     for kind in ("exclusive", "auto_delete"):
         old[0].channel.queue_declare(f"{queue}-{kind}", **{kind: True})
     with fault(2), ThreadPoolExecutor() as pool:
-        consumers = [pool.submit(Consumer, 1, single), pool.submit(Consumer, 1, alone, exclusive=True)]
+        consumers = [pool.submit(Consumer, 1, single), pool.submit(Consumer, 1, plain_queue, exclusive=True)]
         channel = confirming(connect(1))
         for kind in ("exclusive", "auto_delete"):
             channel.queue_declare(f"{queue}-{kind}", **{kind: True})

@@ -55,7 +55,7 @@ def fetch(queue, number, mode):
     return [message["payload"] for message in messages]
 
 
-def test_a_consumer_settles_during_a_pause_and_continues_after_it(queue):
+def test_consumer_can_acknowledge_during_a_pause_and_continues_after_it(queue):
     publish(queue, b"1")
     with connect(3) as connection:
         channel, bodies = connection.channel(), []
@@ -72,7 +72,7 @@ def test_a_consumer_settles_during_a_pause_and_continues_after_it(queue):
     assert lines and "guest" in lines[0]
 
 
-def test_a_pause_ends_at_its_time(queue):
+def test_timed_pause_ends_by_itself(queue):
     publish(queue, b"1")
     earliest = in_seconds(2)
     warren("queue", "pause", queue, "--for", "2s")
@@ -101,7 +101,7 @@ def test_invalid_requests_are_refused_with_the_reason(queue, make):
     assert drain(queue) == [b"1"]
 
 
-def test_an_operator_is_exempt_from_the_pause_the_limits_and_the_groups(queue, make):
+def test_management_get_and_move_ignore_pauses_limits_and_groups(queue, make):
     source = f"{queue}-source"
     make(f"queues/%2F/{source}", {"arguments": {
         "x-group-by": "header:key", "x-max-unacknowledged": 1, "x-delivery-rate": 1}})
@@ -115,12 +115,12 @@ def test_an_operator_is_exempt_from_the_pause_the_limits_and_the_groups(queue, m
 
 
 def test_a_queue_expires_only_after_its_pause(queue, make):
-    paused, witness = f"{queue}-paused", f"{queue}-witness"
+    paused, control = f"{queue}-paused", f"{queue}-witness"
     make(f"queues/%2F/{paused}")
     pause(paused)
     make(f"policies/%2F/{queue}", {"pattern": f"^{paused}$", "definition": {"expires": 500}})
-    make(f"queues/%2F/{witness}", {"arguments": {"x-expires": 1200}})
-    wait_for(lambda: not exists(witness), what="the expiry of a queue that is not paused")
+    make(f"queues/%2F/{control}", {"arguments": {"x-expires": 1200}})
+    wait_for(lambda: not exists(control), what="the expiry of a queue that is not paused")
     earliest = in_seconds(0.5)
     assert put(paused, "resume")[0] == 204
     wait_for(lambda: not exists(paused), what="the expiry")

@@ -1,5 +1,8 @@
-"""Operators who ask the probes and nothing else: `warren check ready` of the node just started, `warren check quorum`
-of the next one. Where both say ok, a node can end without harm."""
+"""Maintenance that relies only on the health checks.
+
+A node can be stopped safely once `warren check ready` passes on the last restarted node and `warren check quorum`
+passes on the node to be stopped.
+"""
 import itertools
 import os
 import re
@@ -21,14 +24,16 @@ from machine import needs_root
 from single import ROOT
 from traffic import PAUSE, drain, fill, judge, short
 
-# A megabyte each: what copying them takes is more than a start.
+# The messages have 1 MB each, so that copying them takes longer than a node's start.
 MESSAGES = int(os.environ.get("WARREN_PROBE_MESSAGES", "300"))
 SMALL = [f"small-{number}" for number in range(20)]
 
 
-class Traveller(threading.Thread):
-    """Publishes with confirms to all queues in turn, at another node whenever one is gone. Each connection has a mark
-    of its own."""
+class FailoverPublisher(threading.Thread):
+    """Publishes with confirms to all queues in turn, and reconnects to the next node after a failure.
+
+    Each connection uses its own prefix in the bodies.
+    """
 
     def __init__(self, queues):
         super().__init__(daemon=True)
@@ -37,22 +42,22 @@ class Traveller(threading.Thread):
         self.start()
 
     def run(self):
-        for life in itertools.count():
+        for attempt in itertools.count():
             try:
-                self.publish(NODES[life % len(NODES)], b"t%d" % life)
+                self.publish(NODES[attempt % len(NODES)], b"t%d" % attempt)
             except (pika.exceptions.AMQPError, OSError):
                 self.stopped.wait(0.05)
             if self.stopped.is_set():
                 return
 
-    def publish(self, node, mark):
+    def publish(self, node, prefix):
         connection = connect(node, socket_timeout=5)
         try:
             channel = confirming(connection)
             for number in itertools.count():
                 if self.stopped.wait(PAUSE):
                     return
-                queue, body = self.queues[number % len(self.queues)], b"%s-%d" % (mark, number)
+                queue, body = self.queues[number % len(self.queues)], b"%s-%d" % (prefix, number)
                 channel.basic_publish("", queue, body, PERSISTENT)
                 self.confirmed[queue].append(body)
                 self.count += 1
@@ -60,7 +65,7 @@ class Traveller(threading.Thread):
             if connection.is_open:
                 connection.close()
 
-    def goes_on(self):
+    def await_confirms(self):
         count = self.count
         wait_for(lambda: self.count > count + 100, what="confirms")
 
@@ -72,13 +77,13 @@ class Traveller(threading.Thread):
 
 
 def check(probe, node):
-    """What a probe says: nothing for ok, or why not."""
+    """Returns None if the check passes, and otherwise the reason."""
     done = warren("check", probe, node=node, check=False)
     return None if done.returncode == 0 else done.stderr.strip() or f"exit {done.returncode}"
 
 
-def until(probe, node, seconds=300):
-    """Asks until the probe says ok; gives all that it said before."""
+def await_check(probe, node, seconds=300):
+    """Repeats the check until it passes, and returns the reasons of the earlier failures."""
     reasons, deadline = [], time.monotonic() + seconds
     while reason := check(probe, node):
         assert time.monotonic() < deadline, f"'check {probe}' of node {node} after {seconds} s: {reason}"
@@ -88,7 +93,7 @@ def until(probe, node, seconds=300):
 
 
 def configure(node, changes):
-    """Gives settings of a node's file other values; they count from its next start on."""
+    """Changes settings in a node's configuration file. They take effect at its next start."""
     file = CLUSTER / f"node-{node}" / "warren.conf"
     text = file.read_text()
     for key, value in changes.items():
@@ -105,44 +110,44 @@ def restart(node, changes):
 
 
 def missing_links(node):
-    """Of each node that runs, as one of them sees it, the others that it is not linked with."""
+    """Maps each running node to the peers that it has no link with, as reported by `node`."""
     return {one["id"]: one.get("not_linked") for one in ask("nodes", node) if one["running"]}
 
 
 @pytest.mark.long
-def test_all_disks_are_replaced_one_after_the_other(alone):
-    there = fill(SMALL, 2_000)
+def test_replacing_all_disks_in_turn_loses_no_message(alone):
+    expected = fill(SMALL, 2_000)
     channel = connect(1).channel()
     channel.queue_declare("large", durable=True)
     channel.confirm_delivery()
-    there["large"] = [b"l-%d" % number for number in range(MESSAGES)]
-    for body in there["large"]:
+    expected["large"] = [b"l-%d" % number for number in range(MESSAGES)]
+    for body in expected["large"]:
         channel.basic_publish("", "large", body + b"-" + bytes(1_000_000), PERSISTENT)
     channel.connection.close()
-    traveller = Traveller([*SMALL, "large"])
-    traveller.goes_on()
+    publisher = FailoverPublisher([*SMALL, "large"])
+    publisher.await_confirms()
     for node in NODES:
-        until("quorum", node)
+        await_check("quorum", node)
         run("Cluster/node", node, "kill")
         shutil.rmtree(directory(node))
         run("Cluster/node", node, "start", "--no-wait")
-        reasons = until("ready", node)
-        said = [reason for reason in reasons if "queues have caught up" in reason]
-        assert said, f"node {node} was ready before its copies could be: {reasons}"
+        reasons = await_check("ready", node)
+        catching_up = [reason for reason in reasons if "queues have caught up" in reason]
+        assert catching_up, f"node {node} was ready before its copies could be: {reasons}"
         print(f"node {node}: {len(reasons)} times no, at last: {reasons[-1]}")
-        traveller.goes_on()
+        publisher.await_confirms()
     assert have_three_voters(["large", *SMALL])
-    for queue, bodies in traveller.stop().items():
-        there[queue] += bodies
-    # One more goes: the new disks are worth as much as the old ones.
-    until("quorum", 1)
+    for queue, bodies in publisher.stop().items():
+        expected[queue] += bodies
+    # Kill one more node, to show that the new disks hold complete replicas.
+    await_check("quorum", 1)
     run("Cluster/node", 1, "kill")
-    for queue, bodies in there.items():
+    for queue, bodies in expected.items():
         judge(bodies, short(drain(queue, 2)))
 
 
-def test_a_queue_without_another_copy_is_named(alone):
-    """Nothing can fill it again: the node waits for somebody who decides."""
+def test_checks_name_a_queue_whose_only_replica_is_lost(alone):
+    """No peer can refill the queue, so the node stays unready until an operator deletes it."""
     fill(["whole"], 10)
     channel = connect(3).channel()
     channel.queue_declare("alone", durable=True, arguments={"x-quorum-initial-group-size": 1})
@@ -156,55 +161,55 @@ def test_a_queue_without_another_copy_is_named(alone):
     status = warren("status", node=1, check=False)
     assert status.returncode == 1 and "rejoining 1/2" in status.stdout
     warren("queue", "delete", "alone", node=1)
-    until("ready", 3, seconds=20)
+    await_check("ready", 3, seconds=20)
     wait_for(lambda: warren("status", node=1, check=False).returncode == 0, what="a healthy cluster")
 
 
-def test_a_node_gets_another_port(alone):
-    """The others read their files long ago, and the procedure can be finished as it is written."""
+def test_rolling_change_of_a_peer_port_loses_no_message(alone):
+    """The other nodes still have the old port in their configuration until they are restarted in turn."""
     queues = ["a", "b", "c"]
-    there = fill(queues, 300)
+    expected = fill(queues, 300)
     key = "cluster_formation.classic_config.nodes.3"
     with socket.socket() as probe:
         probe.bind(("127.0.0.3", 0))
         change = {key: f"warren-3@127.0.0.3:{probe.getsockname()[1]}"}
-    traveller = Traveller(queues)
-    traveller.goes_on()
-    until("quorum", 3)
+    publisher = FailoverPublisher(queues)
+    publisher.await_confirms()
+    await_check("quorum", 3)
     restart(3, change)
     deadline = time.monotonic() + 60
     while check("ready", 3):
         assert time.monotonic() < deadline, "node 3 does not get ready by itself"
-        # Links stay once they are there: who says ok has to have seen them.
+        # Established links stay up, so if the quorum check has passed, all links must be there now.
         if check("quorum", 1) is None:
             missing = missing_links(1)
             assert 3 in missing and not any(missing.values()), f"node 1 was let go: {missing}"
-    # The next one may end: whoever is left goes on.
+    # Once the quorum check passes, the next node can stop and the other two keep confirming.
     for node in (1, 2):
-        until("quorum", node)
+        await_check("quorum", node)
         run("Cluster/node", node, "stop")
-        traveller.goes_on()
+        publisher.await_confirms()
         configure(node, change)
         run("Cluster/node", node, "start", "--no-wait")
-        until("ready", node)
-    until("quorum", 3)
-    confirmed = traveller.stop()
+        await_check("ready", node)
+    await_check("quorum", 3)
+    confirmed = publisher.stop()
     for queue in queues:
-        judge(there[queue] + confirmed[queue], drain(queue, 3))
+        judge(expected[queue] + confirmed[queue], drain(queue, 3))
 
 
-def make_certificate(place, name):
-    """A certificate that is its own authority."""
+def make_certificate(folder, name):
+    """Creates a self-signed certificate, and returns it as PEM."""
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2",
-         "-subj", f"/CN={name}", "-keyout", place / f"{name}.key", "-out", place / f"{name}.pem"],
+         "-subj", f"/CN={name}", "-keyout", folder / f"{name}.key", "-out", folder / f"{name}.pem"],
         check=True, capture_output=True)
-    return (place / f"{name}.pem").read_text()
+    return (folder / f"{name}.pem").read_text()
 
 
 @pytest.fixture
-def encrypted(tmp_path):
-    """A cluster whose nodes speak TLS with each other; gives the place of its certificates."""
+def tls_folder(tmp_path):
+    """Starts a cluster with TLS between its nodes, and yields the folder of its certificates."""
     (tmp_path / "authorities.pem").write_text(make_certificate(tmp_path, "old"))
     (tmp_path / "settings").write_text("".join(
         f"cluster.ssl_options.{key} = {tmp_path / name}\n"
@@ -214,38 +219,38 @@ def encrypted(tmp_path):
     run("Cluster/up", "--fresh")
 
 
-def test_a_node_has_a_certificate_that_the_others_do_not_know(encrypted):
-    """Heartbeats need none, so the node is up; but nobody can count on it."""
-    there = fill(["q"], 100)
-    strange = make_certificate(encrypted, "new")
-    until("quorum", 3)
+def test_checks_fail_while_a_node_has_an_untrusted_certificate(tls_folder):
+    """Heartbeats need no certificate, so the node appears to be up, but it cannot replicate."""
+    expected = fill(["q"], 100)
+    new_certificate = make_certificate(tls_folder, "new")
+    await_check("quorum", 3)
     restart(3, {
-        "cluster.ssl_options.certfile": encrypted / "new.pem", "cluster.ssl_options.keyfile": encrypted / "new.key"})
+        "cluster.ssl_options.certfile": tls_folder / "new.pem", "cluster.ssl_options.keyfile": tls_folder / "new.key"})
     wait_for(lambda: all(3 in missing_links(node) for node in (1, 2)), what="heartbeats of node 3")
     for node in (1, 2):
         reason = check("quorum", node)
         assert reason and "with warren-3@" in reason, reason
-    # Without the others it does not know their names.
+    # Without a connection to its peers, node 3 may not know their names.
     assert re.search(r"not connected to (node|warren)-1", check("ready", 3))
     status = warren("status", node=1, check=False)
     assert status.returncode == 1, status.stdout
     assert "warren-1 and warren-3 are not connected" in status.stdout.splitlines()[-1], status.stdout
 
-    # Both authorities everywhere: the nodes read that by themselves.
-    with open(encrypted / "authorities.pem", "a") as authorities:
-        authorities.write(strange)
-    until("ready", 3, seconds=60)
-    until("quorum", 1, seconds=60)
+    # Trust both certificates on all nodes. The nodes reload the file by themselves.
+    with open(tls_folder / "authorities.pem", "a") as authorities:
+        authorities.write(new_certificate)
+    await_check("ready", 3, seconds=60)
+    await_check("quorum", 1, seconds=60)
     run("Cluster/node", 1, "kill")
     channel = confirming(connect(2))
     channel.basic_publish("", "q", b"n-0", PERSISTENT)
     channel.connection.close()
-    judge([*there["q"], b"n-0"], drain("q", 3))
+    judge([*expected["q"], b"n-0"], drain("q", 3))
 
 
 @needs_root
 @pytest.mark.parametrize("declared", [pytest.param("before", marks=pytest.mark.long), "meanwhile"])
-def test_a_node_that_was_down_is_ready_when_it_has_what_was_confirmed_meanwhile(alone, declared):
+def test_restarted_node_is_ready_only_after_it_has_caught_up(alone, declared):
     run("Chaos/slow-disk", 3, "--prepare")
     connection = connect(1)
     channel = confirming(connection)
@@ -259,7 +264,7 @@ def test_a_node_that_was_down_is_ready_when_it_has_what_was_confirmed_meanwhile(
     with subprocess.Popen([ROOT / "Chaos/slow-disk", "3", "--for", "60"], stdout=subprocess.DEVNULL) as slowed:
         run("Cluster/node", 3, "start", "--no-wait")
         wait_for(lambda: warren("check", "ready", node=3, check=False).returncode == 0, seconds=60, what="node 3")
-        # Whoever goes by the probes may do this to one after the other.
+        # An operator who relies on the checks may now stop the other nodes, one after the other.
         for node in (1, 2):
             run("Cluster/node", node, "kill")
         slowed.terminate()

@@ -1,4 +1,4 @@
-"""A redrive that is interrupted by the deaths of leaders returns each dead letter once, to its own queue."""
+"""A redrive returns each dead letter exactly once to its original queue, even if leaders are killed meanwhile."""
 import contextlib
 import http.client
 import os
@@ -15,7 +15,7 @@ from traffic import drain
 
 
 def redrive(queue, node, **selection):
-    """Repeats requests until the selection is finished. After a failure it goes on at the next node."""
+    """Repeats the request until all selected messages are moved. After a failure, it continues on the next node."""
     def step():
         nonlocal node
         with contextlib.suppress(OSError, http.client.HTTPException):
@@ -49,7 +49,7 @@ def origins(queue):
 
 
 def make_dead_letters(queue, origins, total):
-    """Returns the bodies by origin. The origins take turns, so every part of the queue has letters of each."""
+    """Returns the bodies by origin. The origins alternate, so their dead letters are interleaved in the queue."""
     expected = {origin: [] for origin in origins}
     with connect(1) as connection:
         channel = connection.channel()

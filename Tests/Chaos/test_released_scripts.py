@@ -1,4 +1,4 @@
-"""What worked with the shell scripts of release 0.2.0, and the cluster directories that they have left."""
+"""Compatibility with the shell scripts of release 0.2.0, and with the cluster directories that they created."""
 import base64
 import hmac
 import json
@@ -20,12 +20,12 @@ from single import ROOT
 @pytest.fixture
 def directory(tmp_path):
     """The scripts act on a cluster in this directory."""
-    place = tmp_path / "cluster"
-    place.mkdir()
+    folder = tmp_path / "cluster"
+    folder.mkdir()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("WARREN_CLUSTER_DIR", str(place))
+        patch.setenv("WARREN_CLUSTER_DIR", str(folder))
         patch.setenv("WARREN_PORT_OFFSET", str(OWN_OFFSET))
-        yield place
+        yield folder
         run("Cluster/down")
 
 
@@ -33,7 +33,7 @@ def up(*arguments, **options):
     return run("Cluster/up", "--nodes", 1, *arguments, **options)
 
 
-def test_fresh_keeps_a_directory_that_neither_was_nor_becomes_a_node(directory):
+def test_fresh_keeps_the_directory_of_an_unused_node_number(directory):
     up()
     for name in ("node-1", "node-6"):
         (directory / name).mkdir(exist_ok=True)
@@ -60,7 +60,7 @@ def test_fresh_without_an_offset_returns_to_the_default_ports(directory):
     assert "127.0.0.1:5672 " in output
 
 
-def test_a_peer_port_of_the_users_choice_moves_no_other_port(directory):
+def test_custom_peer_port_does_not_change_the_other_ports(directory):
     extra = directory.parent / "own.conf"
     extra.write_text(f"cluster_formation.classic_config.nodes.1 = warren-1@127.0.0.1:{25677 + OWN_OFFSET}\n")
     up("--config", extra)
@@ -90,7 +90,7 @@ def test_the_scripts_log_in_with_the_token_in_the_environment(directory):
     assert "no queue 'absent'" in run("Cluster/leader", "absent", env=environment, check=False).stderr
 
 
-def test_a_fault_under_nohup_outlasts_a_hangup(directory):
+def test_fault_under_nohup_survives_sighup(directory):
     up()
     with subprocess.Popen(["nohup", ROOT / "Chaos/pause-node", "1", "--for", "1"], stdout=subprocess.PIPE) as fault:
         assert b"is paused" in fault.stdout.readline()
@@ -98,22 +98,22 @@ def test_a_fault_under_nohup_outlasts_a_hangup(directory):
         assert fault.wait(20) == 0
 
 
-def test_a_full_disk_may_last_for_months(directory):
+def test_fill_disk_accepts_a_duration_of_months(directory):
     assert "there is no cluster" in run("Chaos/fill-disk", 1, "--for", 9999999, check=False).stderr
 
 
-def test_heal_ends_a_fault_that_a_released_script_holds(directory):
+def test_heal_ends_a_fault_of_an_old_script(directory):
     with (
         subprocess.Popen(["bash", "-c", "read", "Chaos/slow-disk"], stdin=subprocess.PIPE) as holder,
-        subprocess.Popen(["bash", "-c", "read"], stdin=subprocess.PIPE) as stranger,
+        subprocess.Popen(["bash", "-c", "read"], stdin=subprocess.PIPE) as unrelated,
     ):
-        for process in (holder, stranger):
+        for process in (holder, unrelated):
             (directory / f"fault-{process.pid}").write_text("Chaos/slow-disk\n")
         assert "Interrupted and ended slow-disk" in run("Chaos/heal").stdout
-        assert (holder.poll(), stranger.poll()) == (-signal.SIGTERM, None)
+        assert (holder.poll(), unrelated.poll()) == (-signal.SIGTERM, None)
 
 
-def test_heal_ends_a_released_scripts_partition_through_sudo(user):
+def test_heal_ends_an_old_scripts_partition_through_sudo(user):
     rule = f'INPUT -m comment --comment "warren +{OWN_OFFSET} {user.cluster} ring;" -j DROP'
     tools = {"sudo": 'shift; "$@"', "iptables-save": f"echo '-A {rule}'", "iptables-restore": "/bin/cat >changes"}
     for name, text in tools.items():
@@ -129,7 +129,7 @@ def give_to_root(*paths):
 
 @needs_root
 @pytest.mark.parametrize("command", ["down", pytest.param("up", marks=pytest.mark.long), "up --fresh --nodes 1"])
-def test_sudo_returns_a_cluster_that_root_has_created_in_the_users_directory(user, command):
+def test_sudo_gives_a_root_owned_cluster_back_to_the_user(user, command):
     user.warren("local", "up", "--nodes", 1)
     user.warren("local", "down")
     give_to_root(*user.cluster.iterdir())

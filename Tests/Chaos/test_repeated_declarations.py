@@ -1,4 +1,4 @@
-"""A declaration that changes nothing needs no disk, and still sees every deletion that has returned."""
+"""A declaration that changes nothing writes nothing to disk, but still sees every completed deletion."""
 import uuid
 
 import pytest
@@ -22,7 +22,7 @@ def declare(channel, name):
     channel.exchange_bind(name, "amq.topic", name)
 
 
-def written():
+def bytes_written():
     return sum(total(scrape_port(http_port(node), "metrics")[0], "warren_log_written_bytes_total") for node in NODES)
 
 
@@ -31,14 +31,14 @@ def test_repeated_declarations_write_nothing(name, node):
     with connect(node) as connection:
         channel = connection.channel()
         declare(channel, name)
-        before = written()
+        before = bytes_written()
         for _ in range(500):
             declare(channel, name)
         # The nodes write a little by themselves. One entry for each round would take over 100 KB.
-        assert written() - before < 20_000
+        assert bytes_written() - before < 20_000
 
 
-def test_a_declaration_follows_a_deletion_through_another_node(name):
+def test_declaration_sees_a_deletion_through_another_node(name):
     with connect(1) as first, connect(2) as second, connect(3) as third:
         channels = [connection.channel() for connection in (first, second, third)]
         for channel in channels:

@@ -1,4 +1,4 @@
-"""Commands and status count a replica only once it has the data, and replicas go where they are of use."""
+"""Commands and status count a replica only once it has the data, and new replicas avoid unsuitable nodes."""
 import json
 import shutil
 
@@ -11,12 +11,12 @@ from placement import await_healing, placement
 from scraping import scrape_port, total
 from traffic import count, declare, fill, publish
 
-SINGLE = {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1}
-# No node is suspected on a busy machine. A kill is still noticed at once.
-PATIENT = {"cluster.failure_timeout": 20_000}
+ONE_REPLICA = {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1}
+# A long timeout keeps nodes from being suspected on a busy machine. A kill is still noticed at once.
+LONG_TIMEOUT = {"cluster.failure_timeout": 20_000}
 
 
-def await_features():
+def await_feature_flags():
     wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="the feature level")
 
 
@@ -24,13 +24,13 @@ def await_down(node):
     wait_for(lambda: not next(each["running"] for each in ask("nodes", 1) if each["id"] == node), what="the absence")
 
 
-def numbers(names):
+def node_ids(names):
     return sorted(int(name.split("@")[0].removeprefix("warren-")) for name in names)
 
 
 def test_the_disk_may_be_wiped_once_add_member_has_returned(alone):
-    await_features()
-    declare(3, "thin", arguments=SINGLE)
+    await_feature_flags()
+    declare(3, "thin", arguments=ONE_REPLICA)
     publish(3, "thin", 200, size=200_000)
     run("Chaos/delay", 3, "--by", 50)
     for node in (1, 2):
@@ -41,25 +41,25 @@ def test_the_disk_may_be_wiped_once_add_member_has_returned(alone):
 
 
 def test_a_replica_without_the_data_is_not_online(new_cluster):
-    new_cluster(5, settings=PATIENT)
-    await_features()
-    declare(1, "thin", arguments=SINGLE)
+    new_cluster(5, settings=LONG_TIMEOUT)
+    await_feature_flags()
+    declare(1, "thin", arguments=ONE_REPLICA)
     for node in (4, 5):
         run("Cluster/node", node, "pause")
     for node in (4, 5):
         assert exchange(1, "queues/quorum/%2F/thin/replicas/add", json.dumps({"node": str(node)}).encode())[0] < 300
     queue = ask("queues/%2F/thin", 1)
-    assert [numbers(queue.get(key, [])) for key in ("online", "joining", "members")] == [[1], [4, 5], [1, 4, 5]]
+    assert [node_ids(queue.get(key, [])) for key in ("online", "joining", "members")] == [[1], [4, 5], [1, 4, 5]]
     assert total(scrape_port(http_port(1))[0], "warren_queues_without_fault_tolerance") == 1
     for node in (4, 5):
         run("Cluster/node", node, "resume")
     wait_for(lambda: ask("warren/moves", 1)["count"] == 0, what="the copies")
-    assert numbers(ask("queues/%2F/thin", 1)["online"]) == [1, 4, 5] and have_three_voters(["thin"], 1)
+    assert node_ids(ask("queues/%2F/thin", 1)["online"]) == [1, 4, 5] and have_three_voters(["thin"], 1)
 
 
 def test_a_command_does_not_wait_for_a_stopped_node(alone):
-    await_features()
-    declare(1, "thin", arguments=SINGLE)
+    await_feature_flags()
+    declare(1, "thin", arguments=ONE_REPLICA)
     run("Cluster/node", 3, "stop")
     await_down(3)
     assert "is down" in warren("queue", "add-member", "thin", 3, node=1, timeout=60).stderr
@@ -69,8 +69,8 @@ def test_a_command_does_not_wait_for_a_stopped_node(alone):
 
 
 def test_new_replicas_avoid_a_node_with_an_alarm(new_cluster):
-    new_cluster(4, settings=PATIENT)
-    await_features()
+    new_cluster(4, settings=LONG_TIMEOUT)
+    await_feature_flags()
     run("Cluster/node", 4, "stop")
     run("Cluster/node", 4, "start", "--no-wait", env={"WARREN_DISK_FREE_LIMIT_ABSOLUTE": "1PB"})
     wait_for(lambda: all(map(alarmed, (1, 2, 3))), what="the alarm")
@@ -89,21 +89,21 @@ def test_a_zone_with_most_voters_is_reported(new_cluster):
     assert total(scrape_port(http_port(1))[0], "warren_metadata_critical_zones") == 1
 
 
-def test_forget_leaves_no_queue_short_because_another_node_is_down(new_cluster):
-    new_cluster(4, settings=PATIENT)
-    await_features()
+def test_forget_keeps_the_replica_count_while_another_node_is_down(new_cluster):
+    new_cluster(4, settings=LONG_TIMEOUT)
+    await_feature_flags()
     queues = [f"q{number}" for number in range(8)]
     fill(queues, 8)
     run("Cluster/node", 3, "stop")
     await_down(3)
-    # The node that is asked exits.
+    # The command is sent to the node that is being removed, which exits.
     assert "Too few" not in warren("cluster", "forget", 4, node=4, timeout=100).stdout
     run("Cluster/node", 3, "start")
     wait_for(lambda: all(members(queue, 1) == dict.fromkeys((1, 2, 3), "voter") for queue in queues), what="the copies")
 
 
 def test_forget_names_a_queue_that_needs_the_dead_node(alone):
-    declare(3, "thin", arguments=SINGLE)
+    declare(3, "thin", arguments=ONE_REPLICA)
     run("Cluster/node", 3, "kill")
     await_down(3)
     done = warren("cluster", "forget", 3, "--timeout", 20, node=1, check=False)
@@ -111,7 +111,7 @@ def test_forget_names_a_queue_that_needs_the_dead_node(alone):
 
 
 @pytest.mark.long
-def test_five_nodes_heal_twice(new_cluster):
+def test_self_healing_replaces_two_lost_nodes_in_turn(new_cluster):
     new_cluster(5, settings={"cluster.self_healing.after": 3_000})
     fill([f"q{number}" for number in range(8)], 8)
     for lost in (5, 4):

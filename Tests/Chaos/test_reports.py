@@ -74,7 +74,7 @@ def test_the_charts_are_legible_at_every_width(cluster, page, tmp_path):
 
 
 @pytest.fixture
-def other(tmp_path):
+def other_cluster(tmp_path):
     """A second cluster, at OFFSET + 100, and the command that restarts its nodes."""
     environment = {"WARREN_CLUSTER_DIR": str(tmp_path / "other"), "WARREN_PORT_OFFSET": str(OFFSET + 100)}
     try:
@@ -84,14 +84,14 @@ def other(tmp_path):
         run("Cluster/down", env=environment)
 
 
-def test_another_cluster_is_measured_beside_it(cluster, other, tmp_path):
+def test_compare_option_measures_a_second_cluster(cluster, other_cluster, tmp_path):
     def processes():
-        return [subprocess.check_output([*other, str(node), "pid"]) for node in NODES]
+        return [subprocess.check_output([*other_cluster, str(node), "pid"]) for node in NODES]
 
     before = processes()
     done = run(
         "Chaos/failover", "--compare", amqp(OFFSET + 100), "--compare-node", http(OFFSET + 100),
-        "--compare-restart-command", *other, "--report", tmp_path / "r.html", "--json", tmp_path / "r.json")
+        "--compare-restart-command", *other_cluster, "--report", tmp_path / "r.html", "--json", tmp_path / "r.json")
     own, compared = json.loads((tmp_path / "r.json").read_text())["runs"]
     assert not own["compared"] and compared["compared"] and compared["summary"]["ok"]
     restarted = [node for node, old, new in zip(NODES, before, processes(), strict=True) if old != new]
@@ -101,7 +101,7 @@ def test_another_cluster_is_measured_beside_it(cluster, other, tmp_path):
 
 
 def test_a_process_that_does_not_serve_the_address_is_not_signalled(cluster, tmp_path):
-    """The addresses are in different orders, so the leader's process is not the one behind its AMQP address."""
+    """The address lists are in different orders, so the leader's process does not listen on its AMQP address."""
     done = run(
         "Chaos/failover", "--compare", amqp(nodes=[2, 3, 1]), "--compare-node", http(),
         "--compare-restart-command", "false", "--report", tmp_path / "r.html", check=False)

@@ -1,4 +1,4 @@
-"""A drain out of log order reads little more from the log than it delivers."""
+"""Consuming a backlog out of log order reads little more from the log than is delivered."""
 import pathlib
 import random
 import re
@@ -45,8 +45,8 @@ def fill(queue, kind, keys):
         channel = connection.channel()
         channel.tx_select()
         for number, key in enumerate(keys):
-            place = {"priority": key} if kind == "priorities" else {"headers": {"key": str(key)}}
-            channel.basic_publish("", queue, body(number), pika.BasicProperties(delivery_mode=2, **place))
+            ordering = {"priority": key} if kind == "priorities" else {"headers": {"key": str(key)}}
+            channel.basic_publish("", queue, body(number), pika.BasicProperties(delivery_mode=2, **ordering))
             if number % 1000 == 999:
                 channel.tx_commit()
         channel.tx_commit()

@@ -18,40 +18,40 @@ def shard_threads(node):
     return sorted(name for name in names if name.startswith("shard "))
 
 
-def under_load(nodes, mark, there, action):
-    """Does something while clients of these nodes publish, and adds what was confirmed to `there`."""
-    load = [Load(node, QUEUES, b"%s%d" % (mark, node)) for node in nodes]
-    wait_for(lambda: all(len(part.gaps) > 50 for part in load), what="load")
+def under_load(nodes, prefix, published, action):
+    """Runs `action` while clients publish through these nodes, and adds the confirmed bodies to `expected`."""
+    load = [Load(node, QUEUES, b"%s%d" % (prefix, node)) for node in nodes]
+    wait_for(lambda: all(len(client.gaps) > 50 for client in load), what="load")
     action()
-    counts = [len(part.gaps) for part in load]
-    wait_for(lambda: all(len(part.gaps) > count + 50 for part, count in zip(load, counts, strict=True)))
-    for part in load:
-        for queue, bodies in part.stop().items():
-            there[queue] += bodies
+    counts = [len(client.gaps) for client in load]
+    wait_for(lambda: all(len(client.gaps) > count + 50 for client, count in zip(load, counts, strict=True)))
+    for client in load:
+        for queue, bodies in client.stop().items():
+            published[queue] += bodies
 
 
-def test_the_number_of_shards_changes_node_by_node(alone):
-    there = fill(QUEUES, 400)
+def test_changing_the_shard_count_node_by_node_loses_nothing(alone):
+    published = fill(QUEUES, 400)
     for step, (node, shards) in enumerate([(1, 4), (2, 4), (3, 4), (2, 3), (1, 1)]):
         def restart(node=node, shards=shards):
-            # A crash leaves a log that the next start has to divide differently.
+            # After a crash, the next start has to distribute the log over a different number of shards.
             run("Cluster/node", node, "kill" if shards == 3 else "stop")
             run("Cluster/node", node, "start", env={"WARREN_SHARDS": str(shards)})
             wait_for(is_healthy, seconds=60, what="a healthy cluster")
 
-        under_load([other for other in NODES if other != node], b"s%d" % step, there, restart)
+        under_load([other for other in NODES if other != node], b"s%d" % step, published, restart)
         assert shard_threads(node) == [f"shard {number}" for number in range(1, shards + 1) if shards > 1]
         if node == 2:
-            # Heartbeats and the main connection, and one for each shard if both nodes have the same number.
+            # One heartbeat connection, one main connection, and one for each shard if the shard counts are equal.
             expected = 6 if shards == 4 else 2
             wait_for(lambda expected=expected: len(connections(1, 2)) == expected, what=f"{expected} connections")
     for node in NODES:
         def listed(node=node):
             return {queue["name"]: queue["messages"] for queue in ask("queues/%2F", node)}
 
-        wait_for(lambda: listed() == {queue: len(there[queue]) for queue in QUEUES}, what="the queues' lengths")
+        wait_for(lambda: listed() == {queue: len(published[queue]) for queue in QUEUES}, what="the queues' lengths")
     for queue in QUEUES:
-        judge(there[queue], drain(queue))
+        judge(published[queue], drain(queue))
 
 
 @pytest.mark.long

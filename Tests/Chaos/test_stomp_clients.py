@@ -50,7 +50,7 @@ def stomp_py(transport, nodes):
 
 @pytest.mark.parametrize("transport", ["tcp", pytest.param("tls", marks=pytest.mark.long), "ws"])
 def test_stomp_py_loses_nothing_when_its_node_is_killed(queue, transport):
-    """The publisher is connected to the leader. It reconnects, and sends again what has no receipt."""
+    """The publisher is connected to the leader. It reconnects, and resends the messages that have no receipt."""
     victim, destination = leader(queue), f"/amq/queue/{queue}"
     others = [node for node in NODES if node != victim]
     # Over TLS, stomp.py 9.0 does not notice that its server has died.
@@ -104,7 +104,7 @@ def chat_queues():
 
 def test_the_chat_continues_when_the_leader_of_its_queues_is_killed(cluster, chat_page, browser, page):
     """Alice is connected to the node that is killed, and Bob to another one."""
-    tabs, said = {}, []
+    tabs, sent = {}, []
     for name, nodes in (("alice", (1, 3)), ("bob", (2, 3))):
         browser.switch_to.new_window("tab")
         servers = ",".join(f"ws://127.0.0.1:{15710 + node + OFFSET}/ws" for node in nodes)
@@ -115,12 +115,12 @@ def test_the_chat_continues_when_the_leader_of_its_queues_is_killed(cluster, cha
     def say(name, text):
         browser.switch_to.window(tabs[name])
         page.find("#text").send_keys(text + "\n")
-        said.append(f"{name}: {text}")
+        sent.append(f"{name}: {text}")
 
-    def everyone_has_read_everything():
+    def await_messages_in_all_tabs():
         for tab in tabs.values():
             browser.switch_to.window(tab)
-            page.until(lambda: sorted(page.text("#messages").splitlines()) == sorted(said))
+            page.until(lambda: sorted(page.text("#messages").splitlines()) == sorted(sent))
 
     queues = wait_for(lambda: len(found := chat_queues()) == 2 and found, what="a queue for each tab")
     try:
@@ -128,15 +128,15 @@ def test_the_chat_continues_when_the_leader_of_its_queues_is_killed(cluster, cha
             exchange(1, f"queues/quorum/%2F/{queue}/transfer", json.dumps({"node": "1"}).encode())
             wait_for(lambda queue=queue: leader(queue) == 1, what="node 1 as the leader")
         say("alice", "grüß dich: <b>Bob</b>")
-        everyone_has_read_everything()
-        # The node is frozen first, so that both messages are on their way when it dies.
+        await_messages_in_all_tabs()
+        # The node is paused first, so that both messages are in flight when it is killed.
         run("Cluster/node", 1, "pause")
         say("alice", "are you there?")
         say("bob", "still here")
         run("Cluster/node", 1, "kill")
         say("alice", "good")
         say("bob", "nothing was lost")
-        everyone_has_read_everything()
+        await_messages_in_all_tabs()
         browser.switch_to.window(tabs["alice"])
         assert str(15713 + OFFSET) in page.text("#status") and page.errors() == []
     finally:

@@ -1,4 +1,4 @@
-"""What each release stored opens whole, and so does its backup. stored/README.md describes the folders."""
+"""The data directories and backups of each release open without loss. stored/README.md describes the folders."""
 import pytest
 
 from stored import compare, protocols, transit, work
@@ -22,13 +22,13 @@ def nodes(tmp_path, folder):
 def variants():
     for folder in FOLDERS:
         for then in ["nothing", "kill", "stop"]:
-            is_usual = then == "nothing" or (folder, then) == ("04d94fc", "kill")
-            yield pytest.param(folder, then, marks=[] if is_usual else [pytest.mark.long])
+            is_default = then == "nothing" or (folder, then) == ("04d94fc", "kill")
+            yield pytest.param(folder, then, marks=[] if is_default else [pytest.mark.long])
 
 
 @pytest.mark.parametrize("folder, then", list(variants()))
-def test_stored_data_open_whole(nodes, folder, then):
-    """Also what this release has made of them, once it has begun with its own formats."""
+def test_data_of_earlier_releases_opens_without_loss(nodes, folder, then):
+    """With `then`, the nodes restart first, so they also read what this release has written to the old directories."""
     with nodes.with_data():
         if then != "nothing":
             nodes.stop() if then == "kill" else nodes.shut_down()
@@ -37,13 +37,13 @@ def test_stored_data_open_whole(nodes, folder, then):
         CHECKS[kind_of(folder)](nodes, is_restored=False)
         nodes.expect_intact()
         if folder in QUORUM_BY_DEFAULT:
-            # A declaration still means what it did in that release.
+            # A declaration without a type still creates a quorum queue, as in that release.
             assert nodes[0].ask("PUT", "queues/%2F/twin", {"durable": True})[0] == 201
             wait_for(lambda: nodes[0].get("queues/%2F/twin").get("delivery_limit") == 20, what="a quorum queue's limit")
 
 
 # The first folder has no backup.
 @pytest.mark.parametrize("folder", [folder for folder in FOLDERS if folder != "04d94fc"])
-def test_a_stored_backup_is_restored_whole(nodes, folder):
+def test_backup_of_an_earlier_release_is_restored_without_loss(nodes, folder):
     with nodes.with_backup():
         CHECKS[kind_of(folder)](nodes, is_restored=True)

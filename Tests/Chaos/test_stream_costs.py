@@ -1,4 +1,4 @@
-"""What a stream costs stays in proportion with many streams, consumers or names, and with a small limit."""
+"""The resource use of streams stays bounded with many streams, consumers or names, and with a small size limit."""
 import contextlib
 import os
 import pathlib
@@ -20,7 +20,7 @@ MIB = 1 << 20
 
 
 @contextlib.contextmanager
-def wire(node=1):
+def stream_client(node=1):
     with socket.create_connection(("127.0.0.1", 5551 + node + OFFSET), timeout=60) as stream:
         client = StreamWire(stream)
         assert client.log_in() == 1
@@ -35,7 +35,7 @@ def append(client, count, size):
 
 
 def fill(stream, count, size, arguments=None):
-    with wire() as client:
+    with stream_client() as client:
         assert client.create(stream, {"initial-cluster-size": "1", **(arguments or {})}) == 1
         assert client.declare_publisher(0, stream) == 1
         append(client, count, size)
@@ -54,13 +54,13 @@ def test_a_small_size_limit_makes_no_more_files_than_a_large_one(alone):
 
 def test_a_busy_stream_is_written_once_and_survives_the_kill_of_all_nodes(alone):
     def written(node):
-        """What the node has written in all, which a tmpfs does not count, and what it has copied from its log."""
+        """Returns the node's total bytes written, which is 0 on a tmpfs, and the bytes in its stream files."""
         pid = (CLUSTER / f"node-{node}" / "pid").read_text().strip()
         total = re.search(r"^write_bytes: (\d+)", pathlib.Path(f"/proc/{pid}/io").read_text(), re.MULTILINE)
         return int(total[1]), stored_bytes(node)
 
     def publish_8_mib():
-        with wire() as client:
+        with stream_client() as client:
             wait_for(lambda: client.declare_publisher(0, "busy") == 1, seconds=60, what="a leader")
             for _ in range(16):
                 batch = [os.urandom(1_024) for _ in range(512)]
@@ -70,7 +70,7 @@ def test_a_busy_stream_is_written_once_and_survives_the_kill_of_all_nodes(alone)
 
     def read_all(node):
         found = []
-        with wire(node) as client:
+        with stream_client(node) as client:
             wait_for(lambda: client.subscribe(0, "busy", credit=10) == 1, seconds=60, what="a leader")
             while len(found) < len(messages):
                 found += client.chunk().entries
@@ -80,7 +80,7 @@ def test_a_busy_stream_is_written_once_and_survives_the_kill_of_all_nodes(alone)
     wait_for(lambda: all(flag["state"] == "enabled" for node in NODES for flag in ask("feature-flags", node)),
              seconds=60, what="all features")
     fill("busy", 0, 0, {"initial-cluster-size": "3"})
-    # A node copies the start of a stream, and what arrives while it lags, so each needs only one cheap round.
+    # A node copies the start of a stream, and whatever arrives while it lags, so one cheap round per node is enough.
     messages, costs, waiting = [], [], set(NODES)
     while waiting:
         assert len(messages) < 100_000, costs
@@ -101,7 +101,7 @@ def test_a_busy_stream_is_written_once_and_survives_the_kill_of_all_nodes(alone)
 
 
 @pytest.mark.long
-def test_many_quiet_streams_keep_no_more_log_than_one(alone):
+def test_many_idle_streams_keep_no_more_log_than_one(alone):
     def log_size():
         with contextlib.suppress(FileNotFoundError):
             return sum(path.stat().st_size for path in data(1).glob("segment-*"))
@@ -116,7 +116,7 @@ def test_many_quiet_streams_keep_no_more_log_than_one(alone):
 
 
 @pytest.mark.long
-def test_inactive_group_members_cost_an_append_nothing(alone):
+def test_inactive_group_members_do_not_slow_down_appends(alone):
     def cpu_ticks():
         pid = (CLUSTER / "node-1" / "pid").read_text().strip()
         with open(f"/proc/{pid}/stat") as stat:
@@ -127,10 +127,10 @@ def test_inactive_group_members_cost_an_append_nothing(alone):
         with contextlib.ExitStack() as connections:
             for member in range(members):
                 if member % 250 == 0:
-                    client = connections.enter_context(wire())
+                    client = connections.enter_context(stream_client())
                 properties = {"single-active-consumer": "true", "name": "group"}
                 assert client.subscribe(member % 250, stream, NEXT, properties=properties) == 1
-            publisher = connections.enter_context(wire())
+            publisher = connections.enter_context(stream_client())
             assert publisher.declare_publisher(0, stream) == 1
             append(publisher, 200, 10)
             before = cpu_ticks()
@@ -142,11 +142,11 @@ def test_inactive_group_members_cost_an_append_nothing(alone):
 
 
 @pytest.mark.long
-def test_generated_names_evict_obsolete_offsets_first_and_others_with_a_log_line(alone):
+def test_too_many_consumer_names_evict_obsolete_offsets_first_and_log_other_evictions(alone):
     with connect(1) as connection:
         arguments = {"x-queue-type": "stream", "x-stream-initial-offset": 100, "x-initial-cluster-size": 1}
         connection.channel().queue_declare("log", durable=True, arguments=arguments)
-    with wire() as client:
+    with stream_client() as client:
         def store(prefix, count, offset):
             for number in range(count):
                 client.send(STORE_OFFSET, text(f"{prefix}-{number}") + text("log") + struct.pack(">Q", offset))

@@ -1,4 +1,5 @@
-"""No removal of a replica deletes the last copy of a stream's messages, and lost messages can be seen and given up."""
+"""Removing a replica never deletes the last copy of a stream's messages. Lost ranges are reported and can be skipped.
+"""
 import json
 import os
 import re
@@ -57,7 +58,7 @@ def test_a_replica_with_the_last_copy_is_not_removed(alone):
     assert read("log", 2, COUNT) == expected
 
 
-def test_a_leaving_replica_first_repairs_damage_that_nobody_has_found(alone):
+def test_removed_replica_first_repairs_undetected_damage_on_the_remaining_one(alone):
     publish("log", 0, 0, replicas=2)
     (other,) = members("log").keys() - {1}
     expected = fill((1, other), replicas=2)
@@ -70,7 +71,7 @@ def test_a_leaving_replica_first_repairs_damage_that_nobody_has_found(alone):
 
 
 @pytest.mark.long
-def test_a_forced_removal_lets_the_stream_go_on(alone):
+def test_stream_continues_after_a_forced_removal_of_the_last_copy(alone):
     expected = leave_the_only_copy_on_a_stopped_node()
     assert "warren-3" in warren("stream", "give-up", "log", "--from", 0, "--to", 0, check=False).stderr
     warren("cluster", "forget", 3, "--force", timeout=60)

@@ -12,7 +12,7 @@ STREAM = ",".join(f"127.0.0.1:{5551 + node + OFFSET}" for node in NODES)
 @pytest.mark.parametrize("load", [["--seconds", 0.5, "--warmup", 0], ["--backlog", 2000]], ids=["live", "replay"])
 @pytest.mark.parametrize("protocol, options", [
     ("amqp091", ["--queue-type", "stream"]), ("stream", ["--stream-protocol", STREAM])], ids=["amqp091", "stream"])
-def test_every_consumer_of_a_benchmark_reads_everything(cluster, tmp_path, protocol, options, load):
+def test_every_benchmark_consumer_reads_all_messages(cluster, tmp_path, protocol, options, load):
     report = measure(
         tmp_path, BINARY, "bench", "--amqp", AMQP, "--queues", 2, "--consumers", 3, "--size", 100, *options, *load)
     assert (report["scenario"]["protocol"], report["scenario"]["queue_type"]) == (protocol, "stream")

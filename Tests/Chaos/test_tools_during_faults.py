@@ -18,12 +18,12 @@ def warren(*arguments, node=None):
     return run(BINARY, *arguments, *address, check=False)
 
 
-def reached_by(node):
+def reachable_from(node):
     return {one["id"] for one in ask("nodes", node) if one["running"]}
 
 
 def started(*arguments):
-    """The nodes that Cluster/up lists."""
+    """Runs Cluster/up, and returns the numbers of the nodes that it lists."""
     lines = run("Cluster/up", *arguments).stdout.splitlines()
     return [int(line.split()[0]) for line in lines if line[0].isdigit()]
 
@@ -33,44 +33,44 @@ def await_health():
 
 
 @pytest.fixture
-def healed(queue):
+def healed_queue(queue):
     """A queue, in a cluster that is healed afterwards."""
     yield queue
     run("Chaos/heal")
 
 
 @needs_root
-def test_commands_prefer_the_majority(healed):
+def test_commands_prefer_the_majority(healed_queue):
     run("Chaos/partition", 1)
     # Node 1 may not have noticed the partition yet.
     assert "warren-1 is down" in run("Cluster/status", check=False).stdout.splitlines()[-1]
-    wait_for(lambda: ask(f"queues/%2F/{healed}").get("leader", "").startswith(("warren-2", "warren-3")))
-    assert run("Cluster/leader", healed).stdout.split()[0] in ("2", "3")
-    state = warren("queue", "show", healed, "--field", "state")
+    wait_for(lambda: ask(f"queues/%2F/{healed_queue}").get("leader", "").startswith(("warren-2", "warren-3")))
+    assert run("Cluster/leader", healed_queue).stdout.split()[0] in ("2", "3")
+    state = warren("queue", "show", healed_queue, "--field", "state")
     assert (state.stdout, state.stderr) == ("running\n", "")
-    assert json.loads(warren("queue", "why", healed, "--format", "json").stdout)["cause"] != "minority"
-    assert warren("queue", "purge", healed).returncode == 0
+    assert json.loads(warren("queue", "why", healed_queue, "--format", "json").stdout)["cause"] != "minority"
+    assert warren("queue", "purge", healed_queue).returncode == 0
     assert warren("check", "ready").returncode == 1, "a check is about the first node alone"
 
 
 @needs_root
-def test_a_partitioned_node_says_whose_view_it_shows(healed):
+def test_partitioned_node_warns_of_its_partial_view(healed_queue):
     run("Chaos/partition", 1)
-    wait_for(lambda: reached_by(1) == {1})
+    wait_for(lambda: reachable_from(1) == {1})
     status = warren("status", node=1)
     assert status.returncode == 1 and status.stdout.splitlines()[-1] == f"Unhealthy: {CAVEAT}"
     # The table of queues is as wide as their names require.
     assert max(len(line) for line in status.stdout.splitlines() if "quorum" not in line and "vhost" not in line) <= 100
-    for command in (["status"], ["cluster", "status"], ["queue", "list"], ["queue", "why", healed]):
+    for command in (["status"], ["cluster", "status"], ["queue", "list"], ["queue", "why", healed_queue]):
         done = warren(*command, "--format", "json", node=1)
         assert json.loads(done.stdout) and done.stderr == CAVEAT + "\n"
     assert CAVEAT in warren("top", "--once", "--interval", 0.1, node=1).stdout
 
 
 @needs_root
-def test_a_node_behind_one_cut_link_is_not_down(healed):
+def test_a_node_behind_one_cut_link_is_not_down(healed_queue):
     run("Chaos/partition", 1, "--from", 3)
-    wait_for(lambda: reached_by(1) == {1, 2})
+    wait_for(lambda: reachable_from(1) == {1, 2})
     expected = "warren-3 is reachable from warren-2 but not from warren-1"
     wait_for(lambda: expected in warren("status", node=1).stdout, what="the cut link in the summary")
     wait_for(lambda: ask("warren/health", 2)["missing_links"], what="the cut link in the health of the third node")
@@ -97,8 +97,8 @@ def test_heal_restarts_killed_nodes(cluster, victims):
 def test_heal_leaves_stopped_nodes_down(cluster):
     run("Cluster/node", 3, "stop")
     run("Cluster/node", 2, "kill")
-    said = run("Chaos/heal").stdout
-    assert "Restarted node 2" in said and "Node 3 is still down" in said
+    output = run("Chaos/heal").stdout
+    assert "Restarted node 2" in output and "Node 3 is still down" in output
     run("Cluster/down")
     assert "nothing to heal" in run("Chaos/heal").stdout
 
@@ -147,5 +147,5 @@ def test_a_lost_single_replica_is_not_online(alone):
     shutil.rmtree(CLUSTER / f"node-{owner}/data")
     run("Cluster/node", owner, "start", "--no-wait")
     wait_for(lambda: "has lost" in ask("queues/%2F/single/why", observer)["sentence"], what="the diagnosis")
-    assert owner in reached_by(observer) and ask("queues/%2F/single", observer)["online"] == []
+    assert owner in reachable_from(observer) and ask("queues/%2F/single", observer)["online"] == []
     assert ask("warren/health", observer)["leaderless_count"] == 1

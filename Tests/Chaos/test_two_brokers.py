@@ -29,7 +29,7 @@ echo ready
 exec cat
 """
 # A web server that gives every request the status and the body of its arguments, or no answer at all.
-STRANGER = """
+FOREIGN_SERVER = """
 import socket, sys
 server, kept = socket.create_server(("127.0.0.1", 15672)), []
 print("ready", flush=True)
@@ -50,7 +50,7 @@ READING_COMMANDS = re.compile(
 
 
 class Machine:
-    """A network and an /etc of its own, in which an ordinary user has none of Warren's variables."""
+    """A private network and /etc, in which an ordinary user runs commands without Warren's environment variables."""
 
     def __init__(self, user, holder):
         self.user, self.enter = user, [shutil.which("nsenter"), f"--target={holder.pid}", "--net", "--mount"]
@@ -64,13 +64,13 @@ class Machine:
             self.command(*arguments), env={"HOME": str(self.user.home), **variables}, stdin=subprocess.DEVNULL,
             capture_output=True, text=True, timeout=120)
 
-    def fine(self, *arguments, **variables):
+    def warren_ok(self, *arguments, **variables):
         done = self.warren(*arguments, **variables)
         assert done.returncode == 0, done.stdout + done.stderr
         return done
 
     def queues(self, node):
-        listed = json.loads(self.fine("queue", "list", "--format", "json", "--node", node).stdout)
+        listed = json.loads(self.warren_ok("queue", "list", "--format", "json", "--node", node).stdout)
         return {queue["name"]: queue["messages"] for queue in listed}
 
     @contextlib.contextmanager
@@ -90,7 +90,7 @@ class Machine:
 
     @contextlib.contextmanager
     def installed_configuration(self):
-        """As the Debian package leaves it: the user cannot look into the directory."""
+        """Creates /etc/warren as the Debian package does, so that the user cannot read the directory."""
         subprocess.run([*self.enter, "sh", "-ec", "mkdir -m 750 /etc/warren; : >/etc/warren/warren.conf"], check=True)
         try:
             yield
@@ -107,20 +107,20 @@ def machine_with_cluster(directory, offset):
             pytest.skip("overlays cannot be mounted here")
         machine = Machine(user, holder)
         try:
-            machine.fine("local", "up", "--nodes", "1", WARREN_PORT_OFFSET=str(offset))
+            machine.warren_ok("local", "up", "--nodes", "1", WARREN_PORT_OFFSET=str(offset))
             yield machine
         finally:
-            machine.fine("local", "down", "--delete")
+            machine.warren_ok("local", "down", "--delete")
 
 
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory):
-    with machine_with_cluster(tmp_path_factory.mktemp("layers"), OWN_OFFSET) as made:
-        yield made
+    with machine_with_cluster(tmp_path_factory.mktemp("layers"), OWN_OFFSET) as result:
+        yield result
 
 
-def changing_examples():
-    """The manual has an example of every command."""
+def mutating_examples():
+    """Yields the arguments of each command that changes the broker. The manual has an example of every command."""
     for line in re.findall(r"^    warren (.*)", (ROOT / "docs/reference/commands.md").read_text(), re.MULTILINE):
         if not OTHER_COMMANDS.match(line) and not READING_COMMANDS.match(line):
             yield shlex.split(re.sub(r" --(node \S+|dry-run|check)", "", line))
@@ -131,18 +131,18 @@ def changing_examples():
 def test_a_purge_is_refused_until_an_option_chooses_the_broker(machine):
     with machine.other_warren():
         for node in (DEFAULT, LOCAL):
-            machine.fine("queue", "declare", "purged", "--node", node)
-            machine.fine("exchange", "publish", "amq.default", "purged", "--payload", "x", "--node", node)
+            machine.warren_ok("queue", "declare", "purged", "--node", node)
+            machine.warren_ok("exchange", "publish", "amq.default", "purged", "--payload", "x", "--node", node)
         done = machine.warren("queue", "purge", "purged")
         assert [machine.queues(node)["purged"] for node in (DEFAULT, LOCAL)] == [1, 1]
         assert (done.returncode, done.stdout, done.stderr.count("\n")) == (64, "", 1)
         assert re.findall(r"--node (\S+)", done.stderr) == [DEFAULT, LOCAL]
-        machine.fine("queue", "purge", "purged", "--node", DEFAULT)
+        machine.warren_ok("queue", "purge", "purged", "--node", DEFAULT)
         assert [machine.queues(node)["purged"] for node in (DEFAULT, LOCAL)] == [0, 1]
 
 
 def test_every_command_that_changes_something_is_refused(machine):
-    examples = list(changing_examples())
+    examples = list(mutating_examples())
     assert len(examples) > 50
     with machine.other_warren():
         for words in examples:
@@ -150,12 +150,12 @@ def test_every_command_that_changes_something_is_refused(machine):
             assert done.returncode == 64 and f"--node {LOCAL}" in done.stderr, (words, done.stderr)
 
 
-def test_a_cluster_on_the_default_ports_counts_without_its_first_node(machine):
+def test_cluster_on_the_default_ports_is_detected_without_its_first_node(machine):
     with machine.other_warren(port=15673):
         assert "--node http://127.0.0.1:15673 " in machine.warren("queue", "declare", "refused").stderr
 
 
-def test_reading_variables_and_measurements_still_choose(machine):
+def test_variables_choose_the_broker_and_read_only_commands_use_the_local_cluster(machine):
     choices = {
         "by-offset": ({"WARREN_PORT_OFFSET": str(OWN_OFFSET)}, LOCAL),
         "by-zero": ({"WARREN_PORT_OFFSET": "0"}, DEFAULT),
@@ -164,46 +164,46 @@ def test_reading_variables_and_measurements_still_choose(machine):
     (machine.user.home / "password").write_text("guest\n")
     with machine.other_warren():
         for name, (variables, _) in choices.items():
-            machine.fine("queue", "declare", name, **variables)
+            machine.warren_ok("queue", "declare", name, **variables)
         for node in (DEFAULT, LOCAL):
             expected = {name for name, (_, chosen) in choices.items() if chosen == node}
             assert machine.queues(node).keys() & choices.keys() == expected
         for command in [
                 "queue show by-offset", "queue peek by-offset", "queue browse by-offset", "queue export by-offset -",
                 "queue remove by-offset --all --dry-run", "user list", "shovel list", "backup local.backup", "status"]:
-            assert machine.fine(*command.split()).stderr.startswith(NOTICE), command
-        assert "by-offset" in machine.fine("local", "status").stdout
-        assert f"amqp://127.0.0.1:{5672 + OWN_OFFSET}" in machine.fine("bench", "--help").stdout
+            assert machine.warren_ok(*command.split()).stderr.startswith(NOTICE), command
+        assert "by-offset" in machine.warren_ok("local", "status").stdout
+        assert f"amqp://127.0.0.1:{5672 + OWN_OFFSET}" in machine.warren_ok("bench", "--help").stdout
 
 
 @pytest.mark.parametrize("answer", [["200", "<title>RabbitMQ Management</title>"], ["401", ""], []], ids=str)
-def test_another_program_on_the_default_port_is_no_obstacle_and_gets_no_login(machine, answer):
-    with machine.running([*machine.enter, sys.executable, "-c", STRANGER, *answer]) as stranger:
-        assert stranger.stdout.readline() == "ready\n"
-        assert machine.fine("queue", "declare", "beside-a-stranger").stderr.startswith(NOTICE)
-        stranger.kill()
-        assert "authorization" not in stranger.stdout.read().lower()
+def test_another_program_on_the_default_port_is_ignored_and_gets_no_credentials(machine, answer):
+    with machine.running([*machine.enter, sys.executable, "-c", FOREIGN_SERVER, *answer]) as server:
+        assert server.stdout.readline() == "ready\n"
+        assert machine.warren_ok("queue", "declare", "beside-a-stranger").stderr.startswith(NOTICE)
+        server.kill()
+        assert "authorization" not in server.stdout.read().lower()
 
 
 def test_a_check_says_that_it_has_checked_the_local_cluster(machine):
-    done = machine.fine("check", "ready")
+    done = machine.warren_ok("check", "ready")
     assert (done.stdout, done.stderr) == ("ok\n", NOTICE + "\n")
-    assert machine.fine("check", "ready", "--node", LOCAL).stderr == ""
+    assert machine.warren_ok("check", "ready", "--node", LOCAL).stderr == ""
 
 
-def test_a_check_is_about_the_installed_broker_even_if_that_is_dead(machine):
+def test_check_targets_the_installed_broker_even_if_it_is_down(machine):
     with machine.installed_configuration():
         done = machine.warren("check", "ready")
         assert (done.returncode, done.stdout) == (69, "") and DEFAULT in done.stderr
-        assert machine.fine("queue", "declare", "during-an-outage").stderr.startswith(NOTICE)
-        machine.fine("check", "ready", WARREN_PORT_OFFSET=str(OWN_OFFSET))
-        machine.fine("check", "ready", WARREN_CLUSTER_DIR=str(machine.user.cluster))
+        assert machine.warren_ok("queue", "declare", "during-an-outage").stderr.startswith(NOTICE)
+        machine.warren_ok("check", "ready", WARREN_PORT_OFFSET=str(OWN_OFFSET))
+        machine.warren_ok("check", "ready", WARREN_CLUSTER_DIR=str(machine.user.cluster))
         with machine.other_warren():
-            done = machine.fine("check", "ready")
+            done = machine.warren_ok("check", "ready")
             assert (done.stdout, done.stderr) == ("ok\n", "")
 
 
 @pytest.mark.parametrize("offset", [0, 1])
 def test_a_local_cluster_on_a_default_port_is_not_a_second_broker(tmp_path, offset):
     with machine_with_cluster(tmp_path, offset) as machine:
-        assert machine.fine("queue", "declare", "alone").stderr == ""
+        assert machine.warren_ok("queue", "declare", "alone").stderr == ""

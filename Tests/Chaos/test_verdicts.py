@@ -1,4 +1,4 @@
-"""Every checker can fail: what happens to messages behind its back changes its verdict."""
+"""Each message checker can fail: removing, changing or duplicating its messages changes its verdict."""
 import contextlib
 import json
 import os
@@ -34,7 +34,7 @@ def purge(channel, queue):
 
 
 def lose_backlog(channel, queue):
-    """Also takes the unacknowledged messages, as a broker would that forgets the queue's contents."""
+    """Recreates the queue, which also removes the unacknowledged messages, like a broker that loses a queue's data."""
     channel.queue_delete(queue)
     channel.queue_declare(queue, durable=True, arguments={"x-queue-type": "quorum"})
 
@@ -45,7 +45,7 @@ def change_body(channel, queue):
 
 
 def duplicate(channel, queue):
-    """Two copies, because the original comes back with the redelivered flag, which excuses one."""
+    """Publishes two copies, because the original is redelivered, and a redelivery explains one duplicate."""
     method, properties, body = wait_for(lambda: (got := channel.basic_get(queue))[0] and got)
     for _ in range(2):
         channel.basic_publish("", queue, body, properties)
@@ -85,7 +85,7 @@ LONG = pytest.mark.long
 @pytest.mark.parametrize("harm, count", [
     (purge, "lost"), pytest.param(lose_backlog, "lost", marks=LONG), pytest.param(change_body, "corrupt", marks=LONG),
     (duplicate, "duplicates_unexplained")])
-def test_a_trial_fails(cluster, tmp_path, harm, count):
+def test_failover_trial_fails_if_messages_are_tampered_with(cluster, tmp_path, harm, count):
     with started(tmp_path, "Chaos/failover", "--warmup", 1) as (process, result):
         queue = backlog_of("failover")
         with channel_at_any_node() as channel:
@@ -98,7 +98,7 @@ def test_a_trial_fails(cluster, tmp_path, harm, count):
 @pytest.mark.parametrize("harm, count", [
     pytest.param(purge, "lost", marks=LONG), pytest.param(lose_backlog, "lost", marks=LONG),
     pytest.param(change_body, "corrupt", marks=LONG), (duplicate, "duplicates_unexplained")])
-def test_a_storm_fails(cluster, tmp_path, harm, count):
+def test_storm_fails_if_messages_are_tampered_with(cluster, tmp_path, harm, count):
     with started(tmp_path, "Chaos/storm", "--for", "2s", "--fault", "disconnect", "--metadata", 0) as (process, result):
         process.stdout.readline()
         queue = backlog_of("storm")
@@ -121,7 +121,7 @@ def load(cluster):
 
 
 @pytest.mark.parametrize("harm", [purge, pytest.param(lose_backlog, marks=LONG), change_body])
-def test_the_load_fails(load, harm):
+def test_load_fails_if_messages_are_tampered_with(load, harm):
     running = run("Cluster/load").stdout
     assert " at risk. The verdict is unknown" in running and "0 lost" not in running and load()["verdict"] == "unknown"
     assert wait_for(lambda: (totals := load())["pending"] == 0 and totals)["backlog"] == 200
@@ -134,17 +134,17 @@ def test_the_load_fails(load, harm):
 
 
 def test_a_kill_under_the_load_accounts_for_the_messages_at_risk(load):
-    said = run("Chaos/kill-leader", "warren.load").stdout
-    assert re.search(r"at risk: 2\d\d, all delivered, 0 lost", said), said
+    output = run("Chaos/kill-leader", "warren.load").stdout
+    assert re.search(r"at risk: 2\d\d, all delivered, 0 lost", output), output
     run("Chaos/heal")
     with channel_at_any_node() as channel:
         purge(channel, "warren.load")
-    said = run("Chaos/kill-leader", "warren.load").stdout
-    assert "at risk" in said and " 0 lost" not in said, said
+    output = run("Chaos/kill-leader", "warren.load").stdout
+    assert "at risk" in output and " 0 lost" not in output, output
 
 
 @contextlib.contextmanager
-def frozen(processes):
+def paused(processes):
     for process in processes:
         os.kill(process, signal.SIGSTOP)
     try:
@@ -155,13 +155,13 @@ def frozen(processes):
 
 
 @pytest.mark.parametrize("limit, status", [pytest.param("60s", 0, marks=LONG), ("1500ms", 1)])
-def test_an_outage_at_the_return_of_the_node_is_reported(cluster, tmp_path, limit, status):
-    """The outage needs a length, so this test has to let time pass."""
+def test_outage_during_the_nodes_restart_is_reported(cluster, tmp_path, limit, status):
+    """The outage must have a measurable length, so this test waits for a fixed time."""
     processes = {node: pid_of(node) for node in NODES}
     page = tmp_path / "report.html"
     with started(tmp_path, "Chaos/failover", "--warmup", 1, "--max-outage", limit, "--report", page) as (probe, result):
         victim = waiter(60, pause=0.01)(lambda: next((node for node in NODES if pid_of(node) != processes[node]), None))
-        with frozen([processes[node] for node in NODES if node != victim]), pytest.raises(subprocess.TimeoutExpired):
+        with paused([processes[node] for node in NODES if node != victim]), pytest.raises(subprocess.TimeoutExpired):
             probe.wait(2.5)
         output, report = result()
     trial = report["trials"][0]
@@ -176,14 +176,14 @@ def test_a_storm_waits_for_the_end_of_its_last_outage(cluster, tmp_path):
     processes = [pid_of(node) for node in NODES]
     with started(tmp_path, "Chaos/storm", "--for", "10ms", "--faults", "disconnect", "--seed", 1) as (storm, result):
         storm.stdout.readline()
-        with frozen(processes), pytest.raises(subprocess.TimeoutExpired):
+        with paused(processes), pytest.raises(subprocess.TimeoutExpired):
             storm.wait(5)
         _, report = result()
     assert report["ok"] and report["longest_outage"]["seconds"] > 4.5 and report["at_risk"] >= 400
 
 
 @pytest.fixture
-def powered(request):
+def start_with_load(request):
     def start(env=None):
         run("Cluster/up", "--fresh", env=env)
         run("Cluster/load", "on", env=env)
@@ -194,18 +194,18 @@ def powered(request):
 
 @needs_root
 @pytest.mark.parametrize("cuts", [2, pytest.param(20, marks=LONG)])
-def test_power_cuts_of_all_nodes_lose_nothing(powered, cuts):
-    powered()
+def test_power_cuts_of_all_nodes_lose_nothing(start_with_load, cuts):
+    start_with_load()
     for _ in range(cuts):
         assert "all delivered, 0 lost" in run("Chaos/cut-power", "all").stdout
     assert " 0 lost" in run("Cluster/load", "off").stdout
 
 
 @needs_root
-def test_a_power_cut_notices_missing_syncs(powered, tmp_path):
+def test_power_cut_exposes_missing_fsyncs(start_with_load, tmp_path):
     library = tmp_path / "no-sync.so"
     subprocess.run(["cc", "-shared", "-fPIC", "-o", library, pathlib.Path(__file__).with_name("no-sync.c")], check=True)
     without_syncs = {"LD_PRELOAD": str(library), "WARREN_START_TIMEOUT": "10"}
-    powered(without_syncs)
+    start_with_load(without_syncs)
     done = run("Chaos/cut-power", "all", env=without_syncs, check=False)
     assert done.returncode == 1 and "Cut the power" in done.stdout and "0 lost" not in done.stdout

@@ -1,4 +1,4 @@
-"""Only some nodes vote on the metadata, and the others serve clients all the same."""
+"""Only some nodes vote on the metadata. The others are learners, and serve clients too."""
 from cluster_state import await_metadata_leader
 from local_cluster import ask, connect, exchange, run, wait_for, warren
 
@@ -22,7 +22,7 @@ def test_a_learner_serves_and_replaces_a_lost_voter(new_cluster):
         channel.basic_publish("", "orders", b"first", mandatory=True)
     wait_for(lambda: voters(learner) == nodes - {lost}, seconds=60, what="the replacement")
 
-    # Two of four nodes are no majority of the nodes, but of the voters.
+    # Two nodes are not a majority of the four nodes, but they are a majority of the three voters.
     run("Cluster/node", min(nodes - {lost, learner}), "kill")
     wait_for(lambda: exchange(learner, "vhosts/later", b"{}", "PUT")[0] // 100 == 2, what="a change of the metadata")
     wait_for(lambda: ask("warren/health", learner)["in_majority"], what="a majority")

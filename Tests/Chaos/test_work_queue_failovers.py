@@ -1,4 +1,4 @@
-"""Message groups and delivery rates hold through failovers and with a large backlog. `pytest -s` shows the figures."""
+"""Message groups and delivery rates hold through failovers and with a large backlog. `pytest -s` shows the results."""
 import collections
 import contextlib
 import dataclasses
@@ -57,7 +57,7 @@ class Workers:
                 f"node {node} dropped a consumer without being killed")
 
     def work(self, number):
-        node, chance = NODES[number % len(NODES)], random.Random(number)
+        node, rng = NODES[number % len(NODES)], random.Random(number)
         while not self.stopped.is_set():
             opened, last = time.monotonic(), None
             try:
@@ -68,7 +68,7 @@ class Workers:
                         if self.stopped.is_set():
                             return
                         if method:
-                            last = self.process(properties.headers["key"], int(body), chance)
+                            last = self.process(properties.headers["key"], int(body), rng)
                             (channel.basic_ack if last.succeeded else channel.basic_reject)(method.delivery_tag)
             except (pika.exceptions.AMQPError, OSError):
                 if last:
@@ -76,10 +76,10 @@ class Workers:
                     self.losses.append((node, opened, time.monotonic()))
                 self.stopped.wait(0.1)
 
-    def process(self, key, number, chance):
-        attempt = Attempt(key, number, time.monotonic(), chance.random() >= self.failure_rate)
+    def process(self, key, number, rng):
+        attempt = Attempt(key, number, time.monotonic(), rng.random() >= self.failure_rate)
         self.attempts.append(attempt)
-        time.sleep(chance.uniform(0, 0.02))
+        time.sleep(rng.uniform(0, 0.02))
         while len(self.done) >= self.quota and not self.stopped.is_set():
             time.sleep(0.02)
         attempt.ended = time.monotonic()
@@ -95,7 +95,7 @@ class Workers:
 
 
 @pytest.fixture
-def filled(cluster, request):
+def filled_queue(cluster, request):
     """Declares a queue with `each` numbered messages for every key, and returns its name."""
     queue = request.node.originalname
 
@@ -117,40 +117,40 @@ def indices(queue, name):
     return [member.get(name) for member in ask(f"queues/quorum/%2F/{queue}/status")]
 
 
-# Keys take turns. Only a spare consumer, or a retry that outlasts a turn, gives a message the chance to pass another.
+# Keys are served in turn. A message could overtake another only if a consumer is idle or a retry outlasts a round.
 @pytest.mark.parametrize("keys, each, kills, retry_ms", [
     (8, 50, 1, 20), pytest.param(1000, 20, 20, 1500, marks=pytest.mark.long)])
-def test_keys_stay_in_order_through_failures_and_leader_kills(filled, keys, each, kills, retry_ms):
-    queue = filled(keys, each, {
+def test_keys_stay_in_order_through_failures_and_leader_kills(filled_queue, keys, each, kills, retry_ms):
+    queue = filled_queue(keys, each, {
         "x-group-by": "header:key", "x-delayed-retry-type": "all", "x-delayed-retry-min": retry_ms})
-    workers, share = Workers(queue, failure_rate=0.05), keys * each // (kills + 1)
+    workers, per_kill = Workers(queue, failure_rate=0.05), keys * each // (kills + 1)
     workers.quota = 0
     with workers.running(20):
         for _ in range(kills):
-            leading = leader(queue)
-            workers.quota += share
-            wait_for(lambda: len(workers.done) >= workers.quota - 0.8 * share, what="progress")
-            workers.kill_and_restart(leading)
+            victim = leader(queue)
+            workers.quota += per_kill
+            wait_for(lambda: len(workers.done) >= workers.quota - 0.8 * per_kill, what="progress")
+            workers.kill_and_restart(victim)
         workers.quota = math.inf
         wait_for(lambda: len(workers.done) == keys * each, 60, "all messages")
-    histories = collections.defaultdict(list)
+    attempts_by_key = collections.defaultdict(list)
     for attempt in sorted(workers.attempts, key=lambda attempt: attempt.began):
         if not attempt.is_in_doubt:
-            histories[attempt.key].append(attempt)
+            attempts_by_key[attempt.key].append(attempt)
     failures = sum(not attempt.succeeded for attempt in workers.attempts)
     print(f"{keys} keys, {kills} kills: {len(workers.attempts)} deliveries, {failures} failures, "
           f"{len(workers.losses)} deliveries in doubt on killed nodes")
-    assert failures > 0 and len(histories) == keys
-    for history in histories.values():
-        for earlier, later in itertools.pairwise(history):
+    assert failures > 0 and len(attempts_by_key) == keys
+    for attempts in attempts_by_key.values():
+        for earlier, later in itertools.pairwise(attempts):
             assert earlier.ended <= later.began, "a key was in progress twice"
             assert later.number >= earlier.number + earlier.succeeded, "a key was out of order"
 
 
 @pytest.mark.long
-def test_a_rate_holds_through_leader_kills_and_an_idle_queue_writes_nothing(filled):
+def test_a_rate_holds_through_leader_kills_and_an_idle_queue_writes_nothing(filled_queue):
     burst = 10
-    queue = filled(1, 1000, {"x-delivery-rate": 10, "x-delivery-burst": burst})
+    queue = filled_queue(1, 1000, {"x-delivery-rate": 10, "x-delivery-burst": burst})
 
     def writes_nothing():
         before = indices(queue, "Last Log Index")
@@ -186,7 +186,7 @@ def long_group(request, tmp_path):
             wait_for(lambda: (count(1, queue) or 0) >= 5_000_000, 90, "the backlog",
                      describe=lambda: f"{count(1, queue)} messages")
         finally:
-            # Any other end would delete the queue.
+            # After a clean exit, the benchmark would delete the queue.
             bench.kill()
     return queue
 
@@ -206,7 +206,7 @@ def first_two_keys(queue):
 
 
 @pytest.mark.long
-def test_another_key_passes_five_million_messages(long_group):
+def test_new_key_is_delivered_ahead_of_five_million_messages_of_another_key(long_group):
     queue = long_group
     assert first_two_keys(queue) == ("key-0", queue)
     peak = max(map(peak_memory, NODES))

@@ -23,15 +23,15 @@ def take(jobs, count):
     return list(itertools.islice(jobs, count))
 
 
-def fresh(*bounds):
+def first_deliveries(*bounds):
     return [(number, False) for number in range(*bounds)]
 
 
-def test_the_next_messages_of_a_fast_worker_stay_ready_for_everybody(queue):
+def test_next_messages_of_a_fast_worker_stay_available_to_other_clients(queue):
     with connect(1) as connection:
         publish_in_transaction(connection, queue, numbered(0, 400))
         jobs, channel = work(connection, queue), confirming(connection)
-        assert take(jobs, 300) == fresh(300)
+        assert take(jobs, 300) == first_deliveries(300)
         assert channel.queue_declare(queue, passive=True).method.message_count == 100
         method, _, body = channel.basic_get(queue, auto_ack=True)
         assert (body, method.redelivered) == (b"300", False)
@@ -44,8 +44,8 @@ def test_a_worker_that_turns_slow_holds_one_job_while_another_does_the_rest(queu
     with connect(1) as first, connect(2) as second:
         publish_in_transaction(first, queue, numbered(0, 400))
         slow = work(first, queue)
-        assert take(slow, 300) == fresh(300)
-        assert take(work(second, queue), 100) == fresh(300, 400)
+        assert take(slow, 300) == first_deliveries(300)
+        assert take(work(second, queue), 100) == first_deliveries(300, 400)
 
 
 @pytest.mark.parametrize("fault", ["kill", pytest.param("stop", marks=pytest.mark.long)])
@@ -56,7 +56,7 @@ def test_a_change_of_leader_repeats_nothing_for_a_connected_worker(queue, fault)
         jobs = work(connection, queue)
         done = take(jobs, 300)
         failure = pool.submit(run, "Cluster/node", leader, fault)
-        assert done + take(jobs, 2_700) == fresh(3_000)
+        assert done + take(jobs, 2_700) == first_deliveries(3_000)
         failure.result()
     ensure_up()
 
@@ -70,10 +70,10 @@ def test_without_delivering_ahead_the_loss_of_a_worker_leaves_one_job_in_doubt(q
     lost = connect(1)
     lost.channel().queue_declare(name, durable=True, arguments=arguments)
     publish_in_transaction(lost, name, numbered(0, 400))
-    assert take(work(lost, name), 300) == fresh(300)
+    assert take(work(lost, name), 300) == first_deliveries(300)
     run("Cluster/node", 1, "kill")
     with connect(2) as connection:
-        assert sorted(take(work(connection, name), 101)) == [(299, True), *fresh(300, 400)]
+        assert sorted(take(work(connection, name), 101)) == [(299, True), *first_deliveries(300, 400)]
         connection.channel().queue_delete(name)
     if by == "policy":
         warren("policy", "delete", name)

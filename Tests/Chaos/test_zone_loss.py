@@ -1,4 +1,4 @@
-"""Clusters in three zones lose a zone or a node for good. Run pytest with -s to see the timings."""
+"""Clusters in three zones permanently lose a zone or a node. Run pytest with -s to see the timings."""
 import json
 import os
 import time
@@ -44,7 +44,7 @@ def test_impossible_sizes_and_zone_faults_are_refused(cluster):
     wait_for(is_healthy, what="the same healthy cluster")
 
 
-def test_the_tools_kill_a_zone_of_eight_nodes(new_cluster, tmp_path):
+def test_eight_nodes_survive_the_loss_of_a_zone(new_cluster, tmp_path):
     nodes = new_cluster(8, zones=3)
     sent = declare_in_zones(nodes, 8)
     await_spread_voters(8, 3)

@@ -145,7 +145,7 @@ class Wire(SocketClient):
 
     @contextlib.contextmanager
     def one_write(self):
-        """Sends the frames of the block together, so that the server reads them in one turn."""
+        """Sends the frames of the `with` block in one write, so that the server reads them together."""
         stream, parts = self.stream, []
         self.stream = types.SimpleNamespace(sendall=parts.append)
         try:

@@ -20,7 +20,7 @@ needs_api_server = pytest.mark.skipif(not (ETCD and SERVER), reason="needs Tests
 
 SETS = "/apis/apps/v1/namespaces/default/statefulsets"
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
-until = waiter(120, pause=0.2)
+wait_for_api = waiter(120, pause=0.2)
 
 
 class APIServer(contextlib.ExitStack):
@@ -67,7 +67,7 @@ class APIServer(contextlib.ExitStack):
             with contextlib.suppress(OSError):
                 return self.request("GET", "/api/v1/namespaces/default/services/kubernetes")
 
-        until(is_ready, what="the API server")
+        wait_for_api(is_ready, what="the API server")
 
     def request(self, method, path, patch=None):
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/merge-patch+json"}
@@ -91,5 +91,5 @@ class APIServer(contextlib.ExitStack):
     def helm(self, *arguments):
         """Returns the exit status and the output."""
         process = self.spawn("helm.log", HELM, "--kubeconfig=kubeconfig", *arguments)
-        until(lambda: self.complete_jobs() or process.poll() is not None, what=f"helm {arguments}")
+        wait_for_api(lambda: self.complete_jobs() or process.poll() is not None, what=f"helm {arguments}")
         return process.returncode, (self.directory / "helm.log").read_text()

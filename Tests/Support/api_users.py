@@ -1,4 +1,4 @@
-"""Asks the management API as a particular user."""
+"""Sends requests to the management API as a particular user."""
 import json
 import urllib.parse
 
@@ -13,7 +13,7 @@ def api(server, method, path, body=None, login="alice:secret"):
 
 
 class User:
-    """Somebody who asks node 1."""
+    """A user who sends management API requests to node 1."""
 
     def __init__(self, name, password="p"):
         self.name = name
@@ -25,7 +25,7 @@ class User:
 
 
 def get(broker, *path):
-    """What guest gets from a single node. The parts of the path are quoted."""
+    """Returns the response to a GET request as guest to a standalone node. The parts of the path are URL-quoted."""
     status, answer = broker.get("/".join(urllib.parse.quote(part, safe="") for part in path))
     assert status == 200, answer
     return answer

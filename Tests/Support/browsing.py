@@ -1,4 +1,4 @@
-"""A browser at the console, for the tests that name this module in `pytest_plugins`."""
+"""A browser for the web console, for the tests that name this module in `pytest_plugins`."""
 import json
 import shutil
 
@@ -9,9 +9,9 @@ from selenium.common import exceptions
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import Select, WebDriverWait
 
-PATIENCE = 60
-# What may come to pass while a page is being built.
-PASSING = (
+TIMEOUT = 60
+# Exceptions that can occur while a page is being rendered.
+TRANSIENT_ERRORS = (
     exceptions.NoSuchElementException, exceptions.StaleElementReferenceException,
     exceptions.ElementClickInterceptedException)
 
@@ -21,11 +21,11 @@ const titles = [...table?.tHead.rows[0].cells ?? []].map(cell => cell.textConten
 return [...table?.tBodies[0].rows ?? []].filter(row => row.cells.length === titles.length)
   .map(row => Object.fromEntries(titles.map((title, place) => [title, row.cells[place].innerText.trim()])))
 """
-IN_SIGHT = """
+IN_VIEWPORT = """
 const box = arguments[0].getBoundingClientRect(), screen = document.documentElement
 return box.top >= 0 && box.left >= 0 && box.bottom <= screen.clientHeight && box.right <= screen.clientWidth
 """
-# What a checker of accessibility looks at first: names of what can be used, headings, and contrast.
+# Basic accessibility and layout checks: names of controls, headings, unique IDs, contrast and overflow.
 AUDIT = r"""
 const problems = []
 const name = e => (e.getAttribute("aria-label") || e.labels?.[0]?.textContent || e.textContent || "").trim()
@@ -62,7 +62,7 @@ return problems
 
 
 class Page:
-    """What people do with the console, and see in it."""
+    """Operates the console and reads its pages, as a user does."""
 
     def __init__(self, browser):
         self.browser = browser
@@ -74,7 +74,7 @@ class Page:
 
     def until(self, condition):
         try:
-            return WebDriverWait(self.browser, PATIENCE, 0.05, PASSING).until(lambda _: condition())
+            return WebDriverWait(self.browser, TIMEOUT, 0.05, TRANSIENT_ERRORS).until(lambda _: condition())
         except exceptions.TimeoutException:
             pytest.fail(f"it did not come true; {self.browser.current_url} has:\n{self.text('body')}\n{self.errors()}")
 
@@ -93,10 +93,10 @@ class Page:
         self.open(node, name)
         self.find("[name=name]").send_keys(user)
         self.find("[name=password]").send_keys(password + "\n")
-        self.settle()
+        self.await_loaded()
 
-    def settle(self):
-        """Waits until all parts of a page behind the login are there."""
+    def await_loaded(self):
+        """Waits until the user is logged in and all parts of the page have loaded."""
         self.until(lambda: self.script(
             "return document.querySelector('nav a') && !document.querySelector('[aria-busy]')"))
 
@@ -106,11 +106,11 @@ class Page:
             if (location.hash === hash) return done()
             addEventListener("hashchange", () => done(), { once: true })
             location.hash = hash""", "#/" + name)
-        self.settle()
+        self.await_loaded()
 
     def reload(self):
         self.browser.refresh()
-        self.settle()
+        self.await_loaded()
 
     def find(self, selector):
         return self.until(lambda: self.browser.find_element(By.CSS_SELECTOR, selector))
@@ -119,35 +119,35 @@ class Page:
         return self.script("return document.querySelector(arguments[0])?.innerText ?? ''", selector)
 
     def rows(self, table):
-        """The cells of each row by their columns' titles."""
+        """Returns each row as a dictionary from column titles to cell texts."""
         return self.script(ROWS, table)
 
     def column(self, table, title):
         return [row[title] for row in self.rows(table)]
 
-    def is_in_sight(self, element):
-        return self.script(IN_SIGHT, element)
+    def is_in_viewport(self, element):
+        return self.script(IN_VIEWPORT, element)
 
     def errors(self):
-        """Of scripts and of the content security policy. What the API refused is on the page."""
+        """Returns script and content security policy errors. Failed API requests are left out: the page shows them."""
         return [entry for entry in self.browser.get_log("browser") if entry["source"] != "network"]
 
     def type(self, keys):
         webdriver.ActionChains(self.browser).send_keys(keys).perform()
 
     def click(self, by, what):
-        """A part that is loaded meanwhile may move the element from under the pointer: then it is aimed at again."""
+        """Clicks an element, and retries if content that loaded meanwhile has moved it away from the pointer."""
         self.script("window.clicked = null; addEventListener('click', event => clicked = event.composedPath(), true)")
 
-        def hits():
+        def try_click():
             element = self.browser.find_element(by, what)
             self.script("window.aimedAt = arguments[0]", element)
             element.click()
-            return self.is_asking() or self.script("return window.clicked?.includes(aimedAt)")
+            return self.has_dialog() or self.script("return window.clicked?.includes(aimedAt)")
 
-        self.until(hits)
+        self.until(try_click)
 
-    def is_asking(self):
+    def has_dialog(self):
         try:
             return bool(self.browser.switch_to.alert)
         except exceptions.NoAlertPresentException:
@@ -182,11 +182,11 @@ class Page:
                 field.send_keys(value)
 
     def send(self, form, **values):
-        """Fills in some fields and sends the form: its answer, which has to be in sight."""
+        """Fills in the fields, submits the form, and returns its result text, which must be in the viewport."""
         self.fill(form, **values)
         self.click(By.CSS_SELECTOR, f"form[aria-label='{form}'] button.main")
         answer = self.find(f"form[aria-label='{form}']:not([aria-busy]) output:not(:empty)")
-        self.until(lambda: self.is_in_sight(answer))
+        self.until(lambda: self.is_in_viewport(answer))
         return answer.text
 
 
@@ -213,7 +213,7 @@ def browser():
 
 @pytest.fixture
 def page(browser):
-    """A new tab, in which nobody is logged in and no choice is remembered."""
+    """A new tab without a login or stored preferences."""
     first = browser.current_window_handle
     browser.switch_to.new_window("tab")
     page = Page(browser)
@@ -230,7 +230,7 @@ def page(browser):
 
 @pytest.fixture
 def make(cluster):
-    """Puts something at a path of the API, and deletes it after the test."""
+    """Yields a function that creates an object with a PUT request to the API. The object is deleted after the test."""
     paths = []
 
     def make(path, body=None):

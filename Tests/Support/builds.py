@@ -1,4 +1,4 @@
-"""The kind of build of a broker, which a measurement has to name. Standard library only."""
+"""Finds a broker's kind of build, which every measurement must report. Standard library only."""
 import re
 
 from wire import HEADER, Wire
@@ -21,7 +21,7 @@ def remark(build):
 
 
 def names_the_build(output):
-    """Whether the output names the broker's kind of build, and the way to a faster one if it is a slow one."""
+    """Whether the output names the broker's kind of build and, for a slow build, how to get a faster one."""
     return re.search(
         r"The broker is a (full build\.|quick build, |(demo|debug) build, [^']* 'Cluster/build --quick' makes)",
         " ".join(output.split()))

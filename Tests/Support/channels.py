@@ -18,7 +18,7 @@ def count(channel, queue):
 
 
 def bodies(channel, queue):
-    """All messages of a queue, which is empty afterwards."""
+    """Removes all messages from a queue, and returns their bodies."""
     found = []
     while True:
         method, _, body = channel.basic_get(queue, auto_ack=True)

@@ -5,8 +5,8 @@ import subprocess
 
 from single import ROOT
 
-# Records how it was called, plans the kind of build that the manifest would, and fails on request. Like Swift 6.4, it
-# writes the plan only with the native build system, and warns about that system.
+# A fake `swift`. It records its calls, writes the build plan that Package.swift would produce, and fails on request.
+# Like Swift 6.4, it writes the plan only with the native build system, and warns that this system is deprecated.
 SWIFT = """#!/bin/sh
 [ "$1" != --version ] || { echo "Swift version $(cat "$0.version") (swift-RELEASE)"; exit; }
 kind=${WARREN_DEMO_BUILD:+demo} kind=${kind:-${WARREN_QUICK_BUILD:+quick}} kind=${kind:-full} place=.build/release

@@ -24,11 +24,12 @@ def log_of(node):
 
 
 def after(node, offset, text, seconds=60):
+    """Waits until `text` appears in the node's log, after the character position `offset`."""
     wait_for(lambda: text in log_of(node)[offset:], seconds=seconds, what=f"'{text}' in the log of node {node}")
 
 
 def members(queue, node=2):
-    """The numbers of the nodes that have a queue, and what each is there."""
+    """Maps the number of each node with a replica of the queue to its membership, such as "voter"."""
     return {int(re.search(r"-(\d+)@", member["Node Name"])[1]): member["Membership"]
             for member in ask(f"queues/quorum/%2F/{queue}/status", node)}
 

@@ -1,4 +1,4 @@
-"""Runs `warren` commands against the local cluster and checks how they end."""
+"""Runs `warren` commands against the local cluster and checks their exit status."""
 import json
 import subprocess
 
@@ -7,7 +7,7 @@ from single import BINARY
 
 
 def warren(*arguments, node=1, typed="", login=("guest", "guest")):
-    """Exit code, standard output and standard error of a command that asks a node."""
+    """Runs a command against a node, and returns its exit code, standard output and standard error."""
     address = ["--node", f"http://127.0.0.1:{http_port(node)}", "--user", login[0], "--password", login[1]]
     done = subprocess.run(
         [BINARY, *arguments, *address], input=typed, capture_output=True, text=True, timeout=30, check=False)
@@ -15,18 +15,18 @@ def warren(*arguments, node=1, typed="", login=("guest", "guest")):
 
 
 def fine(*arguments, **options):
-    """The output of a command that has to succeed."""
-    code, output, complaint = warren(*arguments, **options)
-    assert (code, complaint) == (0, "")
+    """Runs a command that must succeed, and returns its output."""
+    code, output, errors = warren(*arguments, **options)
+    assert (code, errors) == (0, "")
     return output
 
 
 def refused(*arguments, **options):
-    """The one line with which a command says no."""
-    code, output, complaint = warren(*arguments, **options)
+    """Runs a command that must fail, and returns its one-line error message."""
+    code, output, errors = warren(*arguments, **options)
     assert (code, output) == (1, "")
-    assert complaint.startswith("warren: ") and complaint.count("\n") == 1
-    return complaint.removeprefix("warren: ").rstrip()
+    assert errors.startswith("warren: ") and errors.count("\n") == 1
+    return errors.removeprefix("warren: ").rstrip()
 
 
 def listed(*arguments, **options):

@@ -1,7 +1,7 @@
 """One client for each protocol, which publishes and consumes messages with exact types.
 
 A message is a dictionary. Its keys are the cells of the property table in ConversionTables.md without their
-backticks, such as "priority" or "Header x-a", and "body". An AMQP 0-9-1 header is a pair of a type letter and a value.
+backticks, such as "priority" or "Header x-a", and "body". An AMQP 0-9-1 header is a pair of a type tag and a value.
 """
 import io
 import socket
@@ -28,7 +28,7 @@ def keep_exact_types(monkeypatch):
 NUMBERS = {
     "t": ">?", "b": ">b", "B": ">B", "s": ">h", "u": ">H", "I": ">i", "i": ">I", "l": ">q", "f": ">f", "d": ">d",
     "T": ">Q"}
-# The properties in the order of their encoding, each with its type letter. None is a short string.
+# The properties in the order of their encoding, each with its type tag. None is a short string.
 BASIC_PROPERTIES = {
     "content_type": None, "content_encoding": None, "headers": "F", "delivery_mode": "B", "priority": "B",
     "correlation_id": None, "reply_to": None, "expiration": None, "message_id": None, "timestamp": "T", "type": None,
@@ -43,43 +43,43 @@ def to_text(data):
     return data.decode(errors="surrogateescape")
 
 
-def encode_field(letter, value):
-    if letter is None:
+def encode_field(tag, value):
+    if tag is None:
         return bytes([len(to_bytes(value))]) + to_bytes(value)
-    if letter in NUMBERS:
-        return struct.pack(NUMBERS[letter], value)
-    if letter == "V":
+    if tag in NUMBERS:
+        return struct.pack(NUMBERS[tag], value)
+    if tag == "V":
         return b""
-    if letter == "D":
+    if tag == "D":
         return struct.pack(">BI", *value)
-    if letter == "S":
+    if tag == "S":
         value = to_bytes(value)
-    elif letter == "A":
+    elif tag == "A":
         value = b"".join(item[0].encode() + encode_field(*item) for item in value)
-    elif letter == "F":
+    elif tag == "F":
         value = b"".join(
             encode_field(None, name) + item[0].encode() + encode_field(*item) for name, item in value.items())
     return struct.pack(">I", len(value)) + value
 
 
-def decode_field(letter, reader):
-    if letter is None:
+def decode_field(tag, reader):
+    if tag is None:
         return to_text(reader.read(reader.read(1)[0]))
-    if letter in NUMBERS:
-        return struct.unpack(NUMBERS[letter], reader.read(struct.calcsize(NUMBERS[letter])))[0]
-    if letter == "V":
+    if tag in NUMBERS:
+        return struct.unpack(NUMBERS[tag], reader.read(struct.calcsize(NUMBERS[tag])))[0]
+    if tag == "V":
         return None
-    if letter == "D":
+    if tag == "D":
         return struct.unpack(">BI", reader.read(5))
     data = reader.read(decode_field("i", reader))
-    if letter in "Sx":
-        return to_text(data) if letter == "S" else data
+    if tag in "Sx":
+        return to_text(data) if tag == "S" else data
     inner, items = io.BytesIO(data), []
     while inner.tell() < len(data):
-        name = decode_field(None, inner) if letter == "F" else None
+        name = decode_field(None, inner) if tag == "F" else None
         kind = inner.read(1).decode()
         items.append((name, (kind, decode_field(kind, inner))))
-    return dict(items) if letter == "F" else [item for _, item in items]
+    return dict(items) if tag == "F" else [item for _, item in items]
 
 
 def with_prefix(prefix, message):
@@ -96,19 +96,19 @@ class ExactProperties(pika.BasicProperties):
 
     def encode(self):
         values = {**self.message, "headers": with_prefix("Header ", self.message) or None}
-        flags, pieces = 0, []
-        for bit, (name, letter) in enumerate(BASIC_PROPERTIES.items()):
+        flags, parts = 0, []
+        for bit, (name, tag) in enumerate(BASIC_PROPERTIES.items()):
             if values.get(name) is not None:
                 flags |= 0x8000 >> bit
-                pieces.append(encode_field(letter, values[name]))
-        return [struct.pack(">H", flags), *pieces]
+                parts.append(encode_field(tag, values[name]))
+        return [struct.pack(">H", flags), *parts]
 
     def decode(self, encoded, offset=0):
         reader = io.BytesIO(encoded[offset:])
         flags = decode_field("u", reader)
-        for bit, (name, letter) in enumerate(BASIC_PROPERTIES.items()):
+        for bit, (name, tag) in enumerate(BASIC_PROPERTIES.items()):
             if flags & 0x8000 >> bit:
-                self.message[name] = decode_field(letter, reader)
+                self.message[name] = decode_field(tag, reader)
         self.message |= {f"Header {name}": value for name, value in self.message.pop("headers", {}).items()}
         return self
 

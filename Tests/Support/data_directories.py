@@ -15,20 +15,23 @@ def directory(node):
     return str(data(node))
 
 
-def await_new_number(node):
-    """Starts are numbered by the second, or by one more where it was taken: a copy of a directory can be given a number
-    twice, and its process be taken for the one before."""
+def await_unused_incarnation(node):
+    """Waits until the clock has passed the node's last incarnation number.
+
+    A start takes the current second as its incarnation, or the previous number plus one if that is higher. A restored
+    directory could otherwise reuse a number, and peers would mistake the new process for the previous one.
+    """
     last = int(re.findall(r"incarnation=inc(\d+)", log_of(node))[-1])
     wait_for(lambda: int(time.time()) > last, what="a number that no start has had")
 
 
-def keep_copy(node):
-    """Stops a node and copies its directory, for `put_back`."""
+def stop_and_copy(node):
+    """Stops a node and copies its data directory, for `restore_copy`."""
     run("Cluster/node", node, "stop")
     shutil.copytree(directory(node), directory(node) + ".copy")
 
 
-def put_back(node):
-    """The copy takes the place of the directory of a node that is down."""
+def restore_copy(node):
+    """Replaces the data directory of a stopped node with its copy."""
     shutil.rmtree(directory(node))
     shutil.move(directory(node) + ".copy", directory(node))

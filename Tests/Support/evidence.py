@@ -1,4 +1,4 @@
-"""A plugin of pytest that saves the nodes' logs when a test fails. They are gone with the next cluster."""
+"""A pytest plugin that saves the nodes' logs when a test fails, because the next fresh cluster deletes them."""
 import contextlib
 import itertools
 import os
@@ -12,7 +12,7 @@ import pytest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # Some tests have a copy of the repository or of the machine among their temporary files.
 PATTERNS = ["*/" * depth + name for depth in range(4) for name in ["log", "*.log", "*.conf"]]
-MOST_FILES = 200
+MAX_FILES = 200
 
 
 def pytest_addoption(parser):
@@ -21,7 +21,7 @@ def pytest_addoption(parser):
 
 def logs_and_settings(folder):
     found = (path for pattern in PATTERNS for path in sorted(folder.glob(pattern)) if path.is_file())
-    return list(itertools.islice(found, MOST_FILES))
+    return list(itertools.islice(found, MAX_FILES))
 
 
 def utc(seconds):

@@ -12,7 +12,7 @@ KINDS = "kill,kill-all,stop,pause,corrupt,disconnect"
 
 
 def start(*command, env=None):
-    """Starts a script and waits for the first line it says."""
+    """Starts a script, and returns the process and its first line of output."""
     process = subprocess.Popen(
         [str(ROOT / command[0]), *map(str, command[1:])], stdout=subprocess.PIPE, text=True,
         env={**os.environ, **(env or {})})
@@ -20,7 +20,7 @@ def start(*command, env=None):
 
 
 def interrupted(process):
-    """Ends it as Ctrl-C does, and returns what it still said."""
+    """Interrupts the process as Ctrl-C does, and returns its remaining output."""
     process.send_signal(signal.SIGINT)
     rest, _ = process.communicate(timeout=20)
     assert process.returncode == 130

@@ -1,4 +1,4 @@
-"""HTTP requests whose refusals are returned, not raised."""
+"""HTTP requests that return an error status instead of raising an exception."""
 import base64
 import json
 import urllib.error
@@ -14,8 +14,8 @@ def http_request(method, url, data=None, login="guest:guest", headers=None, time
     try:
         with urllib.request.urlopen(request, timeout=timeout) as answer:
             return answer.status, answer.read()
-    except urllib.error.HTTPError as refusal:
-        return refusal.code, refusal.read()
+    except urllib.error.HTTPError as error:
+        return error.code, error.read()
 
 
 def json_request(method, url, body=None, **options):

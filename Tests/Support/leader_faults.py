@@ -1,4 +1,4 @@
-"""Faults that must hit a leader. A script can take seconds, in which the leadership may move, so these start none."""
+"""Faults that must hit a leader. They use no scripts, because the leadership could move while a script starts."""
 import json
 import os
 import signal
@@ -8,7 +8,7 @@ from local_cluster import CLUSTER, NODES, exchange, wait_for
 
 
 def make_leader(node, *queues):
-    """Returns as soon as all nodes name this one as the leader of the queues."""
+    """Transfers the queues' leadership to the node, and returns as soon as all nodes report it as the leader."""
     name = f"warren-{node}@127.0.0.{node}"
     paths = [f"%2F/{urllib.parse.quote(queue, safe='')}" for queue in queues]
 

@@ -50,23 +50,23 @@ def connect(node, **parameters):
 
 
 def exchange(node, path, body=None, method=None):
-    """Asks a node's management API, or tells it something: the status, and what it says."""
+    """Sends an HTTP request to a node's management API, and returns the status and the body."""
     note_costly_poll()
     return http_request(method, f"http://127.0.0.1:{http_port(node)}/api/{path}", body, timeout=20)
 
 
 def ask(path, node=2, body=None):
-    """What a node's management API answers, from JSON."""
+    """Sends a management API request that must succeed, and returns the decoded JSON."""
     status, answer = exchange(node, path, body)
     assert status // 100 == 2, answer
     return json.loads(answer)
 
 
 def ensure_up():
-    """Runs `Cluster/up` unless the usual nodes are all ready: the script would still take a CPU second."""
-    is_usual = len(list(CLUSTER.glob("node-*"))) == len(NODES) and not list(CLUSTER.glob("node-*/removed"))
+    """Runs `Cluster/up`, which takes a second of CPU time, unless the default three nodes are all ready."""
+    is_default = len(list(CLUSTER.glob("node-*"))) == len(NODES) and not list(CLUSTER.glob("node-*/removed"))
     with contextlib.suppress(OSError, http.client.HTTPException):
-        if is_usual and all(exchange(node, "health/checks/ready-to-serve-clients")[0] == 200 for node in NODES):
+        if is_default and all(exchange(node, "health/checks/ready-to-serve-clients")[0] == 200 for node in NODES):
             return
     run("Cluster/up")
 

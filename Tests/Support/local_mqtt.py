@@ -27,14 +27,14 @@ def await_all_nodes():
 
 @pytest.fixture(scope="module")
 def running():
-    """Other tests do not expect the MQTT store that these leave behind."""
+    """Replaces the cluster afterwards, because other tests do not expect the MQTT store that these tests create."""
     yield
     run("Cluster/up", "--fresh")
 
 
 @pytest.fixture
-def keep(running):
-    """Starts all nodes, and closes the clients that it is given at the end of the test."""
+def closing(running):
+    """Starts all nodes, and yields a function that registers a client to be closed at the end of the test."""
     ensure_up()
     await_all_nodes()
     with contextlib.ExitStack() as opened:

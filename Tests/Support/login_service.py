@@ -33,7 +33,7 @@ class LoginService(http.server.ThreadingHTTPServer):
         self.server_close()
 
     def handle_error(self, request, client_address):
-        """The node closes the connection of a request that took too long."""
+        """Ignores errors, because the node closes the connection of a request that takes too long."""
 
     @property
     def settings(self):

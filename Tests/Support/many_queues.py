@@ -45,9 +45,9 @@ class Client(Wire):
 def declare_all(ports, queues, channels=100):
     """The nodes take the queues in turn."""
     clients = [Client(port, channels) for port in ports]
-    slots = [(client, channel + 1) for channel in range(channels) for client in clients][:3 * channels]
-    for first in range(0, len(queues), len(slots)):
-        batch = list(zip(slots, queues[first:first + len(slots)], strict=False))
+    targets = [(client, channel + 1) for channel in range(channels) for client in clients][:3 * channels]
+    for first in range(0, len(queues), len(targets)):
+        batch = list(zip(targets, queues[first:first + len(targets)], strict=False))
         for (client, channel), queue in batch:
             client.send(method(channel, 50, 10, b"\0\0" + short(queue.encode()) + b"\2" + QUORUM))
         for (client, _), _ in batch:

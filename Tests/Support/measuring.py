@@ -1,4 +1,4 @@
-"""`warren measure` as a process that a test steers."""
+"""Runs `warren measure` as a process that a test controls."""
 import contextlib
 import json
 import signal

@@ -63,10 +63,10 @@ def metric(node, name):
 
 def properties(kind, **values):
     """Returns paho's properties for a packet type such as `PUBLISH`."""
-    made = Properties(getattr(PacketTypes, kind))
+    result = Properties(getattr(PacketTypes, kind))
     for name, value in values.items():
-        setattr(made, name, value)
-    return made
+        setattr(result, name, value)
+    return result
 
 
 class Paho:
@@ -166,10 +166,10 @@ def mqtt_cluster(tmp_path_factory):
 def site(mqtt_cluster):
     """A new virtual host in a cluster of three nodes, which the tests of a file share."""
     with contextlib.ExitStack() as opened:
-        made = Site(mqtt_cluster, opened, uuid.uuid4().hex[:8])
-        made.put(f"vhosts/{made.vhost}")
-        made.put(f"permissions/{made.vhost}/guest", {"configure": ".*", "write": ".*", "read": ".*"})
-        yield made
+        result = Site(mqtt_cluster, opened, uuid.uuid4().hex[:8])
+        result.put(f"vhosts/{result.vhost}")
+        result.put(f"permissions/{result.vhost}/guest", {"configure": ".*", "write": ".*", "read": ".*"})
+        yield result
 
 
 @pytest.fixture

@@ -129,20 +129,20 @@ class Packet:
 
     @classmethod
     def decode(cls, first, body, version):
-        made, reader = cls(first >> 4), Reader(body)
-        if made.kind == PUBLISH:
-            made.is_duplicate, made.qos, made.retain = bool(first & 8), first >> 1 & 3, bool(first & 1)
-            made.topic = reader.text()
-        if made.kind == CONNACK:
-            made.is_session_present = bool(reader.integer(1))
-        if made.qos or PUBACK <= made.kind <= UNSUBACK:
-            made.id = reader.integer(2)
-        if made.kind not in (PUBLISH, SUBACK, UNSUBACK):
-            made.code = reader.integer(1)
+        parsed, reader = cls(first >> 4), Reader(body)
+        if parsed.kind == PUBLISH:
+            parsed.is_duplicate, parsed.qos, parsed.retain = bool(first & 8), first >> 1 & 3, bool(first & 1)
+            parsed.topic = reader.text()
+        if parsed.kind == CONNACK:
+            parsed.is_session_present = bool(reader.integer(1))
+        if parsed.qos or PUBACK <= parsed.kind <= UNSUBACK:
+            parsed.id = reader.integer(2)
+        if parsed.kind not in (PUBLISH, SUBACK, UNSUBACK):
+            parsed.code = reader.integer(1)
         if version == V5:
-            made.properties = reader.properties()
-        made.payload = reader.read()
-        return made
+            parsed.properties = reader.properties()
+        parsed.payload = reader.read()
+        return parsed
 
 
 class MQTT(SocketClient):

@@ -1,5 +1,7 @@
-"""Machines made of network namespaces: each has a host name, addresses and an /etc/hosts of its own, and all hang on
-one switch. Nothing in them reaches the network of the machine that they are on."""
+"""Simulated machines, each a network namespace with its own host name, addresses and /etc/hosts.
+
+All are attached to one switch. None can reach the host's network.
+"""
 import contextlib
 import ctypes
 import os
@@ -19,35 +21,35 @@ def command(*words):
 
 @contextlib.contextmanager
 def inside(namespace):
-    """What this thread opens meanwhile belongs to the namespace, and stays there; other threads are not concerned."""
+    """Moves this thread into the namespace during the block. Sockets that it opens there stay in the namespace."""
     def enter(file):
         if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), "setns")
 
-    with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{namespace}") as there:
-        enter(there)
+    with open("/proc/thread-self/ns/net") as original, open(f"/run/netns/{namespace}") as target:
+        enter(target)
         try:
             yield
         finally:
-            enter(home)
+            enter(original)
 
 
 class Machines:
-    """Machines 1 to `count` with an address each: the machine's number in a subnet, until it is moved."""
+    """Machines 1 to `count`. Each address ends in the machine's number, until `move` changes it."""
 
     subnet, prefix = "10.0.1.{}", 24
 
     def __init__(self, count):
         self.numbers = {machine: machine for machine in range(1, count + 1)}
         self.switch = f"warren-{os.getpid()}-switch"
-        self.made = []
+        self.namespaces = []
         try:
             self.make_namespace(self.switch)
             self.ip(self.switch, "link add bridge type bridge mcast_snooping 0")
             self.ip(self.switch, "link set bridge up")
             for machine in self.numbers:
                 self.make_namespace(self.name(machine))
-                # A name that is in no file is not looked for elsewhere.
+                # Resolve names only from files, never through DNS.
                 (ETC / self.name(machine) / "nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files\n")
                 self.connect(machine)
             self.write_hosts()
@@ -60,13 +62,13 @@ class Machines:
         return f"warren-{os.getpid()}-{machine}"
 
     def make_namespace(self, name):
-        self.made.append(name)
+        self.namespaces.append(name)
         command("ip", "netns", "add", name)
         (ETC / name).mkdir(parents=True, exist_ok=True)
         self.ip(name, "link set lo up")
 
     def remove(self):
-        for name in self.made:
+        for name in self.namespaces:
             subprocess.run(["ip", "netns", "del", name], check=False, capture_output=True)
             shutil.rmtree(ETC / name, ignore_errors=True)
         with contextlib.suppress(OSError):
@@ -81,7 +83,7 @@ class Machines:
         command("ip", "netns", "exec", namespace, "iptables", *rule.split())
 
     def plug_in(self, namespace, port):
-        """A cable from the namespace's card to the switch."""
+        """Connects the namespace's interface to the switch."""
         self.ip(self.switch, f"link add {port} type veth peer name eth0 netns {namespace}")
         self.ip(self.switch, f"link set {port} master bridge up")
         self.ip(namespace, "link set eth0 up")
@@ -94,30 +96,32 @@ class Machines:
         self.ip(self.name(machine), f"address add {self.address(machine)}/{self.prefix} dev eth0")
 
     def address(self, machine):
-        """Where the others find it."""
+        """The address at which the other machines reach this one."""
         return self.subnet.format(self.numbers[machine])
 
     def write_hosts(self):
-        """As Debian's installer does it: a machine's own name is 127.0.1.1. Written in place, so that running processes
-        see it."""
+        """Maps each machine's own name to 127.0.1.1, as Debian's installer does.
+
+        The files are written in place, so that running processes see the change.
+        """
         for machine in self.numbers:
             lines = ["127.0.0.1 localhost", f"127.0.1.1 host-{machine}", "::1 localhost ip6-localhost ip6-loopback"]
             lines += [f"{self.address(other)} host-{other}" for other in self.numbers if other != machine]
             (ETC / self.name(machine) / "hosts").write_text("\n".join(lines) + "\n")
 
     def move(self, machine):
-        """Gives it another address, which its name stands for from now on."""
+        """Gives the machine another address, and makes its host name resolve to that address."""
         self.ip(self.name(machine), "address flush dev eth0 scope global")
         self.numbers[machine] += 10
         self.take_addresses(machine)
         self.write_hosts()
 
-    def forget_connections(self):
-        """What nodes have said to each other until now is lost from now on, without a word; new connections are not."""
+    def drop_peer_connections(self):
+        """Silently drops all packets of the existing peer connections. New connections are not affected."""
         for machine in self.numbers:
-            for here, there in self.peer_connections(machine):
+            for local, peer in self.peer_connections(machine):
                 self.filter(
-                    self.name(machine), f"-A INPUT -p tcp -s {there[0]} --sport {there[1]} --dport {here[1]} -j DROP")
+                    self.name(machine), f"-A INPUT -p tcp -s {peer[0]} --sport {peer[1]} --dport {local[1]} -j DROP")
 
     def peer_connections(self, machine):
         """The local and the remote end of each connection to another node, as an address and a port."""
@@ -126,7 +130,7 @@ class Machines:
             capture_output=True, text=True).stdout
         lines = listed.replace("[::ffff:", "").replace("]", "").splitlines()
         ends = ([tuple(place.rsplit(":", 1)) for place in line.split()[2:4]] for line in lines)
-        return {(here, there) for here, there in ends if PEER_PORT in (int(here[1]), int(there[1]))}
+        return {(local, peer) for local, peer in ends if PEER_PORT in (int(local[1]), int(peer[1]))}
 
     def cut_off(self, machine):
         self.ip(self.switch, f"link set port{machine} down")
@@ -143,8 +147,7 @@ class MachinesWithIPv6Alone(Machines):
 
 
 class MachinesWithTwoAddresses(Machines):
-    """Names stand for addresses in a subnet for replication. Connections leave from the others, where the port for
-    peers is closed."""
+    """Host names resolve to a replication subnet. Connections originate from another, where the peer port is closed."""
 
     subnet = "10.0.2.{}"
 
@@ -158,7 +161,7 @@ class MachinesWithTwoAddresses(Machines):
 
 
 class MachinesWithRouter(Machines):
-    """The last machine is behind a router, which translates addresses and passes on the port for peers."""
+    """The last machine is behind a NAT router, which forwards the peer port."""
 
     def connect(self, machine):
         if machine != len(self.numbers):

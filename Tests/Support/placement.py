@@ -1,4 +1,4 @@
-"""Where the local cluster has its replicas and its metadata voters."""
+"""The placement of the local cluster's replicas and metadata voters."""
 import re
 
 from cluster_state import members
@@ -13,29 +13,29 @@ wait_for = waiter(300, costly_pause=3)
 def await_zones(nodes, zones):
     """A queue that is declared before the metadata has all zones is placed without them."""
     expected = {node: zone_of(node, zones) for node in nodes}
-    for asked in nodes:
-        wait_for(lambda asked=asked: {node["id"]: node.get("zone") for node in ask("nodes", asked)} == expected,
-                 60, f"the zones at node {asked}")
+    for via in nodes:
+        wait_for(lambda via=via: {node["id"]: node.get("zone") for node in ask("nodes", via)} == expected,
+                 60, f"the zones at node {via}")
 
 
-def await_spread_voters(asked, zones):
+def await_spread_voters(via, zones):
     """Waits until all voters are running, and no zone has half of them."""
     def are_spread():
-        voters = [node for node in ask("nodes", asked) if node["metadata_voter"]]
-        places = [zone_of(node["id"], zones) for node in voters]
+        voters = [node for node in ask("nodes", via) if node["metadata_voter"]]
+        voter_zones = [zone_of(node["id"], zones) for node in voters]
         return len(voters) in (3, 5) and all(node["running"] for node in voters) and all(
-            2 * places.count(zone) < len(places) for zone in places)
+            2 * voter_zones.count(zone) < len(voter_zones) for zone in voter_zones)
 
     wait_for(are_spread, 120, "metadata voters in all zones", describe=lambda: [
-        (node["id"], node["running"]) for node in ask("nodes", asked) if node["metadata_voter"]])
+        (node["id"], node["running"]) for node in ask("nodes", via) if node["metadata_voter"]])
 
 
-def placement(asked):
-    """The numbers of each queue's members."""
+def placement(via):
+    """Maps each queue to the node numbers of its members, as reported by the node `via`."""
     # A quick build needs seconds of CPU time to list thousands of queues, so one request could time out.
     path = "queues?columns=name,members&page_size=500&page="
-    first = ask(f"{path}1", asked)
-    pages = [first, *(ask(f"{path}{number}", asked) for number in range(2, first["page_count"] + 1))]
+    first = ask(f"{path}1", via)
+    pages = [first, *(ask(f"{path}{number}", via) for number in range(2, first["page_count"] + 1))]
     return {queue["name"]: sorted(int(re.match(r"warren-(\d+)", member)[1]) for member in queue["members"])
             for page in pages for queue in page["items"]}
 
@@ -66,11 +66,11 @@ def await_fault_tolerance(nodes, queues):
     wait_for(are_tolerant, what="fault tolerance for every queue")
 
 
-def await_moves(before, asked):
+def await_moves(before, via):
     """Waits until the members are the voters of each queue whose placement differs from `before`."""
-    for queue, nodes in placement(asked).items():
+    for queue, nodes in placement(via).items():
         if nodes != before[queue]:
-            wait_for(lambda queue=queue, nodes=nodes: members(queue, asked) == dict.fromkeys(nodes, "voter"),
+            wait_for(lambda queue=queue, nodes=nodes: members(queue, via) == dict.fromkeys(nodes, "voter"),
                      what=f"the voters {nodes} of {queue}")
 
 

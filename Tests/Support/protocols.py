@@ -123,7 +123,7 @@ class AMQP10Client:
 
     # A durable header, and the beginning of a data section.
     HEAD = b"\0\x53\x70\xc0\x02\x01\x41\0\x53\x75\xb0"
-    # `Ended` has the names of AMQP 0-9-1 for these error conditions, so that the tests need only one pattern.
+    # `Ended` uses the AMQP 0-9-1 names of these error conditions, so that the tests need only one pattern.
     REPLY_NAMES = {"amqp:unauthorized-access": "ACCESS_REFUSED", "amqp:connection:forced": "CONNECTION_FORCED"}
 
     def __init__(self, stream):
@@ -133,7 +133,7 @@ class AMQP10Client:
         self.senders, self.links, self.limits, self.partial = {}, {}, {}, None
 
     def log_in(self, user="guest", password="guest", vhost="/", heartbeat=0):
-        """A client cannot choose how soon the server gives up on it, so `heartbeat` is ignored."""
+        """An AMQP 1.0 client cannot choose the server's idle timeout, so `heartbeat` is ignored."""
         login = ("PLAIN", f"\0{user}\0{password}".encode()) if user else ("EXTERNAL", b"")
         try:
             if code := self.wire.authenticate(*login):
@@ -447,7 +447,7 @@ class Protocol:
     listed_as: str
     # The port of node N in the local cluster is this plus N.
     base_port: int
-    # What its configuration keys begin with.
+    # The prefix of its configuration keys.
     prefix: str
     # Settings that turn on logins by certificate and a login timeout of one second.
     certificate_login: str
@@ -477,7 +477,7 @@ class Protocol:
         return {"durable": True, "arguments": {"x-queue-type": "stream"} if self.is_stream else {}}
 
     def reason(self, text, of_streams, of_mqtt):
-        """Returns the pattern of a refusal's text."""
+        """Returns the refusal pattern for this protocol. The stream protocol and MQTT have their own."""
         return of_streams if self.is_stream else of_mqtt if self.is_mqtt else text
 
     def listener(self, port, tls=False):
@@ -525,7 +525,7 @@ PROTOCOLS = [
     Protocol("mqtt", MQTTClient, "MQTT 5-0", 1882, "mqtt.", *MQTT_LOGIN),
     Protocol("web-mqtt", MQTTClient, "Web MQTT 5-0", 15700, "web_mqtt.", *MQTT_LOGIN, "mqtt"),
 ]
-# Its listener and its adapter are both in the list already, so only one test uses their combination.
+# PROTOCOLS already covers this listener and this adapter separately, so only one test uses their combination.
 WEB_AMQP10 = Protocol("web-amqp10", AMQP10Client, "Web AMQP 1-0", 15720, "web_amqp.", *AMQP_LOGIN, "amqp")
 
 

@@ -6,7 +6,7 @@ SAMPLE = re.compile(r'([a-z_0-9]+)(?:\{(.*)\})? (\S+)')
 
 
 def scrape_port(port, path="metrics"):
-    """Samples by name and labels; what it says of each family's type besides."""
+    """Returns the samples by name and labels, and the type of each metric family."""
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/{path}", timeout=10) as answer:
         assert answer.headers["content-type"].startswith("text/plain; version=0.0.4")
         text = answer.read().decode()

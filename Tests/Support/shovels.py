@@ -1,4 +1,4 @@
-"""What the tests of shovels share."""
+"""Shared helpers for the tests of shovels."""
 from peers import quote
 from waiting import wait_for
 
@@ -15,7 +15,7 @@ def bodies(broker, queue, count):
 
 
 def collect(broker, queue, expected):
-    """Consumes until each expected body has come, and returns all that came, including duplicates."""
+    """Consumes until each expected body has arrived, and returns all received bodies, including duplicates."""
     missing, received = set(expected), []
     with broker.channel() as channel:
         for method, _, body in channel.consume(queue, auto_ack=True, inactivity_timeout=60):

@@ -14,7 +14,7 @@ from waiting import wait_for
 BASE = "dc=example,dc=com"
 PEOPLE, GROUPS = f"ou=people,{BASE}", f"ou=groups,{BASE}"
 SERVICE = f"cn=service,{BASE}"
-# The name of a user as it must appear in a DN, by that name. Each has the mail address NAME@example.com.
+# Maps each user name to its escaped form in a DN. Each user has the mail address NAME@example.com.
 USERS = {"alice": "alice", "bob": "bob", "carol": "carol", "a*(b),c+d": r"a*(b)\,c\+d"}
 # `staff` and `everybody` contain each other.
 MEMBERS = {

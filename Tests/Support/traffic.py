@@ -7,7 +7,7 @@ import pika
 from channels import PERSISTENT, confirming, publish_and_close
 from local_cluster import connect, wait_for
 
-# Seconds between the messages of a load that accompanies a long procedure. Without a pause it takes a whole processor.
+# Seconds between the messages of a background load. Without a pause, the load would occupy a whole processor.
 PAUSE = 0.01
 
 
@@ -42,7 +42,7 @@ class Publisher(threading.Thread):
 
 
 def drain(queue, node=1, **parameters):
-    """Everything in the queue, in order."""
+    """Consumes all messages of the queue, and returns their bodies in order."""
     connection = connect(node, **parameters)
     channel = connection.channel()
     expected = channel.queue_declare(queue, passive=True).method.message_count
@@ -61,7 +61,10 @@ def drain(queue, node=1, **parameters):
 
 
 def judge(confirmed, bodies):
-    """Every confirmed message is there once; what one connection published is in order."""
+    """Asserts that no confirmed message is missing, none is duplicated, and each publisher's messages are in order.
+
+    A body has the form MARK-NUMBER, where the mark identifies the publisher.
+    """
     assert len(bodies) == len(set(bodies)), "a message is there twice"
     missing = set(confirmed) - set(bodies)
     assert not missing, f"{len(missing)} confirmed messages are lost"
@@ -72,12 +75,12 @@ def judge(confirmed, bodies):
 
 
 def short(bodies):
-    """Without the padding."""
+    """Returns the bodies without their padding."""
     return [b"-".join(body.split(b"-")[:2]) for body in bodies]
 
 
 class Load(threading.Thread):
-    """Publishes to all queues in turn with one connection, and notes the longest wait for a confirm."""
+    """Publishes to all queues in turn over one connection. `gaps` has the wait for each confirm, in seconds."""
 
     def __init__(self, node, queues, mark):
         super().__init__(daemon=True)
@@ -110,7 +113,7 @@ class Load(threading.Thread):
 
 
 def fill(queues, messages):
-    """Publishes without waiting for confirms, and waits until all is there; says what that is."""
+    """Publishes without confirms, waits until all messages are stored, and returns the bodies by queue."""
     connection = connect(1)
     channel = connection.channel()
     bodies = {queue: [] for queue in queues}
@@ -134,13 +137,13 @@ def declare(node, queue, vhost="/", arguments=None):
 
 
 def publish(node, queue, count, size=100, vhost="/"):
-    """Publishes with confirms, each message with its number in front."""
+    """Publishes with confirms. Each body starts with the message's number."""
     bodies = ((b"%08d" % number).ljust(size, b".") for number in range(count))
     publish_and_close(connect(node, virtual_host=vhost), queue, bodies)
 
 
 def count(node, queue, vhost="/"):
-    """How many messages the queue has; None while nobody can say."""
+    """Returns the number of ready messages, or None while the node or the queue is unavailable."""
     try:
         connection = connect(node, virtual_host=vhost, blocked_connection_timeout=5, socket_timeout=5)
         found = connection.channel().queue_declare(queue, passive=True).method.message_count

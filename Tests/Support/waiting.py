@@ -6,7 +6,7 @@ _poll = threading.local()
 
 
 def note_costly_poll():
-    """For helpers that start a process or ask the HTTP API: repeating them at once would occupy a processor."""
+    """Marks the current poll as costly, so that `wait_for` backs off. For helpers that start a process or use HTTP."""
     _poll.is_costly = True
 
 

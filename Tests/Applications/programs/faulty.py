@@ -1,4 +1,4 @@
-"""Small applications that send themselves payments until they are ended. Each has the bug that its name says.
+"""Small applications that publish and consume payments until they are stopped. Each is named after its bug.
 
 usage: faulty.py NAME...
 """

@@ -1,4 +1,4 @@
-"""What the modules of this folder share: expectations, and ways to see the messages of the default virtual host."""
+"""Shared helpers for this folder: assertions, and access to the messages of the default virtual host."""
 import pika
 
 from waiting import waiter
@@ -40,7 +40,7 @@ def send(channel, key, *bodies, exchange="", priority=None, **headers):
 
 
 def take(channel, queue, acknowledges=True):
-    """The bodies that the queue delivers now."""
+    """Fetches and returns the bodies that the queue can deliver now."""
     bodies = []
     for method, _, body in iter(lambda: channel.basic_get(queue), (None, None, None)):
         bodies.append(body.decode())
@@ -50,7 +50,7 @@ def take(channel, queue, acknowledges=True):
 
 
 def read_log(node, queue, last):
-    """The offsets and bodies of a stream or a history, up to the body `last`."""
+    """Returns the offsets and bodies of a stream or a queue's history, up to the body `last`."""
     found = []
     with node.channel() as channel:
         channel.basic_qos(prefetch_count=1000)
@@ -63,7 +63,7 @@ def read_log(node, queue, last):
 
 
 def expect_stream(node, stream, bodies):
-    """A new message shows where the stream ends."""
+    """Checks the stream's offsets and bodies. Publishes one more message to mark the end of the stream."""
     node.publish(stream, [b"the end"])
     found, expected = read_log(node, stream, b"the end"), list(enumerate([*bodies, b"the end"]))
     expect(f"the length of {stream}", len(found), len(expected))
@@ -71,7 +71,7 @@ def expect_stream(node, stream, bodies):
 
 
 def pad_metadata(node):
-    """Makes the metadata write a snapshot, which a group does when that frees 4 to 8 MiB."""
+    """Makes the metadata group write a snapshot. A Raft group writes one when doing so frees 4 to 8 MiB of log."""
     for n in range(160):
         node.put("global-parameters/padding", {"value": f"{n:03}" + "x" * 60_000})
     node.delete("global-parameters/padding")

@@ -1,4 +1,4 @@
-"""Compares what look.py finds with what the release itself showed, and with the publisher's ledger."""
+"""Compares the output of look.py with its output on the recorded release, and with the publisher's ledger."""
 import difflib
 import json
 
@@ -16,7 +16,7 @@ def text(document):
 
 
 def without_members(document):
-    """A restore places the queues anew."""
+    """Removes each queue's members from the document, because a restore chooses new ones."""
     return document | {"queues": {name: queue | {"members": None} for name, queue in document["queues"].items()}}
 
 
@@ -31,28 +31,28 @@ def check(cluster, is_restored):
     difference = "\n".join(difflib.unified_diff(
         text(expected).splitlines(), text(found).splitlines(), "expected", "found", lineterm=""))
     assert not difference, difference
-    there = found["messages"] | {"/ keeps-its-dead": found["dead letters sent back"]}
+    stored = found["messages"] | {"/ keeps-its-dead": found["dead letters sent back"]}
     for queue, bodies in ledger.items():
-        expect(f"the bodies in {queue}", sorted(message["body"] for message in there[queue]), sorted(bodies))
+        expect(f"the bodies in {queue}", sorted(message["body"] for message in stored[queue]), sorted(bodies))
 
 
 def accept_differences(folder, expected, found, ledger, is_restored):
-    """Changes `expected` where a later release rightly differs."""
+    """Adjusts `expected` for the intended changes of later releases."""
     expected["features"] = found["features"] | expected["features"]
     for name, queue in expected["queues"].items():
-        # The first releases reported null, and RabbitMQ reports this.
+        # The first releases reported null. Later ones report "unlimited", as RabbitMQ does.
         if queue["delivery_limit"] is None and found["queues"].get(name, {}).get("delivery_limit") == "unlimited":
             queue["delivery_limit"] = "unlimited"
     if folder == "04d94fc":
-        # It put a message whose delay was over before all that was published earlier.
+        # This release put a message whose delay had ended ahead of all messages that were published earlier.
         expected["messages"]["/ all"].sort(key=lambda message: ledger["/ all"].index(message["body"]))
-        # It counted all messages of a lost consumer as failed, and later releases count only the oldest of its three.
+        # This release counted all three messages of a lost consumer as failed. Later ones count only the oldest.
         # The release notes allow either rule for a consumer that the upgrade disconnects.
         for index in (1, 2, 4, 5, 7, 8):
             if "x-delivery-count" not in held_headers(found, index):
                 del held_headers(expected, index)["x-delivery-count"]
-    # Only node 1 has the uncommitted entry that returns node 2's messages at the shutdown. If another node wins the
-    # election, their consumer counts as lost, which is a failure of the oldest one.
+    # Only node 1 has the uncommitted entry that requeues node 2's messages at the shutdown. If another node wins the
+    # election, node 2's consumer counts as lost, so its oldest message counts as a failed delivery.
     if folder == "14ccc383" and not is_restored and "x-delivery-count" in held_headers(found, 3):
         held_headers(expected, 3)["x-delivery-count"] = ["l", 1]
 

@@ -1,4 +1,4 @@
-"""Describes everything that users have in a cluster that fill.py has filled. Equal contents make equal documents."""
+"""Describes the user-visible state of a cluster that fill.py has filled. Equal states give equal documents."""
 import hashlib
 import itertools
 
@@ -11,9 +11,9 @@ from stored.typed_properties import Properties, keeping_types
 PASSWORDS = {
     "guest": "guest", "plain": "secret-plain", "sha256": "secret-sha256", "sha512": "secret-sha512",
     "md5": "secret-md5", "jürgen": "pässwörd", "certificate-only": "", "removed": "x"}
-ABOUT_THE_RELEASE = {
+RELEASE_FIELDS = {
     "rabbit_version", "rabbitmq_version", "product_name", "product_version", "original_cluster_name", "explanation"}
-OF_A_QUEUE = [
+QUEUE_FIELDS = [
     "type", "durable", "auto_delete", "exclusive", "arguments", "policy", "operator_policy",
     "effective_policy_definition", "delivery_limit", "messages", "messages_ready", "messages_delayed", "messages_dlx"]
 # The number of messages whose delay is a century. All others have to become due.
@@ -21,11 +21,11 @@ NEVER_DUE = 1
 
 
 def look(cluster, is_restored):
-    """Also changes the cluster, because some state shows only in what a queue does next."""
+    """Returns the document. This modifies the cluster, because some state is visible only in a queue's behaviour."""
     node = cluster[0]
-    queues = settled(node)
+    queues = await_idle_queues(node)
     definitions = [
-        {key: value for key, value in each.get("definitions?current=true").items() if key not in ABOUT_THE_RELEASE}
+        {key: value for key, value in each.get("definitions?current=true").items() if key not in RELEASE_FIELDS}
         for each in cluster.nodes]
     found = {
         "definitions": definitions[0], "nodes agree on definitions": definitions.count(definitions[0]) == 3,
@@ -34,12 +34,12 @@ def look(cluster, is_restored):
         "features": {flag["name"]: flag["state"] for flag in node.get("feature-flags")},
         "queues": {
             f"{queue['vhost']} {queue['name']}":
-                {key: queue[key] for key in OF_A_QUEUE} | {"members": sorted(queue["members"])} for queue in queues}}
+                {key: queue[key] for key in QUEUE_FIELDS} | {"members": sorted(queue["members"])} for queue in queues}}
     with keeping_types():
         found["messages"] = {
             f"{queue['vhost']} {queue['name']}": read(node, queue["name"], queue["vhost"]) for queue in queues}
         node.require("POST", "queues/%2F/keeps-its-dead/dead-letters/requeue")
-        settled(node)
+        await_idle_queues(node)
         found["dead letters sent back"] = read(node, "keeps-its-dead")
         publish_again(cluster[1], "numbered", "fill", [4, 5])
         publish_again(cluster[1], "snapshot", "s", [9, 10, 11])
@@ -50,16 +50,16 @@ def look(cluster, is_restored):
     return found
 
 
-def settled(node):
-    """The queues, once consumers that are gone have given back what they held and delays are over."""
-    def restless():
+def await_idle_queues(node):
+    """Returns the queues once the messages of lost consumers are requeued and the short delays have ended."""
+    def busy_queues():
         queues = node.get("queues")
         is_due = sum(queue["messages_delayed"] for queue in queues) > NEVER_DUE
         return [
             queue["name"] for queue in queues
             if queue["state"] != "running" or queue["messages_unacknowledged"] or is_due and queue["messages_delayed"]]
 
-    wait_for(lambda: not restless(), what="the queues to settle", describe=restless)
+    wait_for(lambda: not busy_queues(), what="the queues to settle", describe=busy_queues)
     return node.get("queues")
 
 
@@ -72,7 +72,7 @@ def login(node, name, password):
         return type(error).__name__
 
 
-def described(method, properties, body):
+def describe_message(method, properties, body):
     key = method.routing_key
     return {
         "body": hashlib.sha256(body).hexdigest(), "size": len(body), "begins": repr(body[:48]),
@@ -81,7 +81,7 @@ def described(method, properties, body):
 
 
 def read(node, name, vhost="/"):
-    """All ready messages, which go back afterwards."""
+    """Returns all ready messages, and requeues them."""
     queue = node.get(f"queues/{quote(vhost)}/{quote(name)}")
     with node.channel(vhost) as channel:
         # A queue with a single active consumer may refuse basic.get.
@@ -89,14 +89,14 @@ def read(node, name, vhost="/"):
             deliveries = itertools.islice(channel.consume(name, inactivity_timeout=60), queue["messages_ready"])
         else:
             deliveries = iter(lambda: channel.basic_get(name), (None, None, None))
-        messages = [described(*delivery) for delivery in deliveries]
+        messages = [describe_message(*delivery) for delivery in deliveries]
         # This does not count as a failed delivery.
         channel.basic_recover(requeue=True)
     return messages
 
 
 def publish_again(node, queue, publisher, numbers):
-    """Shows whether the queue still knows which numbers it has had."""
+    """Publishes with these publishing IDs, to test whether the queue still detects duplicates."""
     channel = open_channel(node)
     for number in numbers:
         channel.basic_publish("", queue, f"once more {number}".encode(), Properties(
@@ -117,7 +117,7 @@ def effects_of_level_10(cluster, is_restored):
     wait_for(lambda: ready(node, "way") == 2, what="the dead letters that had no route")
     # A backup does not have an exchange's recent history.
     wait_for(lambda: is_restored or ready(node, "bound-later") == 3, what="the exchange's recent history")
-    # The headers are left out, because those of a new dead letter have the time.
+    # The headers are left out, because those of a new dead letter contain the current time.
     found = {
         name: [[message["begins"], message["exchange"], message["routing_key"]] for message in read(node, name)]
         for name in ["numbered-with-gaps", "hidden-keys.dead", "bound-later", "way"]}

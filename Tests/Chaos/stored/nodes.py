@@ -101,7 +101,7 @@ class StoredCluster(Cluster):
         assert done.returncode == 0, f"warren {arguments}: {done.stdout}{done.stderr}"
 
     def expect_intact(self):
-        """Each node must have read its own data, because the others would repair them unnoticed."""
+        """Checks that each node has read its own data. Otherwise a repair from the peers could hide a read failure."""
         for node in self.nodes:
             store = node.get(f"nodes/{node.name}/recovery")["store"]
             assert store["records"] > 0 and store["damaged_records"] == store["lost_frames"] == 0, (node.name, store)

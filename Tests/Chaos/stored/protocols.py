@@ -47,7 +47,7 @@ def retain(publisher, topic, body, **values):
 
 
 def received(client, count, topic):
-    """At least `count` messages, and all that precede a new one, which the client gets through `topic`."""
+    """Returns at least `count` messages, and any further ones that precede an end marker published to `topic`."""
     messages = [client.message() for _ in range(count)]
     client.publish(topic, b"the end", qos=2)
     while (message := client.message()).payload != b"the end":

@@ -25,7 +25,7 @@ def record(folder, scratch):
         if kind:
             {"protocols": protocols, "work": work, "transit": transit}[kind].fill(cluster)
         else:
-            # The metadata remember a data directory that was replaced.
+            # Replace a data directory, so that the metadata has a record of a replaced one.
             cluster[2].kill()
             shutil.rmtree(cluster[2].directory / "data")
             cluster[2].start()

@@ -15,9 +15,9 @@ import pika
 from single import BINARY
 from stored.checks import await_queues, browse, expect, listed, open_channel, pad_metadata, ready, send, take, wait_for
 
-# The due times with their jitter, and how far the workers came.
+# This file records the due times with their jitter, and the number of jobs that each worker completed.
 NOTES = "notes.jsonl"
-# The check takes place 24 of them after the recording.
+# In milliseconds. The check takes place 24 hours after the recording.
 HOUR = 3600 * 1000
 PREFIXES, JOBS = ["snapshot.", "log."], 6000
 QUEUES = {
@@ -32,8 +32,8 @@ QUEUES = {
     "replaced": {"x-message-deduplication": True, "x-deduplication-header": "key", "x-deduplication-action": "replace"},
     "moving": {},
 }
-HERE = {"x-queue-leader-locator": "client-local"}
-ONLY_HERE = HERE | {"x-quorum-initial-group-size": 1}
+LOCAL_LEADER = {"x-queue-leader-locator": "client-local"}
+ONE_REPLICA = LOCAL_LEADER | {"x-quorum-initial-group-size": 1}
 
 
 def commit(node, queue, bodies):
@@ -48,14 +48,14 @@ def commit(node, queue, bodies):
 
 
 def fail_again(node, channel, queue):
-    """Returns the due time after one more failure."""
+    """Fails the delayed message once more, and returns its new due time."""
     node.require("POST", f"queues/%2F/{queue}/messages/requeue", {"state": "delayed", "all": True})
     channel.basic_nack(channel.basic_get(queue)[0].delivery_tag)
     return wait_for(lambda: listed(node, queue, "delayed"), what="the retry")[0]["due"]
 
 
-def pad(node, queue, exchange=""):
-    """A group writes a snapshot when that frees 4 to 8 MiB."""
+def force_snapshot(node, queue, exchange=""):
+    """Publishes and deletes 9 MiB. A Raft group writes a snapshot when that frees 4 to 8 MiB of log."""
     headers = {"padding": 1} | ({"x-delay": 1000 * HOUR} if exchange else {})
     open_channel(node).basic_publish(exchange, queue, bytes(9 << 20), pika.BasicProperties(headers=headers))
     node.require(
@@ -64,7 +64,7 @@ def pad(node, queue, exchange=""):
 
 
 def in_background(function, *arguments):
-    """Runs until the nodes are killed."""
+    """Runs the function in a thread, and ignores the errors that it gets when the nodes are killed."""
     def run():
         with contextlib.suppress(OSError, pika.exceptions.AMQPError):
             function(*arguments)
@@ -81,15 +81,15 @@ def fill(cluster):
     channel.exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "direct"})
     for prefix in PREFIXES:
         fill_queues(node, channel, prefix, notes)
-        third.queue_declare(prefix + "far", durable=True, arguments=ONLY_HERE)
+        third.queue_declare(prefix + "far", durable=True, arguments=ONE_REPLICA)
         third.queue_declare(prefix + "subscriber", exclusive=True)
-        channel.queue_declare(prefix + "joining", durable=True, arguments=ONLY_HERE)
+        channel.queue_declare(prefix + "joining", durable=True, arguments=ONE_REPLICA)
         send(channel, prefix + "joining", "copied")
     fill_limits(node, channel)
-    # As an upgrade from 0.2.0 sets it.
+    # An upgrade from 0.2.0 sets this parameter.
     node.put("global-parameters/internal_earlier_defaults", {"value": True})
     cluster.warren("backup", cluster.directory / "backup")
-    notes |= silence_third_node(cluster, third)
+    notes |= pause_third_node(cluster, third)
 
     for prefix in PREFIXES:
         send(channel, prefix + "subscriber", prefix + "spooled")
@@ -97,7 +97,7 @@ def fill(cluster):
         if prefix == "snapshot.":
             pad_metadata(node)
     for name in QUEUES.keys() - {"full"} | {"fast"}:
-        pad(node, "snapshot." + name)
+        force_snapshot(node, "snapshot." + name)
     # The API does not show when the snapshots are written.
     time.sleep(10)
     for prefix in PREFIXES:
@@ -126,7 +126,7 @@ def force_recovery(cluster):
 
 
 def fill_queues(node, channel, prefix, notes):
-    # Two letters reach one of their targets, and wait for the other.
+    # Two dead letters reach one of their target queues, and wait for room in the other.
     send(channel, prefix + "full", "in the way")
     send(channel, prefix + "letters", "after the recovery")
     for _ in range(2):
@@ -141,12 +141,12 @@ def fill_queues(node, channel, prefix, notes):
     send(channel, prefix + "regrouped", "a1", "a2", "a3")
     send(channel, prefix + "retries", "failing")
     fail_again(node, channel, prefix + "retries")
-    # In 90 to 100 hours.
+    # The next retry is due in 90 to 100 hours.
     notes[prefix + "due"] = fail_again(node, channel, prefix + "retries")
     send(channel, prefix + "replaced", "a1", "b1", "a2")
     send(channel, prefix + "moving", "m1", "m2", "m3", "stays")
 
-    # One queue has the first message already, and may expire. The other is bound too late for it.
+    # The queue `early`, which has an expiry, is bound before the delayed message is published, and `late` afterwards.
     channel.queue_declare(prefix + "early", durable=True, arguments={"x-expires": 1000 * HOUR})
     channel.queue_declare(prefix + "late", durable=True)
     channel.queue_bind(prefix + "early", "later", prefix)
@@ -155,15 +155,15 @@ def fill_queues(node, channel, prefix, notes):
     send(channel, "nobody", prefix + "waits", exchange="later", **{"x-delay": 500 * HOUR})
     channel.queue_bind(prefix + "late", "later", prefix)
     if prefix == "snapshot.":
-        pad(node, "amq.delayed-messages", exchange="later")
+        force_snapshot(node, "amq.delayed-messages", exchange="later")
 
 
 def fill_limits(node, channel):
-    """These commands leave no state of their own in a snapshot, but a replay has to judge them as before."""
+    """These commands leave no state in a snapshot, but a replay must accept or refuse each of them as before."""
     for name, limit in [("shares", 3), ("large-shares", 4600)]:
         channel.queue_declare(name, durable=True, arguments={"x-max-length": limit, "x-overflow": "reject-publish"})
-    shares = [["t1", "t2"], ["half", "refused"], ["t3"]]
-    assert [commit(node, "shares", bodies) for bodies in shares] == [True, False, True]
+    parts = [["t1", "t2"], ["half", "refused"], ["t3"]]
+    assert [commit(node, "shares", bodies) for bodies in parts] == [True, False, True]
     assert [commit(node, "large-shares", [word] * 2500) for word in ("admitted", "refused")] == [True, False]
     channel.queue_declare("fitting", durable=True, arguments={"x-max-length": 2, "x-delivery-limit": 0})
     send(channel, "fitting", "parked")
@@ -174,8 +174,11 @@ def fill_limits(node, channel):
     node.delete("queues/%2F/fitting/dead-letters")
 
 
-def silence_third_node(cluster, third):
-    """It leads the queues of two fast workers, and has the destinations of two moves. Returns the jobs done."""
+def pause_third_node(cluster, third):
+    """Pauses node 3, and returns the number of completed jobs by queue.
+
+    Node 3 leads the queues of two fast workers, and hosts the destinations of two moves.
+    """
     node, done = cluster[0], {prefix + "fast": 0 for prefix in PREFIXES}
 
     def work(queue):
@@ -187,7 +190,7 @@ def silence_third_node(cluster, third):
             done[queue] += 1
 
     for queue in done:
-        third.queue_declare(queue, durable=True, arguments=HERE)
+        third.queue_declare(queue, durable=True, arguments=LOCAL_LEADER)
         assert commit(node, queue, map(str, range(JOBS)))
     for queue in done:
         in_background(work, queue)
@@ -198,7 +201,7 @@ def silence_third_node(cluster, third):
         in_background(node.ask, "POST", f"queues/%2F/{prefix}moving/messages/move", move)
     wait_for(lambda: all(listed(node, prefix + "moving")[0].get("moving") for prefix in PREFIXES), what="the moves")
     cluster[2].process.send_signal(signal.SIGSTOP)
-    # Long enough for the others to spool what is meant for it.
+    # Wait until the other nodes spool the messages for node 3, that is, keep them in the metadata (hinted handoff).
     time.sleep(15)
     return done
 
@@ -220,26 +223,26 @@ def check(cluster, is_restored):
         expect("the defaults of a new queue", node.get("queues/%2F/new")["delivery_limit"], 20)
         term = node.get("warren/raft/%2F/log.open")["nodes"][0]["replica"]["term"]
         expect("the epoch in an old queue's term", term // 10**9, 1)
-        # An exclusive queue ends with its node's process, so a spool can only be read and dropped.
+        # An exclusive queue ends with its node's process, so its spooled messages can only be read and dropped.
         wait_for(lambda: not any(queue["exclusive"] for queue in node.get("queues")), what="no exclusive queues")
     check_arrivals(node, is_restored)
 
 
 def check_queues(node, channel, prefix, notes, is_restored):
-    def delivers(name, *expected, **options):
+    def expect_deliveries(name, *expected, **options):
         expect(f"the deliveries of {prefix}{name}", take(channel, prefix + name, **options), list(expected))
 
     for name, arguments in QUEUES.items():
         channel.queue_declare(prefix + name, durable=True, arguments=arguments)
     send(channel, prefix + "wide", "a3", "b2", "c1")
-    delivers("wide", "a1", "b1", "c1", acknowledges=False)
-    delivers("replaced", "a2", "b1")
+    expect_deliveries("wide", "a1", "b1", "c1", acknowledges=False)
+    expect_deliveries("replaced", "a2", "b1")
     shift = listed(node, prefix + "retries", "delayed")[0]["due"] - notes[prefix + "due"]
     assert abs(shift) <= (60_000 if is_restored else 0), f"the due time of {prefix}retries has moved by {shift} ms"
-    # A restore makes blocked letters ready, forgets failures, and puts all messages into groups.
+    # A restore makes blocked dead letters ready, resets failure counts, and puts all messages into groups.
     if is_restored:
-        delivers("letters", "before the recovery", "after the recovery")
-        delivers("moving", "m1", "m2", "m3", "stays")
+        expect_deliveries("letters", "before the recovery", "after the recovery")
+        expect_deliveries("moving", "m1", "m2", "m3", "stays")
         expect(f"{prefix}regrouped", browse(node, prefix + "regrouped"), ["x1", "x2", "a1", "a2", "a3"])
         return
 
@@ -252,11 +255,14 @@ def check_queues(node, channel, prefix, notes, is_restored):
     check_fast_worker(node, prefix + "fast", notes[prefix + "fast"])
     wait_for(lambda: not node.get("warren/moves")["count"], what="the joining replicas")
     expect(f"the replicas of {prefix}joining", len(node.get(f"queues/%2F/{prefix}joining")["online"]), 2)
-    delivers("joining", "copied")
+    expect_deliveries("joining", "copied")
 
 
 def check_fast_worker(node, queue, done):
-    """The worker's messages and the reserved ones return. So may the acknowledged ones that were ahead of the log."""
+    """Checks that the worker's unacknowledged and reserved messages are redelivered.
+
+    Messages whose acknowledgements were not yet in the log may be redelivered too.
+    """
     wait_for(lambda: not node.get(f"queues/%2F/{queue}")["messages_unacknowledged"], what=f"the messages of {queue}")
     count = ready(node, queue)
     with node.channel() as worker:
@@ -269,7 +275,7 @@ def check_fast_worker(node, queue, done):
 
 
 def check_arrivals(node, is_restored):
-    """Once the sources have given up what was in transit, nothing can arrive later or twice."""
+    """Waits until the source queues have nothing in transit, so no message can arrive later, and checks the targets."""
     def await_length(name, length, delayed=0):
         def has_length():
             queue = node.get(f"queues/%2F/{name}")

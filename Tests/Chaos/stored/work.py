@@ -16,7 +16,7 @@ from stored.protocols import YEARS, amqp10_client, mqtt, received, retain, typed
 
 # In milliseconds. The check takes place one day after the recording.
 WEEKS = 21 * 24 * 3600 * 1000
-# It repeats beyond the reach of LZ4, so a stream does not compress it, but xz does.
+# The data repeats at a distance beyond LZ4's window, so a stream cannot compress it, but xz can.
 POOL = random.Random(12).randbytes(1 << 18)
 EVENTS = [b"%05d" % n + POOL[n % 8 << 15:][:1 << 15] for n in range(480)]
 QUEUES = {
@@ -35,7 +35,7 @@ HEADERS = {"n": 5, "list": [True, "ü"]}
 
 def fill(cluster):
     node, channel = cluster[0], open_channel(cluster[0])
-    # A group writes a snapshot when that frees 4 to 8 MiB.
+    # The padding forces snapshots: a Raft group writes one when that frees 4 to 8 MiB of log.
     fill_queues(cluster, channel, "snapshot.")
     for name in QUEUES:
         channel.basic_publish("", "snapshot." + name, bytes(9 << 20), pika.BasicProperties(headers={"padding": 1}))
@@ -158,46 +158,46 @@ def check(cluster, is_restored):
 def check_queues(cluster, channel, prefix, is_restored):
     node = cluster[0]
 
-    def delivers(name, *expected, **options):
+    def expect_deliveries(name, *expected, **options):
         expect(f"the deliveries of {prefix}{name}", take(channel, prefix + name, **options), list(expected))
 
     for name, arguments in QUEUES.items():
         channel.queue_declare(prefix + name, durable=True, arguments=arguments)
     # A restore makes parked messages ready, and forgets what has been delivered or imported.
     if is_restored:
-        delivers("groups", "a1", "b1", "c1", acknowledges=False)
-        delivers("rate", "a2")
-        delivers("group-rate", "a2", "b1")
-        delivers("blocked", "dead", "stays")
+        expect_deliveries("groups", "a1", "b1", "c1", acknowledges=False)
+        expect_deliveries("rate", "a2")
+        expect_deliveries("group-rate", "a2", "b1")
+        expect_deliveries("blocked", "dead", "stays")
     else:
         expect(f"the parked message of {prefix}groups", browse(node, prefix + "groups", "parked"), ["a1"])
-        delivers("groups", "b1", "c1", acknowledges=False)
+        expect_deliveries("groups", "b1", "c1", acknowledges=False)
         node.require("POST", f"queues/%2F/{prefix}groups/dead-letters/requeue")
-        delivers("groups", "a1", "a2", "a3")
-        delivers("rate")
-        delivers("group-rate", "b1")
+        expect_deliveries("groups", "a1", "a2", "a3")
+        expect_deliveries("rate")
+        expect_deliveries("group-rate", "b1")
         channel.queue_declare(prefix + "way", durable=True)
         channel.queue_bind(prefix + "way", "amq.direct", prefix + "blocked")
-        delivers("blocked", "stays")
+        expect_deliveries("blocked", "stays")
         node.require("POST", f"queues/%2F/{prefix}imported/messages/import", IMPORT)
         send(channel, prefix + "unique", "a3")
     expect(
         f"what the groups and rates of {prefix}* hold back",
         [browse(node, prefix + name) for name in ["groups", "rate", "group-rate"]],
         [["a2", "b2", "a3"], ["b1"], []] if is_restored else [["b2"], ["a2", "b1"], ["a2"]])
-    delivers("imported", "moved", "removed", "one")
-    delivers("paused")
+    expect_deliveries("imported", "moved", "removed", "one")
+    expect_deliveries("paused")
     node.put(f"queues/%2F/{prefix}paused/resume")
-    delivers("paused", "a1", "a2", acknowledges=False)
+    expect_deliveries("paused", "a1", "a2", acknowledges=False)
     send(channel, prefix + "unique", "b2", "c1")
-    delivers("unique", "b1", "c1")
+    expect_deliveries("unique", "b1", "c1")
     expect(f"the delayed job of {prefix}replaced", browse(node, prefix + "replaced", "delayed"), ["d1"])
     send(channel, prefix + "replaced", "d", **{"x-cancel": True})
     send(channel, prefix + "replaced", "b2")
     expect(f"the cancelled job of {prefix}replaced", browse(node, prefix + "replaced", "delayed"), [])
-    # A backup of 0.3.0 has a replacement where it was published, not in the place that it has inherited.
+    # A backup of 0.3.0 stores a replacement message in publish order, not at the position of the message it replaced.
     is_misplaced = is_restored and cluster.folder == "619b314f-work"
-    delivers("replaced", *(["b2", "e1", "a2"] if is_misplaced else ["a2", "b2", "e1"]))
+    expect_deliveries("replaced", *(["b2", "e1", "a2"] if is_misplaced else ["a2", "b2", "e1"]))
 
 
 def check_mqtt(node, prefix, is_restored):

@@ -1,4 +1,4 @@
-"""See check.py."""
+"""The publisher and the consumer on aio-pika. check.py describes their roles."""
 import asyncio
 import itertools
 import os
@@ -38,12 +38,12 @@ async def main():
             await (await channel.declare_queue("orders", passive=True)).consume(received)
             await asyncio.Future()
         end = time.monotonic() + 15
-        async with asyncio.TaskGroup() as unread:
+        async with asyncio.TaskGroup() as publishes:
             for number in itertools.count():
                 if time.monotonic() > end:
                     break
                 await channel.ready()
-                sending = unread.create_task(publish(channel, number))
+                sending = publishes.create_task(publish(channel, number))
                 if ROLE != "ignores_confirms":
                     await sending
                 await asyncio.sleep(0.05)

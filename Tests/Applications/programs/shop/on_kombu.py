@@ -1,4 +1,4 @@
-"""See check.py."""
+"""The publisher and the consumer on kombu. check.py describes their roles."""
 import itertools
 import os
 import sys
