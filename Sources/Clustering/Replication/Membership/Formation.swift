@@ -75,15 +75,15 @@ package struct Formation: Sendable {
         return missing.isEmpty ? Formation.redialTimeout : Formation.joinersTimeout
     }
 
-    private var founders: ArraySlice<NodeID> { configured.prefix(VoterPlanner.voterCount(ofNodes: configured.count)) }
+    private var initialIDs: ArraySlice<NodeID> { configured.prefix(VoterPlanner.voterCount(ofNodes: configured.count)) }
 
     /// How many nodes may be absent when the cluster is bootstrapped. No initial member may be.
-    private var absenceLimit: Int { max(0, configured.count - founders.count - 1) / 2 }
+    private var absenceLimit: Int { max(0, configured.count - initialIDs.count - 1) / 2 }
 
     /// A log message that says which nodes this node is waiting for, and why.
     package var waitingFor: String {
         let absent = missing.map { "\($0.rawValue)" }.joined(separator: ", ")
-        let needed = absenceLimit == 0 ? "all configured nodes" : "the first \(founders.count) nodes and most others"
+        let needed = absenceLimit == 0 ? "all configured nodes" : "the first \(initialIDs.count) nodes and most others"
         guard let first = configured.first, first != node else {
             return "this node bootstraps the cluster once \(needed) are connected; not connected: \(absent)"
         }
@@ -109,7 +109,7 @@ package struct Formation: Sendable {
         }
         guard missing.count <= absenceLimit, node == configured.first else { return .wait }
         var members = [GroupDescriptor.Member(node: node, store: store)]
-        for peer in founders where peer != node {
+        for peer in initialIDs where peer != node {
             guard let (peerStore, _) = reports[peer] else { return .wait }
             members.append(GroupDescriptor.Member(node: peer, store: peerStore))
         }

@@ -53,8 +53,8 @@ extension ShardEvent {
                 older copy, or recovered, while other nodes were down. They do not replicate to each other; the side \
                 without a majority will set its data aside
                 """, metadata: ["node": "\(node)"])
-        case .epochEntered(let number, let founders):
-            logger.notice("a forced recovery has begun epoch \(number)", metadata: ["nodes": "\(founders)"])
+        case .epochEntered(let number, let nodes):
+            logger.notice("a forced recovery has begun epoch \(number)", metadata: ["nodes": "\(nodes)"])
         case .leftOutOfEpoch(let node, _):
             logger.notice("\(name(of: node)) took no part in the forced recovery", metadata: ["node": "\(node)"])
         case .orphanRemoved(let group, let index):
