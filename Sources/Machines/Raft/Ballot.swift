@@ -18,6 +18,7 @@ struct Ballot: Sendable {
     /// Records a reply. A grant overrides an earlier refusal and is never withdrawn.
     mutating func record(_ position: Int, isGranted: Bool) {
         precondition(position < RaftLimits.voters, "a vote from beyond the list of voters")
+        invariant(term > .zero, "a reply is counted only in an open round")
         let bit: UInt8 = 1 << UInt8(position)
         if isGranted {
             granted |= bit

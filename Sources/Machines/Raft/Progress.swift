@@ -120,6 +120,7 @@ struct Progress: Sendable {
         promised = nil
         match = max(match, index)
         if counts { counted = max(counted, index) }
+        invariant(counted <= match, "only acknowledged entries count towards a commit")
         while let last = inflight.first, last <= match { inflight.popFirst() }
     }
 

@@ -104,6 +104,7 @@ extension RaftCore {
     }
 
     private mutating func recordPreVote(at position: Int, isGranted: Bool, into ready: inout RaftReady) {
+        invariant(preVotes.term == term.next && leader == nil, "only an open pre-vote round counts replies")
         preVotes.record(position, isGranted: isGranted)
         if preVotes.grantedCount >= configuration.quorum {
             becomeCandidate(isTransfer: false, into: &ready)
@@ -142,6 +143,7 @@ extension RaftCore {
     /// Starts an election in a new term. The voters sync their votes while the candidate syncs its own.
     mutating func becomeCandidate(isTransfer: Bool, into ready: inout RaftReady) {
         precondition(role != .leader, "a leader campaigns without stepping down")
+        invariant(canCampaign, "only a replica that may vote and lead becomes a candidate")
         enter(eligibility.isNextTermSpent && !planted(.reusesTerm) ? term.next.next : term.next, vote: id, into: &ready)
         setLeader(nil, into: &ready)
         votes = Ballot(term: term)
@@ -200,6 +202,7 @@ extension RaftCore {
     }
 
     private mutating func answer(_ message: Vote, from node: NodeID, isGranted: Bool, into ready: inout RaftReady) {
+        invariant(!isGranted || (vote == node && message.term == term), "a granted vote is recorded in the hard state")
         let reason = refusal(lastIndex: message.lastIndex, lastTerm: message.lastTerm, isTermOld: message.term < term)
         ready.decision = VoteDecision(
             term: message.term, candidate: node, isPreVote: false, refusal: isGranted ? nil : reason)
@@ -225,6 +228,8 @@ extension RaftCore {
     var isOwnVoteDurable: Bool { durableHardState == hardState || planted(.countsUnsyncedVote) }
 
     private mutating func recordVote(at position: Int, isGranted: Bool, into ready: inout RaftReady) {
+        invariant(role == .candidate || role == .preCandidate, "a follower or leader has no open candidacy")
+        invariant(votes.term == term && vote == id, "votes count only in the term in which this node voted for itself")
         votes.record(position, isGranted: isGranted)
         if votes.grantedCount >= configuration.quorum {
             if isOwnVoteDurable { becomeLeader(into: &ready) }
@@ -259,6 +264,7 @@ extension RaftCore {
     /// Tells the followers that this leader steps down, ends any leadership transfer and fails pending reads. Must run
     /// before the term changes.
     mutating func leaveLeadership(into ready: inout RaftReady) {
+        invariant(role == .leader && leader == id, "only the leader of the current term steps down")
         for peer in peers {
             ready.sendNow.append(RaftOutgoing(to: peer.node, message: .leaderGone(term)))
         }

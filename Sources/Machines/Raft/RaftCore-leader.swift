@@ -138,6 +138,8 @@ extension RaftCore {
     mutating func becomeLeader(into ready: inout RaftReady) {
         precondition(role != .leader && reads.isEmpty, "an earlier leadership has not ended")
         precondition(isOwnVoteDurable && vote == id, "a leader without a durable vote for itself")
+        invariant(mayVote, "a replica that may have lost votes is never elected")
+        invariant(log.lastTerm < term, "the no-op is the first entry of its term")
         isCandidacyOpen = false
         peers = []
         rebuildPeers()
@@ -152,6 +154,7 @@ extension RaftCore {
 
     private mutating func appendOwn(count: UInt64, into ready: inout RaftReady) -> LogIndex {
         precondition(role == .leader, "only a leader creates entries")
+        invariant(isOwnVoteDurable, "a leader's term and vote are durable before it creates entries")
         let first = log.lastIndex.next
         log.append(count: count, term: term)
         ready.addPersist(first...log.lastIndex)
@@ -165,6 +168,9 @@ extension RaftCore {
     /// Sends as many entries as the in-flight window allows. With `atLeastOne`, always sends an append, possibly empty,
     /// or reports that the follower needs a snapshot.
     mutating func replicate(to peer: Int, atLeastOne: Bool, into ready: inout RaftReady) {
+        invariant(role == .leader, "only a leader replicates")
+        invariant(!peers[peer].isProbing || peers[peer].inflight.isEmpty, "no appends are pipelined while probing")
+        invariant(peers[peer].isProbing || !peers[peer].isProbeInFlight, "a probe is in flight only while probing")
         peers[peer].deferredFrom = nil
         if peers[peer].pendingSnapshot != nil {
             if atLeastOne { needSnapshot(peer, into: &ready) }
@@ -211,6 +217,7 @@ extension RaftCore {
     private func makeAppend(for peer: Int, withEntries: Bool) -> Append {
         let next = peers[peer].next
         precondition(next > log.baseIndex, "an append below the log's base")
+        invariant(peers[peer].match < next && next <= log.lastIndex.next, "match < next <= last index + 1")
         var append = Append(
             term: term, prevIndex: next - 1, prevTerm: log.term(at: next - 1) ?? .zero, commit: commit,
             rank: rank(of: peer), readContext: peers[peer].isVoter && readRound > confirmedRound ? readRound : 0)
@@ -359,6 +366,9 @@ extension RaftCore {
         if countsItself { consider(ownIndex, for: &best) }
         for peer in peers where counts(peer) { consider(peer.counted, for: &best) }
         guard best > commit, best >= termStart || planted(.countsEarlierTerms) else { return }
+        invariant(
+            log.term(at: best) == term || planted(.countsEarlierTerms) || planted(.countsOverwrittenWrites),
+            "a leader commits by counting replicas only for an entry of its own term")
         commit = best
         ready.commit = best
         guard ownPosition != nil || configurationIndex > commit else {
@@ -388,6 +398,7 @@ extension RaftCore {
         guard role == .leader, !isTransferSent, let transferTarget, let peer = peerPosition(transferTarget),
             peers[peer].match == log.lastIndex || planted(.transfersBlindly)
         else { return }
+        invariant(peers[peer].isVoter, "a leadership is transferred only to a voter")
         isTransferSent = true
         send(.timeoutNow(term), to: transferTarget, into: &ready)
     }

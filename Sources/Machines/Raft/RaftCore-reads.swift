@@ -26,6 +26,7 @@ extension RaftCore {
     /// the commit index may be lower than an earlier leader's.
     mutating func startReadRound(into ready: inout RaftReady) {
         guard commit >= termStart, confirmedRound == readRound, let last = reads.last, last.round == 0 else { return }
+        invariant(role == .leader, "pending reads fail when the leader steps down")
         readRound += 1
         for position in reads.indices where reads[position].round == 0 {
             reads[position].round = readRound
@@ -45,6 +46,7 @@ extension RaftCore {
         confirmedRound = readRound
         var answered = 0
         while answered < reads.count, reads[answered].round != 0 {
+            invariant(reads[answered].round == readRound, "a read is confirmed only by a round that began after it")
             ready.readable.append(ReadableIndex(context: reads[answered].context, index: reads[answered].index))
             answered += 1
         }

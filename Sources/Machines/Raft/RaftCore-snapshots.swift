@@ -41,6 +41,7 @@ extension RaftCore {
     mutating func onAckAwaitingSnapshot(
         _ reply: AppendReply, known: LogIndex, pending: LogIndex, from peer: Int, into ready: inout RaftReady
     ) {
+        invariant(pending <= log.baseIndex, "a follower waits only for a snapshot that the leader has")
         if reply.index >= log.baseIndex {
             peers[peer].startPipelining()
             peers[peer].next = max(peers[peer].match, known).next
@@ -140,6 +141,7 @@ extension RaftCore {
 
     /// Marks the entries after `index` as untrusted until appends from a leader have confirmed or replaced them.
     mutating func markUnverified(after index: LogIndex) {
+        invariant(index >= log.baseIndex, "entries that a snapshot covers are never unverified")
         unverifiedAfter = index < log.lastIndex ? index : nil
     }
 }

@@ -261,6 +261,7 @@ public struct RaftCore: Sendable {
     /// Reports that a term and vote, and all writes before them, are durable. For one `RaftReady`, call this before
     /// `durable(term:through:into:)`, because entries count as durable only after their term does.
     public mutating func durable(hardState state: HardState, into ready: inout RaftReady) {
+        invariant(state.term <= term, "the disk is never ahead of the term in memory")
         let isNewer =
             state.term > durableHardState.term
             || (state.term == durableHardState.term && durableHardState.vote == nil)
@@ -270,6 +271,9 @@ public struct RaftCore: Sendable {
     }
 
     private mutating func advanceDurable(to index: LogIndex, into ready: inout RaftReady) {
+        invariant(durableHardState.term == term, "entries count as durable only after their term does")
+        invariant(
+            index <= log.lastIndex || planted(.countsOverwrittenWrites), "truncated entries never count as durable")
         durableIndex = index
         if role == .leader {
             advanceCommit(into: &ready)
@@ -337,12 +341,14 @@ extension RaftCore {
     }
 
     mutating func setRole(_ newRole: RaftRole, into ready: inout RaftReady) {
+        invariant(newRole == .leader || (peers.isEmpty && transferTarget == nil), "only a leader has follower state")
         guard role != newRole else { return }
         role = newRole
         ready.role = newRole
     }
 
     mutating func setLeader(_ newLeader: NodeID?, into ready: inout RaftReady) {
+        invariant(newLeader != id || role == .leader, "a replica names itself as the leader only after winning")
         guard leader != newLeader else { return }
         leader = newLeader
         if newLeader != nil { preVotes = Ballot() }
@@ -352,6 +358,7 @@ extension RaftCore {
     /// Enters a higher term; the vote is cleared in the same record.
     mutating func enter(_ newTerm: Term, vote: NodeID?, into ready: inout RaftReady) {
         precondition(newTerm > hardState.term)
+        invariant(peers.isEmpty && reads.isEmpty, "a leadership ends before the term changes")
         hardState = HardState(term: newTerm, vote: vote)
         eligibility.isNextTermSpent = false
         ready.hardState = hardState
