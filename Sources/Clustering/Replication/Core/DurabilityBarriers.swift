@@ -116,6 +116,7 @@ package struct DurabilityBarriers {
     package mutating func complete(
         through ticket: UInt64, now: Instant
     ) -> (notices: [Notice], messages: [(group: GroupID, to: NodeID, message: RaftMessage)]) {
+        invariant(ticket < current.ticket, "only a submitted log write completes")
         var notices: [Notice] = []
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
         while let first = waiting.first, first.ticket <= ticket {

@@ -63,6 +63,7 @@ package struct PendingCommands {
         commandCount -= commands
         byteCount -= bytes
         precondition(batches.isEmpty == (commandCount == 0), "the command count disagrees with the batches")
+        invariant(!batches.isEmpty || byteCount == 0, "the byte count covers exactly the pending batches")
         guard taken.count > 1 else { return (first.headers, first.bodies) }
         var headers = ByteWriter(capacity: taken.reduce(0) { $0 + $1.headers.count })
         for batch in taken { headers.write(batch.headers) }

@@ -5,6 +5,7 @@ import Raft
 extension Shard {
     /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
     func send(_ outgoing: OutgoingAppend, of replica: Replica) {
+        invariant(replica.leadership != nil, "only a leader sends appends")
         // A member is a node with a specific data directory. Do not replicate to a node that runs on an unexpected one.
         guard follows(outgoing.to, replica) else { return }
         guard replica.leadership?.waitingAppends[outgoing.to]?.isEmpty ?? true else {
@@ -50,6 +51,11 @@ extension Shard {
     }
 
     private func write(_ append: Append, _ entries: [Entry], _ size: Int, of replica: Replica, to node: NodeID) {
+        invariant(append.term == replica.raft.term, "appends that waited are dropped when their term ends")
+        invariant(append.count == UInt64(entries.count), "an append is sent with all of its entries")
+        invariant(
+            entries.last.map { $0.index == append.lastIndex && $0.term == append.entriesTerm } ?? true,
+            "the attached entries are those of the current log, not stale ones from a read buffer")
         peers.outboxes[node]?.outbox.append(.raft, group: replica.group, sizeHint: size + 64) {
             RaftMessage.append(append).encode(into: &$0)
             for entry in entries { $0.write(entry.bytes) }
@@ -81,6 +87,7 @@ extension Shard {
 
     /// Queues an unsent append for a disk read of its entries, or for a later tick if the peer link is congested.
     private func postpone(with rest: OutgoingAppend, of replica: Replica) {
+        invariant(rest.append.count > 0, "an empty append never waits for a disk read or the peer link")
         guard isFull(rest.to, for: rest.append, of: replica) else {
             return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next)
         }

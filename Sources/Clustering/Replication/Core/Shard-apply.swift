@@ -28,6 +28,7 @@ extension Shard {
             let sizeLimit = replica.reads.awaitsEntry(after: last) ? EntryHeader.sizeLimit : limit / 2
             guard bytes < limit, let size = proposeEntry(replica, leadership, sizeLimit: sizeLimit) else { return }
             guard isLimited else { continue }
+            invariant(replica.raft.lastIndex == last.next, "the window counts the entry that was just proposed")
             leadership.pause = proposalWindow.proposed(bytes: size, after: bytes, now: now)
             leadership.windowed.append((last.next, size))
         }
@@ -71,6 +72,8 @@ extension Shard {
 
     /// Returns the size of the new entry, or nil if Raft accepts none.
     private func proposeEntry(_ replica: Replica, _ leadership: Leadership, sizeLimit: Int) -> Int? {
+        invariant(replica.leadership === leadership, "commands are proposed in the leadership that accepted them")
+        invariant(!leadership.pending.isEmpty, "Raft reserves an index only if there are commands to fill it")
         let wasIdle = !inPlace(&replica.raft) { $0.hasUncommitted }
         replica.raft.recipients = recipients(replica)
         ready.removeAll()
@@ -78,6 +81,7 @@ extension Shard {
         guard let index = replica.raft.propose(count: 1, into: &ready),
             let commands = leadership.pending.takeEntry(sizeLimit: sizeLimit)
         else { return nil }
+        invariant(index == replica.tail.end, "a proposed entry directly follows the cached log")
         leadership.deferredUntil = nil
         if wasIdle { leadership.lastProgress = now }
         if leadership.timed == nil { leadership.timed = (index, proposalWindow.sample(at: now)) }
@@ -127,6 +131,7 @@ extension Shard {
     /// Applies the committed entries that are in memory, up to the budget.
     private func apply(_ replica: Replica, budget: inout Int) {
         guard replica.machine != nil else { return }
+        invariant(!replica.listed.isIdle, "an idle replica receives its missed events before it applies entries")
         let before = replica.applied
         while replica.applied < replica.applicableIndex, budget > 0, !replica.isApplyPaused {
             let index = replica.applied.next
@@ -153,11 +158,15 @@ extension Shard {
     private func apply(_ entry: Entry, to replica: Replica) {
         precondition(entry.index == replica.applied.next)
         precondition(entry.term == replica.term(at: entry.index), "not the entry that was committed")
+        invariant(entry.index > replica.locations.base, "an entry that the snapshot covers is not applied again")
         replica.groupTime.adjust(to: entry.header.timestamp, at: now)
         replica.applied = entry.index
         replica.machine?.apply(entry, now: now)
         awaitTimeout(replica)
         if entry.index == replica.leadership?.noop {
+            invariant(
+                entry.header.kind == .noop && entry.term == replica.raft.term,
+                "a leader starts to serve only after its own no-op")
             // Mark the new leader as caught up. Raft steps normally do that, but an idle group may have no more.
             readiness.noteProgress(replica)
             membership.review(replica)

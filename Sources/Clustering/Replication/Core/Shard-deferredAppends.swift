@@ -57,6 +57,7 @@ extension Shard {
     func flushDeferred(_ replica: Replica) {
         replica.thrifty.release()
         step(replica) { $0.sendDeferredAppends(into: &$1) }
+        invariant(!replica.raft.hasDeferredAppends, "no append stays deferred once its timer has been cleared")
         // Keep the group under the retransmission timer, in case the appends just sent are lost.
         activate(replica)
     }

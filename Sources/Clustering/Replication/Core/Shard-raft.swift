@@ -13,6 +13,7 @@ extension Shard {
 
     /// Runs a step that may append the `incoming` entries from a leader.
     private func step(_ replica: Replica, incoming: [Entry], _ body: (inout RaftCore, inout RaftReady) -> Void) {
+        invariant(replicas[replica.group] === replica, "a removed replica takes no Raft steps")
         ready.removeAll()
         body(&replica.raft, &ready)
         perform(replica, incoming: incoming)
@@ -51,7 +52,9 @@ extension Shard {
         }
         if let decision = ready.decision { reports.note(.answered(decision), of: replica, at: now) }
         if let role = ready.role { roleChanged(replica, to: role) }
+        invariant((replica.leadership != nil) == replica.isLeader, "the leader's state exists exactly on a leader")
         if let noop = ready.noopAt {
+            invariant(replica.leadership?.noop == LogIndex.zero, "each leadership has exactly one no-op")
             replica.leadership?.noop = noop
             let entry = Entry(
                 kind: .noop, group: replica.group, index: noop, term: replica.raft.term,
@@ -63,6 +66,7 @@ extension Shard {
             for entry in incoming where range.contains(entry.index) && entry.index == replica.tail.end {
                 append(replica, entry)
             }
+            invariant(replica.tail.end == range.upperBound.next, "every entry that Raft appended is cached and written")
             barriers.add(
                 .entries(
                     replica.group, term: replica.term(at: range.upperBound) ?? replica.raft.term,
@@ -82,6 +86,7 @@ extension Shard {
         for outgoing in ready.appends { send(outgoing, of: replica) }
         for node in ready.snapshotNeeded { snapshotSender.offer(replica, to: node) }
         if let change = ready.leader { leaderChanged(replica, to: change.leader) }
+        invariant(ready.persist == persisted && ready.hardState == hardState, "no nested step has overwritten `ready`")
         // Copy the step's results first: installing a metadata snapshot runs other Raft steps, which overwrite `ready`.
         let readable = ready.readable
         let failedReads = ready.failedReads
@@ -120,6 +125,8 @@ extension Shard {
 
     /// Appends an entry to the cache and to this tick's records.
     func append(_ replica: Replica, _ entry: Entry) {
+        invariant(entry.group == replica.group, "an entry is written to its own group's log")
+        invariant(replica.raft.term(at: entry.index) == entry.term, "the entry written is the one that Raft appended")
         if histories.needsRecord && !replica.peers.isEmpty {
             histories.recordBeforeEntries(isNewTerm: entry.header.kind == .noop)
         }
@@ -132,6 +139,8 @@ extension Shard {
 
     private func truncate(_ replica: Replica, from index: LogIndex) {
         precondition(index > replica.applied, "an applied entry is never truncated")
+        invariant(!replica.isLeader, "a leader never truncates its log")
+        invariant(!replica.reception.isInstalling, "appends are held back while a snapshot is installed")
         if replica.tail.end > index {
             reports.note(.truncated(from: index, count: UInt64(replica.tail.end - index)), of: replica, at: now)
         }
@@ -168,6 +177,7 @@ extension Shard {
             replica.election.campaignedAt = now
         }
         if role == .leader {
+            invariant(replica.leadership == nil, "the previous leadership has ended before the next begins")
             let before = replica.election.lastLeader.map { last in
                 LostLeader(node: last.node, isUp: isUp(last.node), gap: now - last.until)
             }
@@ -200,6 +210,7 @@ extension Shard {
     }
 
     private func leaderChanged(_ replica: Replica, to leader: NodeID?) {
+        invariant((leader == node) == replica.isLeader, "this node is reported as the leader exactly while it leads")
         if leader == nil, let last = replica.knownLeader {
             replica.election.lastLeader = (last, now)
             reports.note(.leaderLost(last, lastAppend: replica.election.lastAppend), of: replica, at: now)
@@ -230,6 +241,8 @@ extension Shard {
     package func logCompleted(_ completions: [LogCompletion], now: Instant) {
         self.now = now
         for completion in completions {
+            invariant(
+                ShardLayout.shard(ofTicket: completion.ticket) == number, "a log write completes on its own shard")
             for location in completion.locations { recordLocation(location) }
             let (notices, messages) = barriers.complete(through: completion.ticket, now: now)
             for notice in notices {
@@ -258,6 +271,7 @@ extension Shard {
     }
 
     private func recordLocation(_ location: EntryLocation) {
+        invariant(hosts(location.group), "a shard writes entries only for its own groups")
         // An entry that was truncated while being written must not displace the entry that replaced it.
         guard let replica = replicas[location.group] else { return release(location) }
         if replica.reception.claim(location) { return }
@@ -290,6 +304,7 @@ extension Shard {
     // MARK: Incoming Raft messages
 
     func received(raft content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
+        invariant(trust.mayReplicate, "a node with an unverified data directory handles no Raft messages")
         let (message, entries) = try Shard.decodeRaft(content, group: group)
         // If the group is unknown here, its creation may be committed but not applied yet, so apply the metadata now.
         if replicas[group] == nil { applyTopologySoon() }
@@ -308,6 +323,7 @@ extension Shard {
 
     func receive(_ message: RaftMessage, _ entries: [Entry], _ replica: Replica, from node: NodeID) {
         if case .append(let append) = message {
+            invariant(append.count == UInt64(entries.count), "an append arrives with all of its entries")
             replica.election.lastAppend = now
             // No entry may be written between a snapshot's last record and the end of its installation.
             guard !replica.reception.isInstalling else {

@@ -149,6 +149,8 @@ package final class Shard {
     var allReplicas: ReplicaSequence { ReplicaSequence(self) }
 
     func addReplica(_ replica: Replica) {
+        invariant(hosts(replica.group), "a replica runs on the shard that its group is assigned to")
+        invariant(replicas[replica.group] == nil, "a node has at most one replica of a group")
         replicas[replica.group] = replica
         idle.replicaAdded(replica.group)
         groups.insert(replica.group, at: position(of: replica.group))
@@ -174,6 +176,7 @@ package final class Shard {
     /// Creates the metadata group with these initial members. Called once: when the cluster is bootstrapped, or when
     /// this node joins it with an empty data directory.
     package func found(members: [GroupDescriptor.Member], now: Instant) {
+        invariant(isMain, "only the main shard hosts the metadata group")
         self.now = now
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
         lifecycle.create(.topology, GroupDescriptor(members: members, preferredLeader: first))
@@ -199,6 +202,7 @@ package final class Shard {
         replica.locations.forEach { locations.append($0) }
         barriers.add(.unneeded(locations))
         snapshotReceiver.abandon(replica)
+        invariant(groups[position(of: group)] == group, "`groups` lists every replica, in order")
         groups.remove(at: position(of: group))
         write(.groupRemoved(group: group, at: index), of: replica)
         output.events.append(.replicaRemoved(group))

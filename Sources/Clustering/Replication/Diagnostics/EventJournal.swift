@@ -84,6 +84,7 @@ struct LeaderlessGroups {
 
     /// Counts a group that has a leader again, and returns the event to record if it was the last leaderless one.
     mutating func remove(at now: Instant) -> JournalEvent? {
+        invariant(count > 0, "a group regains a leader only after it was counted as leaderless")
         count -= 1
         lastLed = now
         return finish()
@@ -92,6 +93,7 @@ struct LeaderlessGroups {
     /// Counts a shard that begins or ends its recovery, and returns the event to record if all groups have a leader.
     mutating func countShard(isRecovering: Bool) -> JournalEvent? {
         recoveringShards += isRecovering ? 1 : -1
+        invariant(recoveringShards >= 0, "a shard ends only a recovery that it has begun")
         return finish()
     }
 

@@ -223,6 +223,7 @@ package final class StartHistoryExchange {
 
     /// Saves the list of past node starts, or sends it to peers, at the request of a worker thread.
     func meet(_ needs: StartHistoryNeeds) {
+        invariant(shard.isMain, "only the main shard holds the start histories")
         if needs.hasEntries && needsRecord { recordBeforeEntries(isNewTerm: needs.isNewTerm || hasUnrecordedStarts) }
         for peer in needs.voters { send(beforeVoteTo: peer) }
     }

@@ -91,6 +91,7 @@ package final class IdleReplicas {
     }
 
     private func replay(_ replica: Replica) {
+        invariant(!used.contains(replica.group), "missed events are replayed only to an idle replica")
         replica.listed.isIdle = false
         used.insert(replica.group)
         guard !shard.planted(.skipsMissedEvents) else { return }
@@ -114,6 +115,7 @@ package final class IdleReplicas {
     }
 
     private func markIdle(_ replica: Replica, after event: UInt64) {
+        invariant(used.contains(replica.group), "marking an idle replica again would skip its missed events")
         replica.listed.isIdle = true
         replica.listed.lastEvent = event
         used.remove(replica.group)

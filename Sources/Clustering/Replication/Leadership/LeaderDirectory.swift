@@ -147,6 +147,7 @@ package final class LeaderDirectory {
 
     /// Records a replica's leader, and updates the digests.
     func setLeader(of replica: Replica, from old: NodeID?, to new: NodeID?) {
+        invariant(old == replica.knownLeader, "the digests drop the same leader that was added to them")
         if let old { toggleDigest(replica, leader: old, term: replica.election.term) }
         replica.election.leader = new
         replica.election.term = replica.raft.term

@@ -109,6 +109,7 @@ package final class LeadershipBalancer {
 
     /// Starts to transfer a leadership. The replica keeps leading if the transfer times out.
     func transfer(_ replica: Replica, to successor: NodeID) {
+        invariant(replica.isLeader && successor != shard.node, "only a leader transfers, and only to another node")
         guard replica.leadership?.transferEndsAt == nil else { return }
         replica.leadership?.transferEndsAt = shard.now + ShardConfiguration.transferLimit
         shard.step(replica) { _ = $0.transfer(to: successor, into: &$1) }

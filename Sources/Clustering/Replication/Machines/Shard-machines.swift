@@ -15,6 +15,7 @@ extension Shard {
 
     /// Gives a replica its first state, or that of a snapshot.
     func put(_ state: any GroupState, at index: LogIndex, into replica: Replica) {
+        invariant(state.appliedIndex == index, "a state is restored at the index at which it was saved")
         replica.groupTime.adjust(to: state.time, at: now)
         if replica.machine == nil {
             replica.machine =

@@ -213,6 +213,7 @@ final class MembershipReconciler {
     /// Proposes the next configuration once the previous one is committed. A membership change that needs a
     /// disconnected node ends, and starts again when the node connects.
     func advance(_ replica: Replica) {
+        invariant(replica.isReconciling && running > 0, "a membership change advances only while it holds a slot")
         guard replica.isServing, !voters.takesOver(replica), let target = target(for: replica) else {
             return end(replica)
         }

@@ -87,6 +87,7 @@ extension Shard {
 
     /// Appends a configuration entry, unless the Raft core refuses the change.
     func proposeConfiguration(_ replica: Replica, to next: GroupDescriptor) {
+        invariant(!replica.isVolatile, "a volatile group keeps its only member")
         let wasIdle = !replica.raft.hasUncommitted
         ready.removeAll()
         let index: LogIndex
@@ -96,6 +97,7 @@ extension Shard {
             return
         }
         if wasIdle { replica.leadership?.lastProgress = now }
+        invariant(index == replica.tail.end, "a configuration entry directly follows the cached log")
         let entry = next.encoded().withUnsafeBytes { headers in
             Entry(
                 kind: .configuration, group: replica.group, index: index, term: replica.raft.term,

@@ -9,6 +9,7 @@ struct MetadataEffects {
 
     /// Advances a worker shard past an entry or snapshot that the main shard has applied.
     func follow(_ step: TopologyStep) {
+        invariant(!shard.isMain, "only a worker follows metadata versions")
         switch step {
         case .applied(let version):
             for applied in shard.topology.followWithoutRouting(version) {
@@ -20,6 +21,7 @@ struct MetadataEffects {
     }
 
     func apply(_ entry: Entry) {
+        invariant(shard.isMain, "only the main shard applies the metadata log")
         var results: [TopologyApplied] = []
         var unpublished = withdrawReplayedVersion()
         shard.topology.apply(entry, into: &results)

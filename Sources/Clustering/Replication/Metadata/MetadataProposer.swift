@@ -28,6 +28,7 @@ final class MetadataProposer {
     var nextDeadline: Instant { requests.nextDeadline }
 
     func propose(_ command: TopologyCommand) -> TopologyRequestID {
+        invariant(shard.isMain, "only the main shard numbers metadata requests, or deduplication would drop some")
         let (id, encoded, isDue) = requests.add(
             command, node: shard.node, incarnation: shard.incarnation,
             deadline: shard.now + shard.configuration.topologyTimeout)

@@ -140,7 +140,7 @@ package final class MetadataQueries {
     /// Tells a peer that this node has applied the metadata index that it asked for. Call this only once every event
     /// loop has applied that metadata, because each loop routes by its own copy.
     package func answer(_ request: MetadataSyncRequest) {
-        assert(request.index <= shard.topologyApplied, "an inquiry was answered before its index was applied")
+        invariant(request.index <= shard.topologyApplied, "a request is answered only once its index is applied")
         send(.metadataAnswer, request.requestID, request.index, to: request.requester)
     }
 

@@ -27,6 +27,7 @@ final class CatchUpScheduler {
     /// Queues a group to send a lagging follower its log from `index` on. Data already in flight from that index on
     /// stops counting against the flow-control window, because it will be sent again.
     func enqueue(_ replica: Replica, of follower: NodeID, from index: LogIndex) {
+        invariant(replica.isLeader, "only a leader sends stored data to a follower")
         guard replica.readBuffers[.follower(follower)]?.reading == nil || index == .zero else { return }
         windows[follower]?.release(replica.group, from: index)
         windows[follower]?.enqueue(replica.group, isUrgent: replica.group == .topology)

@@ -32,6 +32,7 @@ final class CatchUpWindow {
 
     /// Returns the next waiting group if fewer than `limit` bytes are in flight.
     func nextGroup(limit: Int, now: Instant, isAcknowledged: (Batch) -> Bool) -> GroupID? {
+        invariant(waiting.count == waitingGroups.count, "each waiting group is queued exactly once")
         guard !waiting.isEmpty else { return nil }
         if isFull(limit) { remove { $0.expires <= now || isAcknowledged($0) } }
         guard !isFull(limit), let group = waiting.popFirst() else { return nil }

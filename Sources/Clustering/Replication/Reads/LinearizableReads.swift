@@ -46,6 +46,7 @@ final class LinearizableReads {
     init(_ shard: any LinearizableReadsHost) { self.shard = shard }
 
     func begin(_ id: UInt64, of replica: Replica, for purpose: LinearizableRead.Purpose) {
+        invariant(replica.reads.waiting.last.map { $0.id < id } ?? true, "reads begin in the order of their IDs")
         let last = replica.raft.lastIndex
         replica.reads.waiting.append(
             LinearizableRead(id: id, purpose: purpose, floor: replica.hasPending ? last.next : last))
@@ -64,6 +65,7 @@ final class LinearizableReads {
 
     func readIndexAnswered(_ replica: Replica, readable: [(context: UInt64, index: LogIndex)], failed: [UInt64]) {
         for (id, index) in readable {
+            invariant(index <= replica.raft.commit, "a read index is committed")
             if let position = replica.reads.position(of: id) {
                 replica.reads.waiting[position].index = max(index, replica.reads.waiting[position].floor)
             }

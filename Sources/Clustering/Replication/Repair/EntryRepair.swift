@@ -216,6 +216,7 @@ package final class EntryRepair {
 
     /// Lets a replica lead again once it has no damaged entries left.
     func finish(_ replica: Replica) {
+        invariant(replica.damaged.isEmpty, "a replica may lead again only once all of its entries are repaired")
         guard replica.damaged.barLeading else { return }
         replica.damaged.barLeading = false
         stopLeadingDamaged(replica)

@@ -47,6 +47,7 @@ final class LogVerifier {
     /// Records that a snapshot transfer is about to write entries up to `index`. After a crash, recovery could not tell
     /// them from the replica's own entries, so it must distrust that part of the log.
     func noteTransfer(through index: LogIndex, _ replica: Replica) {
+        invariant(replica.reception.isActive, "only a snapshot transfer writes entries out of log order")
         replica.verification.term = replica.raft.term
         guard replica.unverified.transferredThrough < index else { return }
         replica.verification.unverified.transferredThrough = index
@@ -72,6 +73,7 @@ final class LogVerifier {
         replica.verification.unverified = .none
         shard.writeReplicaMetadata(replica)
         guard replica.verification.isWaiting else { return }
+        invariant(shard.trust.mayVote, "catching up never restores the vote of a rolled-back data directory")
         replica.verification.isWaiting = false
         replica.damaged.barLeading = !replica.damaged.isEmpty
         replica.raft.permit(voting: true, leading: !replica.damaged.barLeading)

@@ -163,6 +163,9 @@ final class SnapshotReceiver {
 
     private func finishPart(_ replica: Replica) {
         guard let writing = replica.reception.snapshot?.writing else { return }
+        invariant(
+            replica.reception.snapshot.map { $0.through < writing.through } ?? false,
+            "each stored part advances the transfer")
         replica.reception.snapshot?.through = writing.through
         replica.reception.snapshot?.writing = nil
         resume(replica)
@@ -240,6 +243,9 @@ final class SnapshotReceiver {
         guard var incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
         // The received snapshot is obsolete if the local log was compacted up to its index during the transfer.
         guard name.index > replica.locations.base else { return abandon(replica) }
+        invariant(
+            incoming.through == name.index && incoming.writing == nil && incoming.stateCount == incoming.byteCount,
+            "a snapshot is installed only once its entries are durable and its state is complete")
         let live = liveEntries(of: incoming, replica)
         let keepsSuffix = replica.raft.keepsSuffix(afterSnapshotAt: name.index, term: name.term)
         if !keepsSuffix { shard.output.records.append(.truncate(group: replica.group, from: name.index.next)) }
@@ -331,6 +337,9 @@ final class SnapshotReceiver {
     func completeInstallation(_ replica: Replica) {
         guard let incoming = replica.reception.snapshot, let install = incoming.install else { return }
         let index = incoming.name.index
+        invariant(
+            index > replica.applied || replica.raft.planted(.appliesUncommitted),
+            "a snapshot never moves the state machine backwards")
         replica.reception.snapshot = nil
         adoptConfiguration(of: incoming, keepsSuffix: install.keepsSuffix, replica)
         shard.release(

@@ -53,6 +53,7 @@ final class SnapshotSender {
             guard replica.applied < replica.locations.end, replica.applied >= replica.locations.base,
                 let term = replica.raft.term(at: replica.applied), let state = replica.machine?.state
             else { return }
+            invariant(replica.applied <= replica.applicableIndex, "a leader offers only committed state")
             let name = SnapshotName(index: replica.applied, term: term)
             replica.leadership?.transmission.snapshot = OutgoingSnapshot(
                 name: name, live: state.liveIndices, configuration: offeredConfiguration(of: replica, at: name.index),
@@ -116,6 +117,7 @@ final class SnapshotSender {
             let outgoing = replica.leadership?.transmission.snapshot, let state = outgoing.state
         else { return nil }
         let name = outgoing.name
+        invariant(outgoing.reading[node] == nil, "each follower has at most one snapshot part being read")
         let locations = livePart(of: outgoing, in: replica, after: position.after)
         guard locations.isEmpty else {
             let id = shard.entryLoader.request(

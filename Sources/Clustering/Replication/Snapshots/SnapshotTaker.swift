@@ -115,6 +115,8 @@ final class SnapshotTaker {
     }
 
     func take(_ replica: Replica, _ state: any GroupState, live: [ClosedRange<LogIndex>]) {
+        invariant(!replica.snapshots.isWriting, "a replica takes one snapshot at a time")
+        invariant(!replica.reception.isActive, "no local snapshot begins while a leader's is being received")
         guard let term = replica.raft.term(at: replica.applied) else { return }
         replica.snapshots.writing = OwnSnapshots.Pending(index: replica.applied, term: term, live: live)
         shard.logBudget.forget(replica.group)
@@ -147,6 +149,7 @@ final class SnapshotTaker {
     /// Writes the chunks of a snapshot and the record that makes it current in one submission, so that a crash leaves
     /// both or neither.
     func write(_ state: Bytes, at name: SnapshotName, live: [ClosedRange<LogIndex>], of replica: Replica) {
+        invariant(name.index >= replica.locations.base, "a snapshot never replaces a newer one")
         let mark = SnapshotMark(
             group: replica.group, index: name.index, term: name.term, byteCount: state.count, live: live,
             replacesLog: replica.snapshots.replacesLog)
@@ -171,6 +174,9 @@ final class SnapshotTaker {
         guard snapshot.index > replica.locations.base else { return }
         // Send the deferred appends first: after compaction, a follower could get these entries only with a snapshot.
         if replica.raft.hasDeferredAppends { shard.flushDeferred(replica) }
+        invariant(snapshot.index <= replica.applied, "compaction drops only applied entries")
+        invariant(
+            replica.raft.baseIndex == replica.locations.base, "Raft and the disk locations are compacted together")
         shard.release(replica.locations.compact(through: snapshot.index, live: snapshot.live))
         replica.raft.compact(through: snapshot.index)
         shard.dropUnneeded(replica)

@@ -3,6 +3,7 @@ import Primitives
 extension Shard {
     /// Updates a worker shard's peers, initial members and permission to campaign from the main shard's state.
     func adopt(_ new: MainShardState) {
+        invariant(!isMain, "only a worker copies the main shard's state")
         let old = mainState
         mainState = new
         for peer in peerNodes where !new.peers.contains(where: { $0.node == peer }) { removePeer(peer) }

@@ -68,6 +68,8 @@ package final class WorkerShard {
             peerLinks[peer]?.isBackedUp = isBackedUp
             updateBackpressure(peer)
         case .relayed(let peer, let bytes):
+            invariant(
+                bytes <= (peerLinks[peer]?.relayedBytes ?? bytes), "relay credit belongs to the current peer link")
             peerLinks[peer]?.relayedBytes -= bytes
             updateBackpressure(peer)
         case .nodeUp(let peer, let incarnation): shard.nodeUp(peer, incarnation, now: now)
@@ -86,7 +88,9 @@ package final class WorkerShard {
             } catch {
                 refuse(peer, error)
             }
-        case .historiesDone(let id): lastDone = id
+        case .historiesDone(let id):
+            invariant(id > lastDone && id <= lastAsked, "the main shard answers a worker's requests in order")
+            lastDone = id
         case .isLive(let locations, let requestID):
             answers.append(.live(shard.lifecycle.isLive(locations), requestID: requestID))
         case .relocated(let relocations): shard.lifecycle.relocated(relocations, now: now)
@@ -202,6 +206,7 @@ package final class WorkerShard {
     }
 
     private func hold(_ tick: ShardOutput) {
+        invariant(tick.records.isEmpty == (tick.ticket == 0), "a tick has a ticket exactly if it writes records")
         var next = Held(answers: answers)
         answers = []
         next.work.records = tick.records

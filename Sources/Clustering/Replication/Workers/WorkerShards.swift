@@ -245,6 +245,7 @@ package final class WorkerShards {
     /// - Parameter frame: the last durable frame of the node log, which a vote in the report may depend on.
     package func handle(_ report: WorkerReport, frame: UInt64, now: Instant) -> WorkerEffects {
         shard.now = now
+        invariant(report.shard >= 1 && report.shard <= ports.count, "a report comes from one of this node's workers")
         var effects = WorkerEffects(output: report.output)
         leaders.apply(report.output, on: shard.node, shard.topology)
         for request in report.requests { handle(request, of: report.shard, frame: frame, &effects) }
