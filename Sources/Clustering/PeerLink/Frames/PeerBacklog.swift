@@ -46,6 +46,7 @@ package struct PeerBacklog {
     ///
     /// - Parameter announcesTotal: Whether a message's first chunk carries the length of the whole message.
     package mutating func next(announcesTotal: Bool) -> Piece? {
+        invariant(!messages.isEmpty || byteCount == 0, "the byte count covers exactly the queued messages")
         guard var message = messages.popFirst() else { return nil }
         if message.count <= PeerFrame.wholeMessage {
             byteCount -= message.count

@@ -30,7 +30,7 @@ package struct ConnectionOrder: Sendable {
     ///
     /// - Returns: false if a newer connection has opened. The caller must close this one without reading from it.
     package mutating func open(_ number: UInt64, with node: NodeID) -> Bool {
-        assert(number >= 1 && number <= lastNumber, "the number does not come from begin()")
+        invariant(number >= 1 && number <= lastNumber, "a connection's number comes from `begin`")
         guard number > newest[node, default: 0] || planted(.opensLateConnections) else { return false }
         newest[node] = number
         return true

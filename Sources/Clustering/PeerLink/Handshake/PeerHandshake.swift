@@ -203,6 +203,9 @@ package struct PeerHandshake: Sendable {
         var writer = ByteWriter()
         if role == .acceptor { writeProof(into: &writer) }
         authenticator.encode(PeerFrame(kind: .welcome, payload: bootstrap), into: &writer)
+        invariant(
+            !signsFrames || (authenticator.sendingKey != nil && authenticator.receivingKey != nil),
+            "both welcome frames are signed if the protocol version allows it")
         state = .welcome(peer)
         return HandshakeStep(output: writer.take(), outcome: .pending)
     }
@@ -291,6 +294,9 @@ package struct PeerHandshake: Sendable {
                 .secret, "\(peer.identity.node) does not share a secret with \(parameters.identity.node)\(proxy)")
         }
         if signsFrames { authenticator.receivingKey = secret.derivedKey(for: hmacInput(.frameKey, of: side)) }
+        invariant(
+            role == .dialler || authenticator.sendingKey == nil,
+            "an acceptor sends its proof only after it has verified the dialler's")
         state = .decision(peer)
         return HandshakeStep(output: Bytes(), outcome: .authenticated(peer))
     }
@@ -308,6 +314,7 @@ package struct PeerHandshake: Sendable {
 
     /// Writes this side's proof. Every frame that it sends afterwards is signed.
     private mutating func writeProof(into writer: inout ByteWriter) {
+        invariant(!ownHello.isEmpty && !peerHello.isEmpty, "a proof covers both hellos")
         let secret = parameters.secrets[0]
         let code = secret.authenticationCode(of: hmacInput(.proof, of: role))
         PeerFrame(kind: .proof, payload: code).encode(into: &writer)

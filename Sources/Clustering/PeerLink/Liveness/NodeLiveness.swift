@@ -180,6 +180,7 @@ package struct NodeLiveness: Sendable {
     private mutating func updateStatus(
         _ heartbeat: Heartbeat, gap: Interval?, at index: Int, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
+        invariant(peers[index].incarnation == heartbeat.incarnation, "only the newest process changes a peer's status")
         let stall = stall(in: heartbeat, at: index, now: now)
         switch peers[index].status {
         case .up, .unknown:

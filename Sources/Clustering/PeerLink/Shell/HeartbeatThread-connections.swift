@@ -222,6 +222,9 @@ extension HeartbeatThread {
             } catch {
                 throw .payload(error)
             }
+            invariant(
+                peers.contains { $0.inbound === connection },
+                "heartbeats are read only from a peer's current connection, or they could look like a rollback")
             guard heartbeat.node == peer.identity.node, heartbeat.incarnation == peer.identity.incarnation else {
                 throw .payload(.invalid("the heartbeat came from another process"))
             }

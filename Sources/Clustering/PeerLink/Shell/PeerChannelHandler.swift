@@ -103,6 +103,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Buffers one message made of `payload` and `parts`, `count` bytes in total. A large message is sent in chunks as
     /// the socket drains, and later messages queue up behind it.
     func send(_ payload: Bytes, _ parts: [Bytes], count: Int) {
+        invariant(!hasOverflowed, "no message follows a dropped one on the same connection")
+        invariant(count == parts.reduce(payload.count) { $0 + $1.count }, "`count` is the size of the whole message")
         if backlog.isEmpty && count <= PeerFrame.wholeMessage {
             // Write the buffer out instead of growing it, which would copy its contents.
             if pending.readableBytes >= 32 << 10 && pending.writableBytes < PeerFrame.headerSize + count {

@@ -73,6 +73,7 @@ extension PeerLinks: PeerConnectionOwner {
         }
         guard let index = self.index(of: node) else { return handler.close(.closing) }
         peers[index].lastError = nil
+        invariant(peers[index].link == nil, "the previous link is reported as down before the next one opens")
         peers[index].link = handler
         peers[index].linkedAt = MonotonicClock.now()
         logger.info("connected to \(name(of: node)) (\(peer.identity))")

@@ -58,6 +58,7 @@ package final class WorkerConnections {
     package func setRoute(_ route: PeerRoute?, to node: NodeID) {
         if let old = connection(to: node) { close(old) }
         guard let route, !isStopped else { return }
+        invariant(route.peer.node == node, "a route replaces the connection to its own peer")
         let connection = Connection(route)
         connections.append(connection)
         awaitOpening(connection)
