@@ -6,7 +6,7 @@ package struct BodyLayout: Sendable {
     /// Builds the layout from an entry's command headers, whose format only the state machine knows.
     package typealias Parser = @Sendable (_ headers: Bytes, _ bodiesLength: Int) -> BodyLayout
 
-    /// The time of the entry.
+    /// The entry's timestamp.
     package var timestamp = WallTime.zero
     private let start: Int
     private var bodies: [(end: UInt32, checksum: UInt32)] = []
@@ -17,7 +17,7 @@ package struct BodyLayout: Sendable {
     }
 
     package var count: Int { bodies.count }
-    /// The memory that the layout takes, with an estimate for its place in a cache.
+    /// The layout's memory use in bytes, including an estimate of the cache's overhead.
     package var byteCount: Int { 160 + 8 * bodies.count }
 
     /// Adds the next body. `end` counts from the start of the first body.
@@ -53,11 +53,11 @@ package struct BodyRun: Sendable {
     package let bytes: Bytes
     /// The length of each body; empty if there is only one.
     package let lengths: [Int]
-    /// The time of the entry.
+    /// The timestamp of the entry that holds the bodies.
     package let timestamp: WallTime
 }
 
-/// Names consecutive message bodies in a group's log.
+/// Identifies consecutive message bodies in a group's log, by entry and position within the entry.
 package struct BodyRange: Hashable, Sendable {
     package let index: LogIndex
     package let ordinals: Range<Int>

@@ -29,7 +29,7 @@ package struct BodyRead: Sendable {
     private static let shortHead = 96
 
     package let items: [Item]
-    /// The memory that the outcome may take. The bodies of the first item always fit.
+    /// The maximum size of the outcome in bytes. It is never smaller than the first item's entry.
     package let byteLimit: Int
     private let parser: BodyLayout.Parser
 

@@ -1,6 +1,6 @@
 package import Primitives
 
-// Small text files beside the log, which operators can read.
+// Helpers for the small, human-readable text files in a data directory.
 extension Disk {
     /// Returns the first `limit` bytes of a text file, or nil if the file does not exist.
     package func text(of name: String, limit: Int) throws(DiskFailure) -> String? {

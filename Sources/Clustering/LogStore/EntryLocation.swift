@@ -28,7 +28,7 @@ package struct EntryLocation: Hashable, Sendable {
 
 /// Reports that a batch of submitted records is durable: `fdatasync` returned after all of them were written.
 package struct LogCompletion: Sendable {
-    /// The ID that the caller chose when it queued the records for writing. It tells the caller which are now durable.
+    /// The ID that the caller passed to `NodeLog.stage` with these records.
     package var ticket: UInt64
     /// Where each submitted Raft entry was written, in the order of submission.
     package var locations: [EntryLocation]

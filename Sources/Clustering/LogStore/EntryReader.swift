@@ -49,7 +49,7 @@ package struct EntryReader<D: ReadableDisk>: Sendable {
         return results
     }
 
-    /// Reads single bodies. It reports no damage: the caller reads the whole entry to find the cause of a failure.
+    /// Reads individual message bodies. After a failure, the caller reads the whole entry to find the cause.
     package mutating func readBodies(_ request: BodyRead) -> BodyRead.Outcome {
         request.run { location, range in
             guard location.offset > 0, let file = try? openFile(for: location),

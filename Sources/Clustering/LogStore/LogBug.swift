@@ -1,9 +1,9 @@
-/// A rule of the node log that the simulator breaks on purpose.
+/// The bugs that the simulator can plant in the node log, to test that its checks detect them.
 package enum LogBug: Sendable {
-    /// Compaction advances before the records that have arrived with its answer are staged.
+    /// Compaction handles a liveness reply before the records that were submitted ahead of the reply are staged.
     case compactsBeforeStaging
-    /// Compaction retires a segment by the answers from before its copies, without asking again.
+    /// Compaction retires a segment without checking again, after copying, that none of its entries is live.
     case trustsLateAnswer
-    /// The records of an election are not gathered into one write.
+    /// The records of an election are not batched into one write.
     case syncsVotesAlone
 }

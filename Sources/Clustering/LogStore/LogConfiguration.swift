@@ -8,7 +8,7 @@ package struct LogConfiguration: Hashable, Sendable {
     package var firstSegmentSize = 4 << 20
     /// The number of segments to prepare in advance.
     package var readySegments = 2
-    /// The size to which ``FrameSizer`` may let a write grow. A single larger `NodeLog.stage` call is not split.
+    /// The maximum size of a log frame; see ``FrameSizer``. A single larger `NodeLog.stage` call is not split.
     package var frameLimit = 16 << 20
     /// The size up to which the active segment may grow while no other segment is ready.
     package var growthLimit = 1 << 30
@@ -21,8 +21,8 @@ package struct LogConfiguration: Hashable, Sendable {
         self.readySegments = readySegments
     }
 
-    /// The idle time after which the log appends an empty batch. A batch is written only after the previous one was
-    /// synced, so the empty one tells recovery that the last real write cannot be torn.
+    /// The idle time after which the log appends a sync marker: an empty frame, which proves to recovery that the
+    /// previous frame was synced and cannot be torn.
     package static let syncMarkerDelay = Interval.milliseconds(10)
     /// The total number of attempts for a read that fails.
     static let readAttempts = 3

@@ -16,7 +16,7 @@ package enum LogStoreFailure: Error, Hashable, Sendable {
     case noSpaceToSetAside(needed: Int, free: Int)
     /// The node was interrupted while moving its outdated data into the named subdirectory, so its log is incomplete.
     case partlyAside(String)
-    /// A segment that an earlier start could not find or read is back, and the log has continued without it.
+    /// A segment that was missing or unreadable at an earlier start has reappeared, but the log has moved on.
     case lostSegmentReturned
 
     /// Whether the same call may succeed once there is space.

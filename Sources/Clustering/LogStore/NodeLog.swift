@@ -50,7 +50,7 @@ package struct NodeLog<D: Disk>: Sendable {
     var retiredSegments: [UInt32] = []
     /// Whether records copied by compaction are part of a write that has not been synced yet.
     var isCopyUnderWay: Bool { draft?.copies.isEmpty == false || inFlight?.draft?.copies.isEmpty == false }
-    /// How many batches of records have been queued, and how many have become durable, since the log was opened.
+    /// The number of `stage` calls since the log was opened, and how many of them are durable.
     private(set) var stagedCount: UInt64 = 0
     private(set) var durableCount: UInt64 = 0
 
@@ -85,7 +85,7 @@ package struct NodeLog<D: Disk>: Sendable {
         !staged.isEmpty || draft != nil || stagedCopies != nil || syncMarker == .requested || syncMarker == .cleanStop
     }
 
-    /// Whether the idle log should append an empty batch. Recovery trusts that a write was synced if another follows.
+    /// Whether the idle log should append a sync marker: an empty frame that proves that the last write was synced.
     package var needsSyncMarker: Bool { syncMarker == .wanted && !hasWork && inFlight == nil }
 
     /// Whether writes must wait for a new segment file, because the active one has reached its size limit.
@@ -96,7 +96,7 @@ package struct NodeLog<D: Disk>: Sendable {
     /// Whether too few empty segment files are ready and none is being created.
     var lacksReadySegment: Bool { !isPreparing && ready.count < configuration.readySegments }
 
-    /// The sequence number of the last synced batch of records. It decreases only if older data is restored to disk.
+    /// The number of the last synced frame. It decreases only if the data directory is rolled back.
     package var lastFrame: UInt64 { chain.number }
     package var activeSegment: UInt32 { active.header.segment }
     package var readySegmentCount: Int { ready.count }
@@ -117,9 +117,9 @@ package struct NodeLog<D: Disk>: Sendable {
         staged.append(submission)
     }
 
-    /// How long after its first submission the next write should begin, so that an election's records share it.
+    /// How long to delay the next write after its first submission, so that an election's records share one sync.
     ///
-    /// - Parameter addsVote: whether a submission that is not staged yet has a vote.
+    /// - Parameter addsVote: Whether a submission that has not been staged yet contains a vote.
     package func gatheringTime(addsVote: Bool = false) -> Interval { elections.wait(addsVote: addsVote) }
 
     /// Queues an empty batch, because recovery knows that a write was synced only if another follows it. With
@@ -142,7 +142,7 @@ package struct NodeLog<D: Disk>: Sendable {
         if draft == nil { draft = makeDraft() }
         guard let draft else { return nil }
         let head = FrameHeader.size + chain.directory.count + draft.directory.count
-        // An empty batch marks the previous write as synced. Give it a new page, so one bad page cannot erase both.
+        // Start a sync marker on a new page, so that one bad page cannot erase both it and the frame before it.
         let gap = draft.isOnlySyncMarker ? active.pageRest : 0
         let frameLength = gap + align(head + draft.recordsLength, to: SegmentHeader.alignment)
         if !active.hasSpace(for: frameLength, directoryLength: draft.directory.count) {
@@ -216,7 +216,7 @@ package struct NodeLog<D: Disk>: Sendable {
         var flags: FrameHeader.Flags = [.attestsPrevious]
         var batch: [Submission] = []
         var bytes = 0
-        // A frame that does not fit wastes the rest of its segment, which is the reserve on a full disk.
+        // Keep frames small on a full disk: a frame that does not fit wastes the rest of the preallocated segment.
         let limit = isShortOfSpace ? min(sizer.limit, FrameSizer.smallFrame) : sizer.limit
         while let next = staged.first, batch.isEmpty || bytes + next.byteCount <= limit {
             bytes += next.byteCount
@@ -325,7 +325,7 @@ package struct NodeLog<D: Disk>: Sendable {
         if let spare { spares.append(spare) }
     }
 
-    /// Deletes the last prepared segment, unless the log is about to need it. Returns whether it has freed the space.
+    /// Deletes the last prepared segment to free its space, unless the log will soon need it. Returns true if deleted.
     package mutating func dropPreparedSegment() -> Bool {
         let hasRoom = ready.count > 1 || active.position < active.fileLength / 8 * 7
         guard !isPreparing, inFlight == nil, hasRoom, let last = ready.last,
@@ -354,7 +354,7 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 }
 
-/// The write under way. It is not nested in `NodeLog`, because every copy of a generic value looks up type metadata.
+/// The write in progress. Not nested in the generic `NodeLog`, because each copy would then look up type metadata.
 private struct InFlight: Sendable {
     var segment: UInt32
     var offset: Int
@@ -364,7 +364,7 @@ private struct InFlight: Sendable {
 }
 
 extension FrameDraft {
-    /// Converts the entries' offsets within a batch to file offsets, once the batch's position on disk is known.
+    /// Converts the entries' offsets within the frame to file offsets, once the frame's position on disk is known.
     mutating func settle(segment: UInt32, recordsOffset: Int) {
         for completion in completions.indices {
             for location in completions[completion].locations.indices {

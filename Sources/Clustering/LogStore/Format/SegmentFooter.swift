@@ -125,10 +125,10 @@ struct SegmentFooter: Sendable {
     }
 }
 
-/// The position and table of contents of one log frame (batch of records), as stored in the segment's footer.
+/// The position and table of contents of one log frame, as stored in the segment's footer.
 struct FrameSummary: Sendable {
     var number: UInt64
-    /// The file offset at which this batch's records begin, or 0 if unknown.
+    /// The file offset at which the frame's records begin, or 0 if unknown.
     var recordsOffset: Int
     var recordsLength: Int
     var holdsDamage: Bool

@@ -17,15 +17,14 @@ import Primitives
 ///     52  zero, up to 64
 ///
 /// The header's checksum seeds the checksums of the file's frame headers and trailer. Verification therefore rejects a
-/// frame from another store, from another segment or from before the file was recycled. Because the salt is secret, it
-/// also rejects a message body that imitates a frame.
+/// frame from another data directory, from another segment or from before the file was recycled. Because the salt is
+/// secret, it also rejects a message body that imitates a frame.
 struct SegmentHeader: Hashable, Sendable {
     var segment: UInt32
     var generation: UInt32
     var storeID: StoreID
     var salt: UInt64
     var incarnation: Incarnation
-    /// The checksum of this header, which seeds the checksums of the segment's frame headers and trailer.
     var seed: UInt32
 
     /// The size of the header, and thus the offset of the first frame.
@@ -80,7 +79,7 @@ struct SegmentHeader: Hashable, Sendable {
         return writer.take()
     }
 
-    /// Decodes the first intact one of the header's two redundant copies. Returns nil if both are damaged.
+    /// Decodes the first intact copy of the header. Returns nil if both copies are damaged.
     init?(decoding head: Bytes, file: String) throws(LogStoreFailure) {
         for start in [0, SegmentHeader.copyStride] where head.count >= start + SegmentHeader.encodedSize {
             let copy = head[start..<start + SegmentHeader.encodedSize]

@@ -81,7 +81,7 @@ struct StoreIdentity: Hashable, Sendable {
         writer.overwrite(at: start + 4, with: checksum)
     }
 
-    /// Decodes the identity file, using the first intact one of the two redundant copies in it.
+    /// Decodes the identity file from the first of its two copies that is intact.
     init(decoding buffer: UnsafeRawBufferPointer) throws(LogStoreFailure) {
         for start in [0, StoreIdentity.copyStride] where buffer.count >= start + StoreIdentity.encodedSize {
             let copy = UnsafeRawBufferPointer(rebasing: buffer[start..<start + StoreIdentity.encodedSize])
@@ -142,7 +142,6 @@ struct StoreIdentity: Hashable, Sendable {
 }
 
 extension StoreIdentity {
-    /// Reads the data directory's identity file, which must exist.
     static func read<D: ReadableDisk>(from disk: D) throws(LogStoreFailure) -> StoreIdentity {
         let bytes = try withDiskFailure { () throws(DiskFailure) in
             let file = try disk.open(fileName)
@@ -156,24 +155,24 @@ extension StoreIdentity {
     /// needs no free space, unless `store.new` does not exist yet or is too small.
     func write<D: Disk>(to disk: D) throws(LogStoreFailure) {
         do throws(DiskFailure) {
-            try fillReserve(on: disk)
+            try writeScratchFile(on: disk)
         } catch {
             // On a full disk, keep the scratch file and its allocated space. The next attempt rewrites all of it.
-            if !error.isOutOfSpace { StoreIdentity.removeReserve(from: disk) }
+            if !error.isOutOfSpace { StoreIdentity.removeScratchFile(from: disk) }
             throw .disk(error)
         }
         do throws(DiskFailure) {
-            try StoreIdentity.promoteReserve(on: disk)
+            try StoreIdentity.promoteScratchFile(on: disk)
         } catch {
             // Swapping the scratch file with the identity file failed, but the swap may still have reached the disk.
             // Unlink the scratch file, so that a retry cannot overwrite what may now be the identity file.
-            StoreIdentity.removeReserve(from: disk)
+            StoreIdentity.removeScratchFile(from: disk)
             throw .disk(error)
         }
     }
 
-    private func fillReserve<D: Disk>(on disk: D) throws(DiskFailure) {
-        let file = try StoreIdentity.openReserve(on: disk)
+    private func writeScratchFile<D: Disk>(on disk: D) throws(DiskFailure) {
+        let file = try StoreIdentity.openScratchFile(on: disk)
         defer { disk.close(file) }
         let content = encode()
         var padding = ByteWriter()
@@ -182,7 +181,7 @@ extension StoreIdentity {
         try disk.sync(file)
     }
 
-    private static func promoteReserve<D: Disk>(on disk: D) throws(DiskFailure) {
+    private static func promoteScratchFile<D: Disk>(on disk: D) throws(DiskFailure) {
         do throws(DiskFailure) {
             try disk.exchange(reserveName, fileName)
         } catch {
@@ -193,7 +192,7 @@ extension StoreIdentity {
         try disk.syncDirectory()
     }
 
-    private static func removeReserve<D: Disk>(from disk: D) {
+    private static func removeScratchFile<D: Disk>(from disk: D) {
         do throws(DiskFailure) {
             try disk.remove(reserveName)
         } catch {
@@ -201,7 +200,7 @@ extension StoreIdentity {
         }
     }
 
-    private static func openReserve<D: Disk>(on disk: D) throws(DiskFailure) -> D.File {
+    private static func openScratchFile<D: Disk>(on disk: D) throws(DiskFailure) -> D.File {
         do throws(DiskFailure) {
             return try disk.open(reserveName)
         } catch {

@@ -3,7 +3,6 @@ package import Primitives
 /// The segments and Raft groups that an offline inspection found in a data directory.
 package struct StoreContents: Sendable {
     package struct Segment: Hashable, Sendable {
-        /// The segment number, starting at 1.
         package var number: UInt32
         /// How many times the file has been reused for a new segment.
         package var generation: UInt32
@@ -23,12 +22,10 @@ package struct StoreContents: Sendable {
     }
 
     package var storeID: StoreID
-    /// The number of the node's latest run. It increases at every startup.
+    /// The node's start counter, as of its latest start.
     package var incarnation: Incarnation
     /// The segments, sorted by number. Excludes files left over from compaction, which startup would delete.
     package var segments: [Segment]
-    /// The Raft groups, sorted by ID.
     package var groups: [Group]
-    /// Groups that were removed, ascending by id.
     package var removedGroups: [GroupID]
 }

@@ -6,7 +6,6 @@ package struct StoreProblem: Hashable, Sendable, CustomStringConvertible {
     package var segment: UInt32?
     /// The offset in the file, or nil if unknown.
     package var offset: Int?
-    /// The group of the affected record, if any.
     package var group: GroupID?
     /// The index of the affected entry or snapshot, if any.
     package var index: LogIndex?

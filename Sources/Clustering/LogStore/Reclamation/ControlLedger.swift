@@ -37,8 +37,7 @@ struct ControlRecord: Sendable {
 /// newest such record is needed, because an obsolete entry never becomes live again.
 struct ControlLedger: Sendable {
     fileprivate struct Group: Sendable {
-        /// The hard state, the configuration, the creation record and the current snapshot's commit record, as far as
-        /// they exist. Most groups have only two of them.
+        /// Whichever exist of the hard state, configuration, creation record and current snapshot's commit record.
         var singles: [ControlRecord] = []
         /// The chunks of the current snapshot.
         var chunks: [ControlRecord] = []
@@ -60,7 +59,7 @@ struct ControlLedger: Sendable {
     /// The log truncation and group removal records that must be kept, in write order.
     private var tombstones: [Tombstone] = []
     /// The Raft groups that have at least one tombstone (a truncation or removal record).
-    private var suppressed: Set<GroupID> = []
+    private var groupsWithTombstones: Set<GroupID> = []
 
     /// Counts a durable record as live data in its segment, and the records that it supersedes as garbage.
     /// - Parameter bound: For a truncation or group removal, the last segment that may hold the deleted records.
@@ -84,7 +83,7 @@ struct ControlLedger: Sendable {
         case .truncate, .groupRemoved:
             let isRemoval = record.kind == .groupRemoved
             if isRemoval { removeGroup(record.group, &accounts) }
-            suppressed.insert(record.group)
+            groupsWithTombstones.insert(record.group)
             tombstones.append(
                 Tombstone(record: record, bound: bound ?? record.segment, isReplayed: isRemoval))
         }
@@ -135,7 +134,7 @@ struct ControlLedger: Sendable {
             for record in group.all { drop(record, &accounts) }
         }
         // Few groups have truncation or removal records. Skip the search for the rest, to keep mass deletion fast.
-        guard suppressed.contains(id) else { return }
+        guard groupsWithTombstones.contains(id) else { return }
         for tombstone in tombstones where tombstone.record.group == id { drop(tombstone.record, &accounts) }
         tombstones.removeAll { $0.record.group == id }
     }
@@ -192,7 +191,7 @@ struct ControlLedger: Sendable {
         }
         let count = tombstones.count
         tombstones.removeAll { !$0.isNeeded(lowest: lowest) }
-        if tombstones.count < count { suppressed = Set(tombstones.map(\.record.group)) }
+        if tombstones.count < count { groupsWithTombstones = Set(tombstones.map(\.record.group)) }
     }
 
     private func move(_ record: inout ControlRecord, to segment: UInt32, _ accounts: inout SegmentAccounts) {

@@ -31,7 +31,7 @@ extension NodeLog {
         return min(isFallingBehind ? 4 << 20 : 256 << 10, configuration.segmentSize / 4)
     }
 
-    /// How many emptied segment files to keep for reuse. When disk space is low, each preallocated one lowers this.
+    /// How many emptied segment files to keep for reuse. During a disk alarm, prepared segments count against this.
     private var spareLimit: Int { max(0, configuration.readySegments - (hasDiskAlarm ? ready.count : 0)) }
 
     /// Counts entries as garbage after a truncation, a snapshot, a group's removal or a repair. The record that makes
@@ -102,7 +102,7 @@ extension NodeLog {
                     continue
                 }
                 guard !group.contains(where: isNeeded) else {
-                    giveUp()
+                    abandonCompaction()
                     continue
                 }
                 reclaimer.askAgain()
@@ -111,7 +111,7 @@ extension NodeLog {
             case .settling(let count):
                 guard durableCount >= count else { return nil }
                 guard let job = retirement() else {
-                    giveUp()
+                    abandonCompaction()
                     continue
                 }
                 reclaimer.retire()
@@ -126,9 +126,9 @@ extension NodeLog {
     package mutating func reclaimed(_ outcome: ReclaimOutcome) {
         switch (reclaimer.phase, outcome.kind) {
         case (.surveying(let segment), .surveyed(let contents)):
-            if !reclaimer.surveyed(contents) { giveUp(segment) }
+            if !reclaimer.surveyed(contents) { abandonCompaction(segment) }
         case (.surveying(let segment), .unreadable), (.surveying(let segment), .failed):
-            giveUp(segment)
+            abandonCompaction(segment)
         case (.asking(let group), .answers(let answers)):
             precondition(answers.count == group.count { $0.kind == .entries }, "an answer for each entry")
             examined(group, answers: answers)
@@ -140,7 +140,7 @@ extension NodeLog {
             }
         case (.askingAgain, .answers(let answers)):
             // A live entry left in the segment was too damaged to copy. Keep the segment until it is repaired.
-            if answers.contains(true) { giveUp() } else { reclaimer.continueConfirming() }
+            if answers.contains(true) { abandonCompaction() } else { reclaimer.continueConfirming() }
         case (.retiring, .retired(let identity, let spare)):
             retired(identity, spare)
         case (.idle, .discarded): break
@@ -173,7 +173,7 @@ extension NodeLog {
             && ledger.isNeeded(record, in: record.segment, lowestOther: accounts.lowest(except: record.segment))
     }
 
-    private mutating func giveUp(_ segment: UInt32? = nil) {
+    private mutating func abandonCompaction(_ segment: UInt32? = nil) {
         if let segment = segment ?? reclaimer.victim?.segment { accounts.block(segment) }
         reclaimer.end(isRetired: false)
     }

@@ -6,8 +6,8 @@ package enum ReclaimJob<D: Disk>: Sendable {
     /// running snapshot transfer has the entry at exactly this location, or does not know its location yet. Before
     /// answering false, queue the record that made the entry obsolete, such as a truncation.
     case ask([EntryLocation])
-    /// Call `work.run()` on any thread except the log writer's, because it blocks while reading or deleting files.
-    /// Indirect, so that handling an absent job after each write looks up no type metadata.
+    /// Call `work.run()` on any thread except the log writer's, because it blocks while reading or deleting files. The
+    /// case is indirect so that handling a nil job after each write needs no type metadata lookup.
     indirect case work(ReclaimWork<D>)
 }
 
@@ -56,7 +56,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
         return records.reduce(0) { $0 + Int($1.length) + SegmentAccount.directoryShare }
     }
 
-    /// The segment that the work removes from the log, if it does.
+    /// The segment that this work removes from the log, if any.
     package var retiredSegment: UInt32? { if case .retire(_, let spare, _) = kind { spare.segment } else { nil } }
 
     package func run() -> ReclaimOutcome {

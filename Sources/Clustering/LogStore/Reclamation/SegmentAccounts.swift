@@ -22,7 +22,6 @@ package struct SegmentRelease: Hashable, Sendable {
 /// The amount of live data in a segment.
 package struct SegmentAccount: Sendable {
     package let segment: UInt32
-    /// The file size in bytes.
     package internal(set) var size: Int
     package internal(set) var isSealed: Bool
     package internal(set) var liveRecords = 0
@@ -131,19 +130,19 @@ struct SegmentAccounts: Sendable {
     ///   - tolerance: The bytes of garbage allowed however little is live. With zero, a segment that is less than a
     ///     quarter live is always eligible, because a full disk could not be drained otherwise.
     ///   - isEager: Makes any segment that is less than half live eligible, regardless of the total garbage.
-    ///   - isLinked: Whether a stream keeps a segment's file. It is called only while space is short.
+    /// - isLinked: Whether a stream holds a hard link to a segment's file. Called only while space is short.
     func victim(tolerance: Int, isEager: Bool, isLinked: (UInt32) -> Bool) -> UInt32? {
         let isWorthwhile = isEager || sealedDeadBytes > max(tolerance, sealedPackedBytes)
         guard emptySealed > 0 || condemned > 0 || isWorthwhile || tolerance == 0 else { return nil }
-        let share = isWorthwhile ? 2 : 4
+        let divisor = isWorthwhile ? 2 : 4
         var best: SegmentAccount?
         for account in accounts where account.isSealed {
             if let blockedAt = account.blockedAt, account.liveRecords >= blockedAt { continue }
             if account.liveRecords == 0 || account.isCondemned { return account.segment }
-            guard isWorthwhile || tolerance == 0, share * account.packedBytes < account.size else { continue }
+            guard isWorthwhile || tolerance == 0, divisor * account.packedBytes < account.size else { continue }
             // Prefer the segment with the lowest fraction of live data. Cross-multiplying avoids a division.
             if let best, best.packedBytes * account.size <= account.packedBytes * best.size { continue }
-            // The copies would free nothing, and take the space that the log needs for the stream's next trim.
+            // Skip a file that a stream links to: copying frees nothing, and uses space needed for the stream's trim.
             if tolerance == 0, 64 * account.packedBytes > account.size, isLinked(account.segment) { continue }
             best = account
         }

@@ -62,8 +62,8 @@ final class GroupReplay {
 
     private func add(_ location: EntryLocation, isDamaged: Bool) {
         highestIndex = max(highestIndex, location.index)
-        let isBehind = entries.last.map { $0.index < location.index } ?? true
-        let position = isBehind ? entries.count : lowerBound(of: location.index)
+        let isAfterLast = entries.last.map { $0.index < location.index } ?? true
+        let position = isAfterLast ? entries.count : lowerBound(of: location.index)
         guard position < entries.count, entries[position].index == location.index else {
             entries.insert(location, at: position)
             mark(location, isDamaged: isDamaged)
@@ -138,7 +138,7 @@ final class GroupReplay {
         let split = lowerBound(of: base.next)
         contents.retained = entries[..<split].filter { live.holds($0.index) }
         contents.missing = GroupReplay.missing(live, in: contents.retained)
-        takeEntries(behind: base, at: split, isIdentityLost: isIdentityLost, into: &contents)
+        takeEntries(after: base, at: split, isIdentityLost: isIdentityLost, into: &contents)
         // The newest snapshot is damaged. Report a gap if the remaining log ends before the snapshot's index. Also do
         // so if the snapshot replaced a conflicting log, whose stale entries could make the log look complete.
         if let unusable,
@@ -152,7 +152,7 @@ final class GroupReplay {
     }
 
     private func takeEntries(
-        behind base: LogIndex, at split: Int, isIdentityLost: Bool, into contents: inout Contents
+        after base: LogIndex, at split: Int, isIdentityLost: Bool, into contents: inout Contents
     ) {
         guard split < entries.count else { return }
         let begins = entries[split].index == base.next

@@ -28,7 +28,7 @@ struct LogScan<D: ReadableDisk> {
     /// The index of the segment in which the bytes just after the log's end are unreadable. They may hide a write.
     private var unreadableEnd: Int?
     /// Whether compaction has removed the segment directly before the one being scanned.
-    private var hasPassed = false
+    private var followsRetiredSegment = false
 
     init(disk: D, readsEverything: Bool = false) {
         self.disk = disk
@@ -45,7 +45,7 @@ struct LogScan<D: ReadableDisk> {
         defer {
             report.bytesRead += scanBuffer.bytesRead
             report.readErrors += scanBuffer.readErrors
-            hasPassed = false
+            followsRetiredSegment = false
         }
         if !readsEverything, try acceptFooter(of: index) { return }
         // Skip a segment that looks unused. The log moves on to a segment only after sealing the previous one.
@@ -60,7 +60,7 @@ struct LogScan<D: ReadableDisk> {
         let header = try firstHeader(of: found)
         chain = FrameChain(number: first - 1, checksum: header?.previousChecksum ?? 0, directory: Bytes())
         try scan(found)
-        try settlePending(repeated: nil)
+        try acceptPending(repeated: nil)
     }
 
     /// Returns the header of a segment's first log frame, or nil if it is absent or damaged.
@@ -74,8 +74,8 @@ struct LogScan<D: ReadableDisk> {
     /// Skips segments that compaction has removed. The log had moved on to those segments, so every write that was
     /// scanned before them must have been synced.
     mutating func pass(_ range: RetiredRange) throws(LogStoreFailure) {
-        try settlePending(repeated: nil)
-        hasPassed = true
+        try acceptPending(repeated: nil)
+        followsRetiredSegment = true
         unreadableEnd = nil
         if range.firstFrame > chain.number + 1 {
             addFinding(.missing(chain.number + 1...range.firstFrame - 1), range.first, nil)
@@ -85,7 +85,6 @@ struct LogScan<D: ReadableDisk> {
         chain = FrameChain(number: range.lastFrame, checksum: range.lastChecksum, directory: Bytes())
     }
 
-    /// Records that a segment is unreadable and its contents are unknown.
     mutating func loseSegment() { isIdentityLost = true }
 
     /// After the scan, flags data loss if a segment file is missing or an earlier startup recorded a loss.
@@ -123,7 +122,7 @@ struct LogScan<D: ReadableDisk> {
         guard let (trailer, found) = try footer(of: index), let frames = found,
             frames.isEmpty || trailer.firstNumber > lastNumber
         else { return false }
-        try settlePending(repeated: nil)
+        try acceptPending(repeated: nil)
         unreadableEnd = nil
         var expected = chain.number + 1
         for frame in frames {
@@ -170,7 +169,7 @@ struct LogScan<D: ReadableDisk> {
         guard let (trailer, found) = try footer(of: index) else { return }
         let segment = segments[index].header.segment
         guard let frames = found else { return addFinding(.footerDamaged, segment, trailer.offset) }
-        try settlePending(repeated: frames.last { $0.number == lastNumber }?.directory)
+        try acceptPending(repeated: frames.last { $0.number == lastNumber }?.directory)
         segments[index].isSealed = true
         segments[index].next = trailer.next
         verifiedBytes += trailer.length + SegmentFooter.trailerSize
@@ -216,7 +215,7 @@ struct LogScan<D: ReadableDisk> {
             } else {
                 let missing = missingAt ?? position
                 missingAt = missing
-                // A write starts directly after the previous one or, after an idle period, on the next disk page.
+                // A write starts directly after the previous one or, if it is a sync marker, on the next disk page.
                 let mayBegin = position == missing || position == align(missing, to: SegmentHeader.pageSize)
                 if mayBegin && scanBuffer.readErrors > readErrors && expectsNextFrame(index) { unreadableEnd = index }
                 noteGarbage(at: position, of: index, in: &scanBuffer)
@@ -228,7 +227,7 @@ struct LogScan<D: ReadableDisk> {
 
     /// Whether the log's next write is expected in this segment. False for a preallocated segment not reached yet.
     private func expectsNextFrame(_ index: Int) -> Bool {
-        index == 0 || hasPassed || segments[index - 1].isSealed || pending?.segment == index
+        index == 0 || followsRetiredSegment || segments[index - 1].isSealed || pending?.segment == index
             || !segments[index].frames.isEmpty
     }
 
@@ -274,11 +273,11 @@ struct LogScan<D: ReadableDisk> {
         let header = frame.header
         unreadableEnd = nil
         if header.number == lastNumber + 1 {
-            try settlePending(repeated: frame.previousDirectory)
+            try acceptPending(repeated: frame.previousDirectory)
         } else {
-            // A batch's header is unreadable. Guess that it began where valid data ended; checksums catch a bad guess.
+            // A frame header is unreadable. Assume that it began where valid data ended; checksums catch a bad guess.
             let gapOffset = missingAt
-            try settlePending(repeated: nil)
+            try acceptPending(repeated: nil)
             try recoverMissing(before: frame, at: gapOffset, in: index)
         }
         pending = (frame, index)
@@ -320,7 +319,7 @@ struct LogScan<D: ReadableDisk> {
     // MARK: Accepting frames
 
     /// Accepts the newest log frame as durable. `repeated` is a backup copy of its table of contents, if one exists.
-    private mutating func settlePending(repeated: Bytes?) throws(LogStoreFailure) {
+    private mutating func acceptPending(repeated: Bytes?) throws(LogStoreFailure) {
         guard let (frame, index) = pending else { return }
         pending = nil
         let segment = segments[index].header.segment
@@ -331,7 +330,7 @@ struct LogScan<D: ReadableDisk> {
         if frame.directory == nil && repeated != nil { report.repeatedDirectories += 1 }
         guard let directory = frame.directory ?? repeated else {
             loseFrames(1)
-            // Omit the lost batch from the segment's footer, so that later startups see a gap in the batch numbers.
+            // Omit the lost frame from the segment's footer, so that later startups see a gap in the frame numbers.
             chain = FrameChain(number: frame.header.number, checksum: frame.checksum, directory: Bytes())
             segments[index].end = frame.header.end
             return
@@ -397,7 +396,7 @@ struct LogScan<D: ReadableDisk> {
             pending = nil
             return nil
         }
-        try settlePending(repeated: nil)
+        try acceptPending(repeated: nil)
         if frame.isUnreadable { skipToNextPage(of: index) }
         return (index, frame.header.offset..<frame.header.end)
     }
@@ -417,10 +416,8 @@ struct LogScan<D: ReadableDisk> {
             .ifIntact(record.checksum)
     }
 
-    /// Counts a full segment whose footer is damaged, for the recovery report.
     mutating func noteDamagedFooter() { report.damagedFooters += 1 }
 
-    /// Counts the bytes of a torn tail that will be zeroed.
     mutating func noteTorn(_ count: Int) { report.tornBytes += count }
 }
 

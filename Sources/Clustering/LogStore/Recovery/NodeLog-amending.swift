@@ -12,9 +12,9 @@ extension NodeLog {
     ) throws(LogStoreFailure) {
         let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
         guard names.contains(StoreIdentity.fileName) else { throw .identityMissing }
-        var (log, store) = try open(disk: disk, randomness: &randomness)
+        var (log, recovered) = try open(disk: disk, randomness: &randomness)
         defer { log.close() }
-        log.stage(records(store), ticket: 1)
+        log.stage(records(recovered), ticket: 1)
         log.stageSyncMarker(cleanStop: true)
         while let write = try log.prepareFrame() {
             try withDiskFailure { () throws(DiskFailure) in

@@ -31,7 +31,7 @@ struct LogOpening<D: Disk> {
     var salts: SeededRandom
     private(set) var identity = StoreIdentity(
         storeID: StoreID(high: 0, low: 0), incarnation: Incarnation(0), lastSegment: 0)
-    /// The number of the node's previous run, which every startup increases; zero for a new data directory.
+    /// The incarnation (start counter) of the node's previous run; zero for a new data directory.
     private(set) var previousIncarnation = Incarnation(0)
     private var numbers: [UInt32] = []
     private var scan: LogScan<D>
@@ -121,7 +121,7 @@ struct LogOpening<D: Disk> {
         for range in retired { try pass(range) }
         unsynced = try scan.finish()
         scan.noteMissing(among: numbers, of: identity)
-        // The log reuses the frame numbers of a lost tail. If that tail returns, the scan has mixed two histories.
+        // New frames reuse the numbers of a lost tail. If that tail reappears, the scan has mixed two different logs.
         for (segment, before) in zip(scan.segments, framesBefore) where scan.isIdentityLost {
             if let first = try scan.firstHeader(of: segment), first.number <= before { overlaps = true }
         }
@@ -169,7 +169,7 @@ struct LogOpening<D: Disk> {
         } else {
             return scan.segments.isEmpty ? nil : 0
         }
-        // If the next segment is lost, a prepared one takes its place.
+        // If the next segment is lost, continue in the first prepared segment after it.
         return scan.segments.firstIndex { $0.header.segment >= next }
     }
 
@@ -287,10 +287,10 @@ struct LogOpening<D: Disk> {
     /// Rebuilds a segment's record list from the scan, as a substitute for its damaged footer.
     private func contents(of segment: FoundSegment<D.File>) -> SegmentContents {
         let number = segment.header.segment
-        let behind = numbers.filter { $0 > number } + identity.retired.map(\.first).filter { $0 > number }
+        let later = numbers.filter { $0 > number } + identity.retired.map(\.first).filter { $0 > number }
         return SegmentContents(
             segment: number, generation: segment.header.generation, length: segment.length, frames: segment.frames,
-            lastChecksum: segment.lastChecksum, next: behind.min() ?? 0)
+            lastChecksum: segment.lastChecksum, next: later.min() ?? 0)
     }
 
     private mutating func makeSegment(

@@ -36,9 +36,9 @@ struct FoundSegment<File: Sendable>: Sendable {
     var length: Int
     /// Whether the segment has an intact footer.
     var isSealed = false
-    /// The number of log frames (batches of records) that the segment's footer lists.
+    /// The number of frames that the segment's footer lists.
     var sealedFrames = 0
-    /// The sequence numbers of the segment's first and last batches of records, according to its footer.
+    /// The numbers of the segment's first and last frames, according to its footer.
     var footerFrames: (first: UInt64, last: UInt64)?
     /// The number of the following segment, according to this segment's footer.
     var next: UInt32 = 0
@@ -47,12 +47,12 @@ struct FoundSegment<File: Sendable>: Sendable {
     /// The offset at which written data ends, including a torn write. A reused file's old contents do not count.
     var garbageEnd = 0
     var frames: [FrameSummary] = []
-    /// The header checksum of the last batch of records found in the segment.
+    /// The header checksum of the last frame found in the segment.
     var lastChecksum: UInt32 = 0
 }
 
 extension FoundSegment {
-    /// The sequence numbers of the segment's first and last batches of records, or zeros if it has none.
+    /// The numbers of the segment's first and last frames, or zeros if it has none.
     var frameNumbers: (first: UInt64, last: UInt64) {
         footerFrames ?? (frames.first?.number ?? 0, frames.last?.number ?? 0)
     }

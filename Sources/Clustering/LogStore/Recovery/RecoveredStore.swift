@@ -82,9 +82,9 @@ package struct RecoveredGroup: Sendable {
 /// The state recovered from a data directory at startup.
 package struct RecoveredStore: Sendable {
     package var storeID: StoreID
-    /// The number of this run of the node, which every startup increases. It is already durable.
+    /// The node's start counter for this run. It is already durable.
     package var incarnation: Incarnation
-    /// The number of the node's previous run, which every startup increases; zero for a new data directory.
+    /// The start counter of the previous run; zero for a new data directory.
     package var previousIncarnation = Incarnation(0)
     /// The sequence number of the last log frame (batch of records) found, or zero if the log is empty.
     package var lastFrame: UInt64 = 0
@@ -92,9 +92,9 @@ package struct RecoveredStore: Sendable {
     package var isFresh: Bool
     /// Whether the node may vote. False if it lost records that it cannot identify: they could be any group's votes.
     package var mayVote: Bool
-    /// The groups, ascending by id.
+    /// The groups, sorted by ID.
     package var groups: [RecoveredGroup]
-    /// Groups that were removed, ascending by id.
+    /// The IDs of the removed groups, in ascending order.
     package var removedGroups: [GroupID]
     package var report: RecoveryReport
 
@@ -131,7 +131,7 @@ package struct RecoveryReport: Hashable, Sendable {
     package var lostFrames = 0
     /// The number of log frames whose table of contents was recovered from its backup copy in the next frame.
     package var repeatedDirectories = 0
-    /// The number of sealed segments that had to be scanned in full because their footer is damaged.
+    /// The number of sealed segments that were scanned in full because their footer is damaged.
     package var damagedFooters = 0
     /// Reads that failed on every attempt.
     package var readErrors = 0
@@ -141,7 +141,6 @@ package struct RecoveryReport: Hashable, Sendable {
     package init() {}
 }
 
-/// The progress of `NodeLog.open`.
 package struct OpeningProgress: Hashable, Sendable {
     /// The number of segments that recovery has read so far.
     package var segments: Int

@@ -1,9 +1,9 @@
 /// Damage to the log's framing or to a segment footer. Damaged record payloads are reported separately.
 struct ScanFinding: Sendable {
     enum Kind: Sendable {
-        /// The batches of records with these sequence numbers have no readable header, although later batches exist.
+        /// The log frames with these numbers have no readable header, although later frames exist.
         case missing(ClosedRange<UInt64>)
-        /// The segment's footer lists this batch of records, but the batch has no intact header.
+        /// The segment's footer lists this frame, but the frame has no intact header.
         case unreadableHeader(UInt64)
         case directoryDamaged(UInt64)
         /// This log frame's backup copy of the previous frame's table of contents is damaged.
@@ -38,7 +38,7 @@ struct ScanFinding: Sendable {
 struct FooterComparison {
     /// The numbers of the scanned log frames that the footer omits or describes differently.
     var differing: [UInt64] = []
-    /// The batches of records that the segment's footer lists, but that reading the segment did not find.
+    /// The frames that the footer lists but the scan did not find.
     var unread: [FrameSummary] = []
 
     init(frames: [FrameSummary], read: [FrameSummary]) {

@@ -35,14 +35,14 @@ struct SnapshotReplay {
     /// index. Write order is ignored there, because a replica that starts over takes snapshots at lower indices.
     func current(payload: (RecoveredItem) -> Bytes?) -> (snapshot: FoundSnapshot?, unusable: RecoveredItem?) {
         var snapshot: FoundSnapshot?
-        for mark in marks.reversed() where snapshot == nil { snapshot = whole(mark, payload: payload) }
+        for mark in marks.reversed() where snapshot == nil { snapshot = intactSnapshot(mark, payload: payload) }
         let index = snapshot?.recovered.index.rawValue ?? 0
         let unusable = marks.filter { $0.item.index > index }
             .max { ($0.item.replacesLog ? 1 : 0, $0.item.index) < ($1.item.replacesLog ? 1 : 0, $1.item.index) }
         return (snapshot, unusable)
     }
 
-    private func whole(_ item: RecoveredItem, payload: (RecoveredItem) -> Bytes?) -> FoundSnapshot? {
+    private func intactSnapshot(_ item: RecoveredItem, payload: (RecoveredItem) -> Bytes?) -> FoundSnapshot? {
         guard let bytes = payload(item) else { return nil }
         do throws(DecodingFailure) {
             let mark = try SnapshotMark(

@@ -26,8 +26,8 @@ struct ScrubCursor: Sendable {
         return next
     }
 
-    /// Records whether a segment could be read.
-    /// - Returns: True for the first failure in a row, which may be transient. The next pass tries again.
+    /// Records whether a segment could be read, and returns whether to ignore the outcome.
+    /// - Returns: True for a segment's first consecutive read failure, which may be transient. The next pass retries.
     mutating func isExcused(_ outcome: ScrubOutcome) -> Bool {
         guard outcome.isUnread else {
             unread.remove(outcome.segment)

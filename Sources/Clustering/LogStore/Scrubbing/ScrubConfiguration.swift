@@ -16,7 +16,6 @@ package struct ScrubConfiguration: Hashable, Sendable {
 
 /// Scrub counters since the node started.
 package struct ScrubTotals: Hashable, Sendable {
-    /// Completed passes over all sealed segments.
     package var passes = 0
     package var segments = 0
     package var bytes = 0

@@ -50,8 +50,8 @@ package struct ScrubJob: Sendable {
         }
         guard let found = scan.segments.first, !found.isSealed else { return }
         outcome.add("the footer is not intact")
-        // Rebuild the damaged footer only if every batch of records was found: compaction discards what a footer omits.
-        // Every batch header must be readable too, or the record offsets are only estimates.
+        // Rebuild the damaged footer only if every frame was found, because compaction discards records that a footer
+        // omits. Every frame header must be readable too, or the record offsets are only estimates.
         guard scan.report.lostFrames == 0, !scan.findings.contains(where: \.isMissing),
             scan.chain.number == frames.upperBound,
             found.frames.first?.number == frames.lowerBound

@@ -8,8 +8,7 @@ package import Primitives
 package enum DirectoryStamp {
     private static let fileName = "stamp"
 
-    /// Whether the data directory is a copy. The file `stamp` contains its own inode number and creation time, which no
-    /// longer match after copying. False if that file is missing.
+    /// Whether the stamp no longer matches its file's inode number or creation time. False if the stamp is missing.
     package static func isCopy(_ disk: FileDisk) throws(DiskFailure) -> Bool {
         guard let text = try disk.text(of: fileName, limit: 128) else { return false }
         let numbers = text.split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }

@@ -48,7 +48,7 @@ package struct FileDisk: Disk {
             throw error
         }
         directory = Directory(descriptor: descriptor, lock: lock)
-        // The reserve for a full disk consists of prepared segments, which must not need new blocks when overwritten.
+        // Prepared segments are the reserve for a full disk, so overwriting them must not allocate new blocks.
         warren_disable_copy_on_write(descriptor)
     }
 
@@ -145,7 +145,6 @@ package struct FileDisk: Disk {
         try checkWrite(warren_fdatasync(file.descriptor), "fdatasync", name(of: file))
     }
 
-    /// Closes the descriptor. The file must not be used afterwards.
     package func close(_ file: File) { Glibc.close(file.descriptor) }
 
     /// Renames a file, replacing `newName` if it exists.
@@ -211,7 +210,7 @@ package struct FileDisk: Disk {
         try check(warren_fsync(descriptor), "fsync", path)
     }
 
-    /// The failed changes of this directory's files, in any thread.
+    /// The failed write operations on this directory's files, from all threads.
     package var writeFailures: WriteFailures { directory.failures.withLock { $0 } }
 
     private func checkWrite(_ result: Int32, _ operation: String, _ file: @autoclosure () -> String) throws(DiskFailure)
@@ -225,7 +224,7 @@ package struct FileDisk: Disk {
         try FileDisk.check(result, operation, name)
     }
 
-    /// The file's present name, because a segment is renamed while it is open.
+    /// Looks up the file's current name, because a segment is renamed while it is open.
     private func name(of file: File) -> String {
         var path = [CChar](repeating: 0, count: Int(PATH_MAX))
         let length = readlink("/proc/thread-self/fd/\(file.descriptor)", &path, path.count)

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Reads entries on a thread of its own, so that no event loop waits for a device.
+/// Reads entries on a dedicated thread, so that event loops never block on disk I/O.
 package final class LogReader: @unchecked Sendable {
     /// Receives one result for each requested location, in the same order.
     package typealias Completion = @Sendable ([Result<Entry, EntryReadFailure>]) -> Void
@@ -26,12 +26,12 @@ package final class LogReader: @unchecked Sendable {
         thread = WorkerThread(name: "log reader") { [self] in run() }
     }
 
-    /// Queues a read, from any thread. `completion` is called on the reader's thread; after `shutdown` it never is.
+    /// Queues a read from any thread. `completion` is called on the reader's thread, but never after `shutdown`.
     package func submit(_ locations: [EntryLocation], completion: @escaping Completion) {
         enqueue(.entries(locations, completion))
     }
 
-    /// Queues a read of single bodies, under the same rules as a read of entries.
+    /// Queues a read of individual message bodies. `completion` is called as for a read of entries.
     package func submit(bodies: BodyRead, completion: @escaping @Sendable (BodyRead.Outcome) -> Void) {
         enqueue(.bodies(bodies, completion))
     }
@@ -72,7 +72,7 @@ package final class LogReader: @unchecked Sendable {
             switch request {
             case .entries(let locations, let completion)?:
                 let results = reader.read(locations)
-                readAhead(behind: locations.last, with: &reader)
+                readAhead(after: locations.last, with: &reader)
                 completion(results)
             case .bodies(let bodies, let completion)?: completion(reader.readBodies(bodies))
             case nil: break
@@ -81,7 +81,7 @@ package final class LogReader: @unchecked Sendable {
         reader.close()
     }
 
-    private func readAhead(behind location: EntryLocation?, with reader: inout EntryReader<FileDisk>) {
+    private func readAhead(after location: EntryLocation?, with reader: inout EntryReader<FileDisk>) {
         guard let location, location.offset > 0 else { return }
         do throws(DiskFailure) {
             let file = try reader.file(of: location.segment)

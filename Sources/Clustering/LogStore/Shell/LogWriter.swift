@@ -1,11 +1,11 @@
 package import Primitives
 import Synchronization
 
-/// The log writer for real files.
 package typealias LogWriter = DiskLogWriter<FileDisk>
 
-/// The thread that writes the node's write-ahead log, as a ``LogWriterCore`` directs. It batches queued records (group
-/// commit), with one write, one `fdatasync` and one completion callback for each batch.
+/// The thread that writes the node's write-ahead log;
+/// ``LogWriterCore`` makes its decisions. It batches queued records (group commit), with one write, one `fdatasync` and
+/// one completion callback for each batch.
 package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     package typealias LivenessRequest = @Sendable ([EntryLocation], @escaping @Sendable ([Bool]) -> Void) -> Void
 
@@ -31,7 +31,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let reclaimThread = JobThread<ReclaimWork<D>>(name: "log reclaimer")
     private let scrubThread = JobThread<ScrubJob?>(name: "log scrubber")
     private var thread: WorkerThread?
-    /// When the write under way began, in monotonic nanoseconds; 0 when there is none.
+    /// When the write in progress began, in monotonic nanoseconds; 0 if the writer is idle.
     private let writeBegan = Atomic<UInt64>(0)
     private let bytes = Atomic<UInt64>(0)
     private let frame: Atomic<UInt64>
@@ -124,7 +124,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     /// Tells the log whether the free disk space alarm is raised, which makes it free space sooner. Thread-safe.
     package func setDiskAlarm(_ isRaised: Bool) { post { $0.hasDiskAlarm = isRaised } }
 
-    /// Gives up a prepared segment for a few seconds, so that another thread can use its space. Thread-safe.
+    /// Deletes a prepared segment for a few seconds, so that another thread can use its disk space. Thread-safe.
     package func lendSegment() { post { $0.lendsSegment = true } }
 
     /// Returns how long the current write and sync have taken, or zero if idle. Heartbeats report it. Thread-safe.
@@ -136,12 +136,11 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     /// The sequence number of the last synced log frame, which heartbeats report to peers. Thread-safe.
     package var lastFrame: UInt64 { frame.load(ordering: .relaxed) }
 
-    /// How long writes with their syncs took, and the bytes written; for metrics.
+    /// The durations of writes, including their syncs, and the total bytes written; for metrics.
     package var totals: (syncs: BucketHistogram, bytes: UInt64) {
         (syncTimes.withLock { $0 }, bytes.load(ordering: .relaxed))
     }
 
-    /// The counters of the background checksum scrub, for metrics.
     package var scrubTotals: ScrubTotals { scrubbed.withLock { $0 } }
 
     /// Writes the queued submissions and a clean-shutdown frame, then joins the threads. A write that is waiting for
@@ -152,7 +151,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         thread = nil
     }
 
-    /// Changes the input, and wakes the writer thread if that has become urgent.
+    /// Applies `change` to the input under the lock, and wakes the writer thread if the input now needs a round.
     private func post(_ change: (inout LogWriterInput<D.File>) -> Void) {
         monitor.withLock {
             guard !hasEnded else { return }

@@ -52,7 +52,7 @@ final class Monitor: @unchecked Sendable {
         pthread_cond_timedwait(condition, mutex, &time)
     }
 
-    /// Wakes the one thread that waits.
+    /// Wakes one waiting thread.
     func signal() { pthread_cond_signal(condition) }
 }
 

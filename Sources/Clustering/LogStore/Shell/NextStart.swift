@@ -3,15 +3,14 @@ package import Primitives
 /// Instructions for the next start, stored in the data directory's file `next-start`. Each line has a keyword and a
 /// value, so that an operator can read it.
 package struct NextStart: Hashable, Sendable {
-    /// The lowest number for the node's next run. Runs are numbered upward, and peers may know a higher one than the
-    /// data directory does.
+    /// The minimum incarnation (start counter) for the next start. Peers may know a higher one than the disk does.
     package var leastIncarnation: Incarnation?
     /// The subdirectory into which the existing data is moved, so that the node starts empty.
     package var setAside: String?
     /// Whether `warren recover --older-copy` of release 0.3.0 or earlier has ordered a forced recovery. The next start
     /// moves that order into the log.
     package var acceptsOlderCopy = false
-    /// Whether an operator vouches for the data, so that the next start waits for no peer's confirmation.
+    /// Whether an operator has declared the data current, so that the next start needs no confirmation from a peer.
     package var isTrusted = false
 
     private static let fileName = "next-start"
@@ -85,7 +84,7 @@ package struct NextStart: Hashable, Sendable {
         guard let name = setAside else { return }
         let names = try withDiskFailure { () throws(DiskFailure) in try disk.list() }
         if names.contains(StoreIdentity.fileName), let found = try? StoreIdentity.read(from: disk) {
-            // Peers remember the number of this node's last run, so keep counting from it after the data is moved away.
+            // Peers remember this node's last incarnation, so keep counting from it after the data is moved away.
             let next = Incarnation(found.incarnation.rawValue + 1)
             leastIncarnation = max(leastIncarnation ?? next, next)
         }

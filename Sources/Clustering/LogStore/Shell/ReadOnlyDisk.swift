@@ -5,7 +5,6 @@ package import Primitives
 /// A read-only directory of POSIX files. It creates nothing, not even the lock file. If the lock file exists, no node
 /// can start on the directory while this value or a copy of it lives.
 package struct ReadOnlyDisk: ReadableDisk {
-    /// An open file, which must be closed with `close(_:)`.
     package typealias File = FileDisk.File
 
     private let disk: FileDisk
@@ -25,7 +24,6 @@ package struct ReadOnlyDisk: ReadableDisk {
         try FileDisk.check(locked, "lock", FileDisk.lockName)
     }
 
-    /// Names in the directory, sorted, without those that start with a dot.
     package func list() throws(DiskFailure) -> [String] { try disk.list() }
 
     package func open(_ name: String) throws(DiskFailure) -> File {
@@ -36,13 +34,11 @@ package struct ReadOnlyDisk: ReadableDisk {
 
     package func length(of file: File) throws(DiskFailure) -> Int { try disk.length(of: file) }
 
-    /// Reads up to the buffer's size; fewer bytes only at the end of the file.
     package func read(
         _ file: File, at offset: Int, into buffer: UnsafeMutableRawBufferPointer
     ) throws(DiskFailure) -> Int {
         try disk.read(file, at: offset, into: buffer)
     }
 
-    /// Closes the descriptor. The file must not be used afterwards.
     package func close(_ file: File) { disk.close(file) }
 }

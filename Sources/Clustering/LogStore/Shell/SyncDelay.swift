@@ -1,14 +1,14 @@
 import Glibc
 import Synchronization
 
-/// Imitates a slower disk, for measurements on one machine. A file holds the microseconds by which each sync takes
-/// longer. It is read at every sync, so the delay can change while the node runs.
+/// Simulates a slower disk, for measurements on one machine. A control file holds the microseconds to add to each sync.
+/// The file is read at every sync, so the delay can change while the node runs.
 package enum SyncDelay {
     private static let path = Mutex<String?>(nil)
-    /// In microseconds.
+    /// The maximum delay in microseconds.
     private static let limit: UInt32 = 1_000_000
 
-    /// Applies to all disks of this process. There is no delay while the file is missing.
+    /// Sets the control file for all disks of this process. There is no delay while the file is missing.
     package static func follow(_ file: String) { path.withLock { $0 = file } }
 
     static func wait() {

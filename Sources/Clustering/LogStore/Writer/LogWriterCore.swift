@@ -1,12 +1,12 @@
 package import Primitives
 
-/// Decides what the log writer does, and in which order. The server runs it on a thread, and the simulator on a virtual
-/// clock.
+/// The log writer's scheduling logic, without threads or a clock. A ``LogWriterShell`` drives it: a thread in the
+/// server, and a virtual clock in the simulator.
 ///
 /// The shell works in rounds. It waits until `nextRound`, and passes its input to `begin`. It then writes and syncs
 /// each frame that `nextWrite` returns, and calls `writeFailed` or `synced`. An error ends the writer.
 package struct LogWriterCore<D: Disk> {
-    /// Why the log lacks a prepared segment. It lasts until the next one is ready.
+    /// Why the log lacks a prepared segment: the disk is full, or the segment was deleted to lend out its space.
     private enum SegmentShortage {
         case noSpace, lent
     }
@@ -15,11 +15,11 @@ package struct LogWriterCore<D: Disk> {
     private static var jobRetry: Interval { .seconds(1) }
     /// The delay before a write that failed on a full disk is retried.
     private static var spaceRetry: Interval { .milliseconds(20) }
-    /// The records of an election wait for others until they have this size.
-    private static var gatheredBytes: Int { 128 << 10 }
+    /// The delay that batches an election's records ends early once this many bytes are queued.
+    private static var voteBatchBytes: Int { 128 << 10 }
 
     package private(set) var log: NodeLog<D>
-    /// When the write under way began. A retry keeps the first attempt's time, so that a full disk shows as a stall.
+    /// When the current write began. A retry keeps the first attempt's time, so that a full disk shows as a stall.
     package private(set) var writeBegan: Instant?
     package private(set) var scrubTotals = ScrubTotals()
     private let planted: BugSwitch<LogBug>
@@ -54,7 +54,7 @@ package struct LogWriterCore<D: Disk> {
         self.log.reclaimer.planted = planted
     }
 
-    /// Starts the background work. It precedes the first round.
+    /// Starts segment preparation and scrubbing. Call it before the first round.
     package mutating func start(in shell: some LogWriterShell<D>) {
         roundBegan = shell.now
         prepareSegment(in: shell)
@@ -68,25 +68,25 @@ package struct LogWriterCore<D: Disk> {
     package func nextRound(for input: LogWriterInput<D.File>) -> Instant {
         let hasRecords = !input.submissions.isEmpty
         let due = input.isUrgent || hasRecords && writeRetry == nil ? .zero : deadline
-        guard hasRecords, !input.isStopping, input.queuedBytes < Self.gatheredBytes, !planted(.syncsVotesAlone) else {
+        guard hasRecords, !input.isStopping, input.queuedBytes < Self.voteBatchBytes, !planted(.syncsVotesAlone) else {
             return due
         }
-        // Only the records around a vote wait; see `ElectionPacer`.
+        // Delay the write only during an election, to batch its records; see `ElectionPacer`.
         let wait = log.gatheringTime(addsVote: input.hasVote)
         return wait == .zero ? due : max(due, input.oldestQueued + wait)
     }
 
-    /// The value of `queuedBytes` at which further submissions can bring the next round forward.
+    /// The value of `input.queuedBytes` at which a new submission must wake the sleeping writer.
     func bytesThatEndWait(for input: LogWriterInput<D.File>) -> Int {
-        writeRetry != nil ? .max : input.submissions.isEmpty ? 1 : Self.gatheredBytes
+        writeRetry != nil ? .max : input.submissions.isEmpty ? 1 : Self.voteBatchBytes
     }
 
-    /// When the idle writer must wake: to retry failed work, to append a "last write synced" marker or to add a file.
+    /// When the idle writer must wake: to retry failed work, to append a sync marker or to prepare a segment.
     private var deadline: Instant {
         var deadline = min(writeRetry ?? .distantFuture, reclaimRetry ?? .distantFuture)
         if log.needsSyncMarker { deadline = min(deadline, lastWrite + LogConfiguration.syncMarkerDelay) }
         if log.lacksReadySegment { deadline = min(deadline, nextPreparation) }
-        // Nothing tells the log when a stream lets go of a segment that compaction has skipped.
+        // Poll during a disk alarm: the log is not notified when a stream unlinks a segment that compaction skipped.
         if log.hasDiskAlarm { deadline = min(deadline, roundBegan + .seconds(1)) }
         return deadline
     }
@@ -104,12 +104,12 @@ package struct LogWriterCore<D: Disk> {
         if let step = input.scrubStep { scrubbed(step, in: shell) }
         if let outcome = input.preparation { prepared(outcome) }
         if input.lendsSegment, shortage != .lent, log.dropPreparedSegment() {
-            // The alarm stays, so that publishers do not take the space.
+            // Keep reporting a shortage of space, so that publishers stay blocked and cannot use the freed space.
             (shortage, nextPreparation) = (.lent, roundBegan + .seconds(8))
         }
         prepareSegment(in: shell)
-        // Compaction's next job runs during the sync, or each of its steps would take two. The new records must be
-        // staged by now: it has to await their sync before it deletes a segment.
+        // Start compaction's next job now, so that it overlaps the sync; otherwise each step would take two syncs. The
+        // new records must already be staged, because compaction must await their sync before deleting a segment.
         if input.reclaimOutcome != nil { advanceCompaction(in: shell) }
         if planted(.compactsBeforeStaging) { for submission in input.submissions { log.stage(submission) } }
         if isLastRound || log.needsSyncMarker && roundBegan >= lastWrite + LogConfiguration.syncMarkerDelay {
@@ -123,11 +123,11 @@ package struct LogWriterCore<D: Disk> {
             if writeBegan == nil { writeBegan = shell.now }
             return write
         }
-        let found: LogSpace = writeRetry != nil ? .exhausted : shortage != nil ? .short : .sufficient
-        if found != space {
-            space = found
-            log.isShortOfSpace = found != .sufficient
-            shell.spaceChanged(found)
+        let current: LogSpace = writeRetry != nil ? .exhausted : shortage != nil ? .short : .sufficient
+        if current != space {
+            space = current
+            log.isShortOfSpace = current != .sufficient
+            shell.spaceChanged(current)
         }
         advanceCompaction(in: shell)
         return nil
@@ -183,7 +183,7 @@ package struct LogWriterCore<D: Disk> {
         }
     }
 
-    /// Starts compaction's next job, unless one is under way.
+    /// Starts compaction's next job, unless one is running.
     private mutating func advanceCompaction(in shell: some LogWriterShell<D>) {
         guard let relocationRate, !isReclaiming, !isLastRound, reclaimRetry.map({ $0 <= shell.now }) ?? true else {
             return
@@ -215,11 +215,11 @@ package struct LogWriterCore<D: Disk> {
         switch step {
         case .waited: scrubBegan = roundBegan
         case .read(let outcome):
-            let found = log.scrubbed(outcome)
+            let report = log.scrubbed(outcome)
             scrubTotals.segments += 1
-            scrubTotals.bytes += found.bytes
-            if !found.problems.isEmpty { scrubTotals.damagedSegments += 1 }
-            if !found.isClean { shell.foundDamage(found) }
+            scrubTotals.bytes += report.bytes
+            if !report.problems.isEmpty { scrubTotals.damagedSegments += 1 }
+            if !report.isClean { shell.foundDamage(report) }
         }
         let job = log.nextScrub()
         if job == nil { scrubTotals.passes += 1 }

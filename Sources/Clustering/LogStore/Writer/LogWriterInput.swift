@@ -1,9 +1,9 @@
 package import Primitives
 
-/// What other threads have queued for the log writer's next round.
+/// The work that other threads have queued for the log writer's next round.
 package struct LogWriterInput<File: Sendable>: Sendable {
     private(set) var submissions: [Submission] = []
-    /// The size of the submissions, each of which counts at least one byte.
+    /// The size of the submissions. Each counts one extra byte, so that an empty one also wakes the writer.
     private(set) var queuedBytes = 0
     private(set) var oldestQueued = Instant.zero
     private(set) var hasVote = false
@@ -16,7 +16,7 @@ package struct LogWriterInput<File: Sendable>: Sendable {
     package var scrubStep: ScrubStep?
     /// The new state of the disk alarm, if it has changed.
     package var hasDiskAlarm: Bool?
-    /// Asks the log to give up a prepared segment for a few seconds, so that another thread can use its space.
+    /// Asks the log to delete a prepared segment for a few seconds, so that another thread can use its disk space.
     package var lendsSegment = false
     package var isStopping = false
 
@@ -26,7 +26,7 @@ package struct LogWriterInput<File: Sendable>: Sendable {
 
     private init(releaseLimit: Int) { self.releaseLimit = releaseLimit }
 
-    /// Whether something other than a submission justifies a round.
+    /// Whether any input other than a submission requires a round now.
     package var isUrgent: Bool {
         reclaimOutcome != nil || preparation != nil || scrubStep != nil || hasDiskAlarm != nil || lendsSegment
             || isStopping || releasedBytes > releaseLimit
@@ -44,7 +44,7 @@ package struct LogWriterInput<File: Sendable>: Sendable {
         for release in new { releasedBytes += release.bytes }
     }
 
-    /// Returns the queued input, and leaves none. A stop stays.
+    /// Removes and returns the queued input. `isStopping` stays set.
     package mutating func take() -> Self {
         let taken = self
         self = Self(releaseLimit: releaseLimit)
@@ -54,12 +54,11 @@ package struct LogWriterInput<File: Sendable>: Sendable {
 }
 
 package enum PreparationOutcome<File: Sendable>: Sendable {
-    /// Indirect, so that the writer can copy an absent outcome in each round without looking up type metadata.
+    /// Indirect, so that copying a nil outcome in each round needs no type metadata lookup.
     indirect case ready(PreparedSegment<File>)
     case failed(DiskFailure, SpareSegment?)
 }
 
-/// The result of one job of the scrub thread.
 package enum ScrubStep: Sendable {
     /// The wait before the next pass over the log has ended.
     case waited

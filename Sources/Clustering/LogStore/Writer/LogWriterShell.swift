@@ -1,7 +1,7 @@
 package import Primitives
 
-/// The clock, the helper threads and the node, as a ``LogWriterCore`` uses them. No call may wait, or use the core.
-/// Results return through ``LogWriterInput``.
+/// The environment of a ``LogWriterCore``: the clock, the helper threads and the callbacks to the node. No method may
+/// block or call back into the core. Results return through ``LogWriterInput``.
 package protocol LogWriterShell<Storage> {
     associatedtype Storage: Disk
 
@@ -23,7 +23,7 @@ package protocol LogWriterShell<Storage> {
     /// Sets whether to finish the next segment as fast as possible, because the log has none ready.
     func setPreparationUrgent(_ isUrgent: Bool)
 
-    /// Reads a segment. Without a job, the result is `ScrubStep.waited`.
+    /// Runs a scrub job. With a nil job, it only waits until `notBefore` and then reports `ScrubStep.waited`.
     func scrub(_ job: ScrubJob?, notBefore: Instant)
     func foundDamage(_ report: ScrubReport)
 }

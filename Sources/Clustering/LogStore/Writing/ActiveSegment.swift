@@ -56,7 +56,7 @@ struct ActiveSegment<File: Sendable>: Sendable {
     }
 }
 
-/// The facts about the last log frame (batch of records) that the next frame needs in order to link to it.
+/// The fields of the last log frame (batch of records) that the next frame repeats in order to link to it.
 struct FrameChain: Sendable {
     /// The last log frame's sequence number, or 0 if the log is empty.
     var number: UInt64

@@ -1,9 +1,9 @@
 import Primitives
 
-/// Keeps a slow disk from syncing the records of an election one by one.
+/// Delays writes briefly during an election, so that a slow disk does not sync the election's records one by one.
 ///
-/// The votes of other groups follow a vote within a round trip. In the frame after it, the commands that clients resend
-/// follow the new leader's first entry as closely. Each of them would otherwise have to wait for another sync.
+/// Two writes are delayed. A write with a vote waits for the votes of other groups, which arrive within a round trip.
+/// The next write, with the new leader's first entry, waits for the commands that clients resend.
 struct ElectionPacer: Sendable {
     private static let bounds = Interval.microseconds(300)...Interval.milliseconds(3)
 

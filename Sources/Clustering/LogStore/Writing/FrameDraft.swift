@@ -15,7 +15,7 @@ package struct Submission: Sendable {
         precondition(byteCount <= LogConfiguration.submissionLimit, "submission over the limit")
     }
 
-    /// Whether it has a vote in a group that may have clients, which a new one has not.
+    /// Whether the records include a vote after term 1. A group in its first election has no clients waiting yet.
     var hasVote: Bool {
         records.contains { if case .hardState(_, let term, _?) = $0 { term > Term(1) } else { false } }
     }
@@ -33,7 +33,7 @@ struct FrameDraft: Sendable {
     var recordsLength: Int
     /// The results to report after the sync. Entry offsets are relative to the batch until its position is assigned.
     var completions: [LogCompletion]
-    /// This batch's votes and other records that are not Raft entries, for space accounting. They have no segment yet.
+    /// The frame's records that are not Raft entries, for space accounting. They have no segment yet.
     var controls: [ControlRecord] = []
     /// The records that compaction is moving, each with its old location and its new offset within this batch.
     var copies: [(record: LocatedRecord, offset: Int)] = []

@@ -4,7 +4,6 @@ package import Primitives
 package struct FrameWrite<File: Sendable>: Sendable {
     package let file: File
     package let segment: UInt32
-    /// The file offset at which the write starts.
     package let offset: Int
     /// The buffers to write contiguously.
     package let parts: [Bytes]
@@ -16,7 +15,6 @@ package struct FrameWrite<File: Sendable>: Sendable {
         case frame
         /// A write that holds only records moved by compaction.
         case copies
-        /// A segment's footer.
         case footer
     }
 }

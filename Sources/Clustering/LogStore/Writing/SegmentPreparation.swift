@@ -92,8 +92,8 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         return try finish(file)
     }
 
-    /// Whether streams keep one of the latest segments. They will probably keep this one too, so that its zeros would
-    /// serve only once and double what the node writes.
+    /// Whether a stream holds a hard link to one of the last four segments. This segment will then probably be linked
+    /// too and never reused, so zero-filling it would double the node's writes.
     private var followsSharedSegment: Bool { (1..<header.segment).suffix(4).contains { disk.isLinked($0) } }
 
     private func zeros(_ count: Int) -> [Bytes] {
@@ -110,7 +110,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         self.file = file
         try disk.rename(oldName, to: temporaryName)
         stage = .temporary
-        // A stream keeps a link only if the old name still exists afterwards, so this check misses none.
+        // A stream keeps a new link only if the old name still exists after linking, so no link can escape this check.
         guard try disk.linkCount(of: temporaryName) == 1 else {
             disk.close(file)
             self.file = nil
@@ -131,8 +131,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     }
 
     private mutating func finish(_ file: D.File) throws(DiskFailure) -> PreparedSegment<D.File> {
-        // Evict the zeros from the page cache, which holds them in large units: each small write would dirty a whole
-        // unit.
+        // Evict the zeros: the page cache holds them in large folios, and each small write would dirty a whole folio.
         disk.evict(file, at: 0, count: size)
         try disk.rename(temporaryName, to: name)
         stage = .final
@@ -149,12 +148,12 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         do throws(DiskFailure) {
             guard let spare else { return try remove(stage == .final ? name : temporaryName) }
             let oldName = SegmentName.name(of: spare.segment)
-            let isSound = failure.isOutOfSpace && !hasFailedSync
+            let isReusable = failure.isOutOfSpace && !hasFailedSync
             switch stage {
             case .spare:
-                return isSound ? spare : try remove(oldName)
+                return isReusable ? spare : try remove(oldName)
             case .temporary:
-                guard isSound else { return try remove(temporaryName) }
+                guard isReusable else { return try remove(temporaryName) }
                 // Give the reused file its old name back. After a crash, recovery then deletes it as already compacted.
                 try disk.rename(temporaryName, to: oldName)
                 return spare
@@ -180,6 +179,6 @@ package struct SegmentPreparation<D: Disk>: Sendable {
 }
 
 extension Disk {
-    /// Whether a segment's file is known to have a second name.
+    /// Whether a segment's file has a second hard link, from a stream. False if the link count cannot be read.
     func isLinked(_ segment: UInt32) -> Bool { ((try? linkCount(of: SegmentName.name(of: segment))) ?? 1) > 1 }
 }
