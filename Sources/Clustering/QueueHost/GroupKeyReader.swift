@@ -3,7 +3,6 @@ package import Primitives
 package import QuorumQueue
 import Replication
 
-/// The result of looking for a message's group key.
 package enum GroupKeyLookup: Sendable {
     /// The first `maxLength` bytes of the key.
     case found(Bytes)
@@ -15,52 +14,53 @@ package enum GroupKeyLookup: Sendable {
     package static let maxLength = 256
 }
 
-/// Recovers the keys of a few groups from their messages, because the machine keeps only hashes. It reads one entry at
-/// a time, however many monitors ask.
+/// Reads the keys of a few message groups from their messages, because the state machine keeps only hashes. At most one
+/// disk read is in progress, however many management requests ask.
 final class GroupKeyReader {
     private static let capacity = 32
 
-    private struct Question: Hashable {
+    private struct Request: Hashable {
         var message: MessageID
         var source: GroupKeySource
         var queue: GroupID
     }
 
-    private var answers: [Question: GroupKeyLookup] = [:]
-    private var awaited: (read: UInt64, question: Question)?
+    private var answers: [Request: GroupKeyLookup] = [:]
+    private var awaited: (read: UInt64, request: Request)?
 
     fileprivate func key(of message: MessageID, by source: GroupKeySource, in replica: ReplicaHandle) -> GroupKeyLookup
     {
-        let question = Question(message: message, source: source, queue: replica.group)
-        if let answer = answers[question] { return answer }
-        if let entry = replica.entry(at: message.index) { return answer(question, from: entry) }
+        let request = Request(message: message, source: source, queue: replica.group)
+        if let answer = answers[request] { return answer }
+        if let entry = replica.entry(at: message.index) { return answer(request, from: entry) }
         guard let location = replica.location(of: message.index) else { return .missing }
-        if awaited == nil { awaited = (replica.read([location]), question) }
+        if awaited == nil { awaited = (replica.read([location]), request) }
         return .reading
     }
 
-    /// Returns whether the read was this reader's. `entry` is nil if it failed.
+    /// Completes a disk read, and returns false if it is not this reader's. `entry` is nil if the read failed.
     func finishRead(_ id: UInt64, _ entry: Entry?) -> Bool {
-        guard let (read, question) = awaited, read == id else { return false }
+        guard let (read, request) = awaited, read == id else { return false }
         awaited = nil
         if answers.count >= GroupKeyReader.capacity { answers.removeAll() }
-        let result = entry.map { answer(question, from: $0) }
-        answers[question] = result ?? .missing
+        let result = entry.map { answer(request, from: $0) }
+        answers[request] = result ?? .missing
         return true
     }
 
-    private func answer(_ question: Question, from entry: Entry) -> GroupKeyLookup {
-        guard entry.index == question.message.index, let location = MessageTable(entry)[Int(question.message.ordinal)]
+    private func answer(_ request: Request, from entry: Entry) -> GroupKeyLookup {
+        guard entry.index == request.message.index, let location = MessageTable(entry)[Int(request.message.ordinal)]
         else { return .missing }
         let envelope = entry.bodies[location.offset..<location.offset + location.length]
         let key = envelope.withUnsafeBytes { bytes -> Bytes? in
-            // After a change of `group-by`, the key at the new place is not that of the message's group.
+            // Check the hash: if `group-by` has changed, the key that it selects now is not that of the message's
+            // group.
             guard let view = try? MessageView(bytes),
-                let hash = question.source.hash(of: view, body: view.body, seed: question.queue.rawValue),
+                let hash = request.source.hash(of: view, body: view.body, seed: request.queue.rawValue),
                 MessageGroup.id(ofHash: hash, isWide: location.options.group > MessageGroup.keyless)
                     == location.options.group
             else { return nil }
-            return question.source.key(of: bytes)
+            return request.source.key(of: bytes)
         }
         guard let key else { return .missing }
         return .found(key.withUnsafeBytes { Bytes(Array($0.prefix(GroupKeyLookup.maxLength))) })
@@ -73,12 +73,12 @@ extension QueueService {
         queues[group]?.readMachine { $0.deliveryStatus }
     }
 
-    /// The deduplication keys that a queue holds or remembers; 0 without a replica.
+    /// The number of deduplication keys that a queue holds or remembers; 0 without a replica.
     package func jobKeyCount(of group: GroupID) -> Int {
         queues[group]?.readMachine { $0.jobKeyCount } ?? 0
     }
 
-    /// The longest and the held message groups of a queue; nil without a replica. It visits all its message groups.
+    /// The longest, parked and blocked message groups of a queue; nil without a replica. Visits all message groups.
     package func notableGroups(of group: GroupID, limit: Int) -> NotableGroups? {
         queues[group]?.readMachine { $0.notableGroups(limit: limit) }
     }

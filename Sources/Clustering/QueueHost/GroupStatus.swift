@@ -5,21 +5,19 @@ import Replication
 
 package struct GroupStatus: Hashable, Sendable {
     package var group: GroupID
-    /// The leader, as far as this node knows.
     package var leader: NodeID?
-    /// All members, in order.
     package var members: [NodeID]
     package var term: Term
     package var lastIndex: LogIndex
     /// The last index that this node knows to be committed.
     package var commit: LogIndex
     package var applied: LogIndex
-    /// As of this replica's applied index.
+    /// The message counts are as of this replica's applied index.
     package var messagesReady: Int
     package var messagesUnacknowledged: Int
     /// Messages whose delivery time has not come yet.
     package var messagesDelayed: Int
-    /// Dead letters: to be published elsewhere, or kept because they failed too often.
+    /// Dead letters that are waiting to be forwarded, or are parked after exceeding the delivery limit.
     package var messagesDead: Int
     package var consumers: Int
     /// The limit on a message's failed deliveries; nil for no limit.

@@ -4,10 +4,10 @@ import QuorumQueue
 import Replication
 
 extension QueueService {
-    /// Takes an image of a queue's messages once the followers have confirmed that this node leads it. The image
-    /// replaces an earlier one.
+    /// Takes an image (a point-in-time view for a backup) of a queue's messages, once a quorum has confirmed that this
+    /// node is the leader. The image replaces any earlier one.
     ///
-    /// - Returns: the number of the image, and of the answer in `QueueOutput.images`.
+    /// - Returns: The image's ID, which also identifies the answer in `QueueOutput.images`.
     package func openImage(of group: GroupID, now: Instant) -> UInt64 {
         host.now = now
         queues[group]?.replica.wake()
@@ -18,7 +18,7 @@ extension QueueService {
     /// Reads a part of an image.
     ///
     /// - Parameter position: 0, or `next` of the previous part.
-    /// - Returns: the number of the answer in `QueueOutput.images`.
+    /// - Returns: The ID of the answer in `QueueOutput.images`.
     package func readImage(_ id: UInt64, of group: GroupID, from position: Int, now: Instant) -> UInt64 {
         host.now = now
         let requestID = host.nextRequestID()
@@ -28,7 +28,7 @@ extension QueueService {
         return requestID
     }
 
-    /// Answers that the image does not exist, and returns the number of the request.
+    /// Answers that the image does not exist, and returns `requestID`.
     @discardableResult
     func refuseImage(_ requestID: UInt64) -> UInt64 {
         output.images.append((requestID, .gone))
@@ -99,7 +99,7 @@ extension HostedQueue {
 
     /// Completes a part with the entries that had to be read from disk, as far as they could be read.
     ///
-    /// - Parameter read: the number of the disk read. A read for an earlier image is ignored.
+    /// - Parameter read: The ID of the disk read. A read for an earlier image is ignored.
     func imageRead(_ read: UInt64?, _ result: Result<[Entry], EntryReadFailure>) {
         guard let image, var reading = image.reading, reading.read == read else { return }
         self.image?.reading = nil
@@ -113,8 +113,8 @@ extension HostedQueue {
         var part = QueueImagePart()
         var position = reading.ranges.lowerBound
         for range in image.ranges[reading.ranges] {
-            if let heir = reading.heirs[range.firstID] {
-                part.messages.append(QueueImagePart.Message(body: heir.bytes, due: .zero))
+            if let replacement = reading.heirs[range.firstID] {
+                part.messages.append(QueueImagePart.Message(body: replacement.bytes, due: .zero))
                 position += 1
                 continue
             }
@@ -132,7 +132,7 @@ extension HostedQueue {
         service.output.images.append((reading.requestID, isStuck ? .unreadable : .part(part)))
     }
 
-    /// The entries of an image have to stay in the log while the image is being read.
+    /// Whether snapshots must keep the log's entries: an image is being read, or the stream's files were just synced.
     func pinsLog() -> Bool {
         guard let image else { return stream?.writer.defersSnapshot ?? false }
         if replica.logByteCount - image.logSize < QueueImage.growthLimit { return true }

@@ -3,8 +3,8 @@ import QuorumQueue
 import Replication
 import Topology
 
-// Auto-delete and expiring queues. The leader observes whether the queue is used and asks the metadata to delete it. A
-// new leader restarts the expiry.
+// Auto-delete and expiring queues. The leader tracks the queue's use in a `QueueLease`, and proposes the deletion to
+// the metadata group. A new leader restarts the expiry timer.
 extension HostedQueue {
     /// Updates the lease when the leader begins to serve or the queue's record or policies change.
     func renewLease() {
@@ -13,7 +13,7 @@ extension HostedQueue {
         var lease = QueueLease(
             of: record, host.topology.effectiveArguments(of: record), isSealed: machine.isSealed, now: host.now)
         if let former = leadership.lease { lease?.continueUse(of: former) }
-        // The expiry restarts when this use ends.
+        // Record the use, so that the expiry timer restarts when it ends.
         if isInUse { lease?.wasInUse = true }
         leadership.lease = lease
         guard isSealing, lease != nil else { return considerDeletion() }
@@ -21,10 +21,10 @@ extension HostedQueue {
         setLeaseTimer(at: retryTime)
     }
 
-    /// Whether the queue cannot expire. A pause does not prevent an auto-delete.
+    /// Whether consumers or a pause keep the queue from expiring. A pause does not prevent an auto-delete.
     private var isInUse: Bool { machine.consumerCount > 0 || machine.pausedUntil != nil }
 
-    /// When to try again if neither the members nor the metadata answer.
+    /// When to retry if the followers or the metadata group do not answer.
     private var retryTime: Instant { host.now + service.configuration.topologyTimeout }
 
     /// Updates the lease after an entry with these effects has been applied.
@@ -34,7 +34,7 @@ extension HostedQueue {
         let stays = effects.contains(.stays)
         if stays {
             leadership.lease?.end = .open
-            // A declaration may have been waiting for the outcome.
+            // Flush, because a `queue.declare` may be waiting to learn whether the queue is deleted.
             replica.setNeedsFlush()
         }
         guard let lease = leadership.lease else { return }
@@ -56,7 +56,7 @@ extension HostedQueue {
         return machine.attachments > 0 && machine.consumerCount == 0
     }
 
-    /// Starts the deletion if it is due, and otherwise sets the timer to when it may be.
+    /// Starts the deletion if it is due, and otherwise schedules the next check.
     private func considerDeletion() {
         guard let leadership, let lease = leadership.lease, lease.end == .open else { return }
         let now = host.now
@@ -78,7 +78,7 @@ extension HostedQueue {
         host.propose(.deleteQueue(vhost: record.vhost, name: record.name, expected: record.id))
     }
 
-    /// Whether the deletion has to wait for dead letters in flight. An expired queue waits as long as they need.
+    /// Whether the deletion must wait for dead letters to be forwarded. Only an auto-delete limits that wait.
     private func awaitsDeadLetters() -> Bool {
         guard !machine.isSealed, machine.unconfirmedLetters > 0 else { return false }
         guard isAbandoned else { return true }
@@ -87,8 +87,8 @@ extension HostedQueue {
         return host.now - since < QueueLease.deadLetterTimeout
     }
 
-    /// Returns whether the followers have just confirmed this leader, and asks them otherwise. This node may have been
-    /// paused while another took over.
+    /// Returns true if a quorum has just confirmed this leader; otherwise starts that check. Without it, a leader that
+    /// was paused and replaced could delete a queue that is in use.
     private func confirmLeadership() -> Bool {
         guard !replica.isVolatile, let lease = leadership?.lease else { return true }
         switch lease.claim {
@@ -107,7 +107,7 @@ extension HostedQueue {
     /// Handles the followers' answer to `confirmLeadership`; `index` is nil if the request has failed.
     func leadershipAnswered(_ id: UInt64, index: LogIndex?) {
         guard leadership?.lease?.claim == .asked(id) else { return }
-        // An unapplied entry may attach a consumer.
+        // The check counts only if all committed entries are applied, because one of them may attach a consumer.
         let isConfirmed = index.map { $0 <= replica.applied } ?? false
         leadership?.lease?.claim = isConfirmed ? .confirmed : .assumed
         setLeaseTimer(at: index == nil ? retryTime : host.now)
@@ -120,12 +120,12 @@ extension HostedQueue {
     }
 
     func leaseTimerFired() {
-        // The timer may have been superseded by a later one.
+        // Ignore a timer that a later one has superseded.
         guard let due = leadership?.lease?.nextCheck, due <= host.now else { return }
         leadership?.lease?.nextCheck = nil
         leadership?.lease?.end = .open
         if replica.isServing { considerDeletion() }
-        // A declaration may have been waiting for the outcome.
+        // Flush, because a `queue.declare` may be waiting to learn whether the queue is deleted.
         replica.setNeedsFlush()
     }
 }

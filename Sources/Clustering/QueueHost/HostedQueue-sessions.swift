@@ -7,8 +7,8 @@ import Topology
 
 // The leader suspends, resumes and closes the sessions of other nodes as those nodes fail and return.
 //
-// The machine lets a waiting or exclusive consumer replace suspended ones. A suspected node may only be paused while
-// its clients are still working, so the leader prevents that until the node's takeover time.
+// The state machine lets a standby or exclusive consumer replace suspended ones. A suspected node may only be paused
+// while its clients still work, so the leader prevents such a takeover until `Takeover.delay` has passed.
 extension HostedQueue {
     func peerChanged(_ peer: NodeID, _ change: PeerChange) {
         guard replica.isServing else {
@@ -30,31 +30,31 @@ extension HostedQueue {
         }
     }
 
-    /// Makes the machine agree with the state of a node: closes the sessions of a process that has ended, suspends
-    /// those of a silent node, and resumes those of a node that is back.
+    /// Brings the state machine in line with a node's liveness: closes the sessions of a process that has ended,
+    /// suspends those of an unreachable node, and resumes those of a node that is back.
     func reconcileSessions(of gateway: NodeID) {
         guard host.isUp(gateway) else { return suspendSessions(of: gateway) }
         leadership?.takeovers[gateway] = nil
-        var calls: [(GatewayID, LeaderMessage)] = []
-        leadership?.port.nodeUp(gateway, into: &calls)
-        service.deliver(calls, group: replica.group)
+        var requests: [(GatewayID, LeaderMessage)] = []
+        leadership?.port.nodeUp(gateway, into: &requests)
+        service.deliver(requests, group: replica.group)
         guard let current = host.incarnation(of: gateway) else { return }
         let known = machine.gatewayNodes.first { $0.node == gateway }?.incarnation
         let hasChanged = known.map { current > $0 || machine.suspendedNodes.contains(gateway) } ?? mayBeOpening(gateway)
         if hasChanged { propose { $0.gatewayUp(gateway, current) } }
     }
 
-    /// Stops deliveries to a silent node, and sets the timers that replace its consumers and close its sessions.
+    /// Stops deliveries to an unreachable node, and sets the timers that replace its consumers and close its sessions.
     private func suspendSessions(of gateway: NodeID) {
         guard let leadership else { return }
         leadership.port.peerLinkReset(gateway)
         guard mayHaveSession(gateway) else { return }
         let consumers = machine.consumerStatus.filter { $0.id.session.gateway.node == gateway }
-        // An earlier leader may have waited already.
+        // Do not restart the takeover delay if it has already passed under an earlier leader.
         let isOverdue =
             !replica.hasUnapplied && machine.suspendedNodes.contains(gateway)
             && host.downSince(gateway).map { host.now - $0 >= Takeover.delay } ?? true
-        // Gateways below level 12 would refuse a client that has reconnected, instead of waiting for the takeover.
+        // Delay only from feature level 12: older gateways refuse a reconnected client instead of making it wait.
         if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpening(gateway), !isOverdue,
             !host.hasEnded(gateway), host.topology.isEnabled(.fencedDeletions)
         {
@@ -62,24 +62,25 @@ extension HostedQueue {
             leadership.takeovers[gateway] = time
             service.timers.sessions.insert((replica.group, gateway), at: time)
         }
-        // Consumers that share the queue are suspended at once, so that the others get the next messages.
-        let servesOne =
+        // Suspend competing consumers at once, so that the others get the next messages. A single active or exclusive
+        // consumer is suspended only after the takeover delay.
+        let hasSoleConsumer =
             (leadership.proposedRules ?? machine.rules).singleActiveConsumer
             || consumers.contains { $0.options.exclusive }
-        if !servesOne || leadership.takeovers[gateway] == nil { proposeSuspension(of: gateway) }
+        if !hasSoleConsumer || leadership.takeovers[gateway] == nil { proposeSuspension(of: gateway) }
         service.timers.sessions.insert((replica.group, gateway), at: host.now + disconnectedTimeout(of: gateway))
     }
 
     private func proposeSuspension(of gateway: NodeID) {
-        // An unapplied entry may hold this leader's own command that resumes the sessions.
+        // Propose it even if the sessions look suspended, because an unapplied `gatewayUp` may resume them.
         if replica.hasUnapplied || !machine.suspendedNodes.contains(gateway) { propose { $0.gatewayDown(gateway) } }
     }
 
-    /// Suspends and closes the sessions of a node when that is due. If the node was back in the meantime, a later timer
-    /// is set.
+    /// Suspends or closes a node's sessions if that is due. If the node has returned and failed again since this timer
+    /// was set, a later timer handles that failure.
     func sessionTimerFired(of gateway: NodeID) {
         guard replica.isServing, let leadership else { return }
-        // A node that this process has never heard from may have fallen silent just before this leader was elected.
+        // If this process has never heard from the node, count from the election: it may have failed only just before.
         let since = host.downSince(gateway).map { $0 == .zero ? replica.leaderSince ?? $0 : $0 }
         let isExpired = since.map { host.now - $0 >= disconnectedTimeout(of: gateway) } ?? false
         if let time = leadership.takeovers[gateway], time <= host.now || isExpired {
@@ -92,8 +93,8 @@ extension HostedQueue {
         if isExpired { propose { $0.gatewayExpired(gateway) } }
     }
 
-    /// Proposes a client's batch while some nodes have not reached their takeover time. If it has an exclusive
-    /// consumer, their sessions are resumed first, so that the machine refuses it.
+    /// Proposes a client's batch during another node's takeover delay. If the batch attaches an exclusive consumer,
+    /// that node's sessions are resumed first, so that the state machine refuses the new consumer.
     func proposeWithoutTakeover(_ batch: CommandBatch, _ leadership: QueueLeadership) {
         if batch.attachesExclusiveConsumer {
             for (node, incarnation) in machine.gatewayNodes where leadership.takeovers[node] != nil {
@@ -112,7 +113,7 @@ extension HostedQueue {
         mayBeOpening(gateway) || machine.gatewayNodes.contains { $0.node == gateway }
     }
 
-    /// How long the consumers of a silent node keep their messages.
+    /// How long the consumers on an unreachable node keep their unsettled messages.
     private func disconnectedTimeout(of gateway: NodeID) -> Interval {
         if host.hasEnded(gateway) { return .zero }
         guard let record,

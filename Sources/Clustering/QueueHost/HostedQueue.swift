@@ -14,24 +14,23 @@ final class HostedQueue: HostedMachine {
     unowned let service: QueueService
     private var storage = MachineStorage()
     private(set) var leadership: QueueLeadership?
-    /// The messages of the stream, or of the queue's history; nil while the machine has no `stream`.
+    /// The stream's messages, or the queue's archive of acknowledged messages; nil if the machine has no `stream`.
     private(set) var stream: StreamReplica?
     private(set) var samples = TrafficSamples()
     /// Set from `noteChange` until the queue's activity is sampled.
     var isChanged = false
-    /// The messages that this replica confirmed in its earlier leaderships.
+    /// The number of messages that this replica confirmed during its earlier terms as leader.
     private var confirmedEarlier: UInt64 = 0
     var head = QueueHead()
     /// The disk reads for `head` that have not completed.
     var headReads: Set<UInt64> = []
-    /// Nil until a monitor asks for the key of a message group.
+    /// Nil until the management API asks for the key of a message group.
     var keyReader: GroupKeyReader?
-    /// The image that a backup is reading.
     var image: QueueImage?
-    /// Linearizable reads that have not been answered. A confirmed read outlives the leadership.
+    /// Linearizable reads that have not been answered. A read that a quorum has confirmed survives a step-down.
     private var reads: [UInt64: Read] = [:]
     /// When the leader last requested a dead-letter publisher; nil once one is attached.
-    private var lastDeadLetterCall: Instant?
+    private var lastDeadLetterRequest: Instant?
     /// The message table of the entry that was last delivered from.
     private var lastTable: (index: LogIndex, term: Term, table: MessageTable)?
 
@@ -52,13 +51,13 @@ final class HostedQueue: HostedMachine {
 
     // MARK: State
 
-    /// A change wakes a dormant machine, and a read does not.
+    /// The state machine. Mutating it expands a dormant (compacted) machine for good; reading uses a temporary copy.
     var machine: QueueMachine {
         @inline(__always) unsafeAddress { UnsafePointer(storage.awake ?? cacheMachine()) }
         @inline(__always) unsafeMutableAddress { storage.awake ?? storage.wake() }
     }
 
-    /// A dormant machine remembers no keys.
+    /// The number of remembered deduplication keys. A dormant machine has none.
     var rememberedKeyCount: Int { storage.awake?.pointee.rememberedKeyCount ?? 0 }
 
     /// Reads the machine without waking it. The parameter is `inout` only to avoid a copy; see `inPlace`.
@@ -68,14 +67,14 @@ final class HostedQueue: HostedMachine {
         return inPlace(&awake.pointee, read)
     }
 
-    /// Passes a copy, because `read` frees this queue's cache if it reads another dormant queue.
+    /// Passes a copy, because the cached machine is freed if `read` reads another dormant queue.
     @inline(never)
     private func readDormantMachine<Value>(_ read: (inout QueueMachine) -> Value) -> Value {
         var copied = machine
         return read(&copied)
     }
 
-    /// The address is valid until another dormant queue of the shard is read.
+    /// Expands the dormant machine for reading. The pointer is valid until another dormant queue of the shard is read.
     @inline(never)
     private func cacheMachine() -> UnsafeMutablePointer<QueueMachine> {
         if let last = service.lastExpanded, last != replica.group { service.queues[last]?.storage.dropCache() }
@@ -93,15 +92,14 @@ final class HostedQueue: HostedMachine {
     var nextTimeout: WallTime? { storage.isDormant ? nil : readMachine { $0.nextTimeout } }
     var servesOtherNodes: Bool { true }
     var hasClients: Bool { !storage.isDormant && readMachine { $0.sessionCount > 0 } }
-    /// Consumers of a stream read from followers, which should learn of a commit at once.
+    /// Whether followers must learn of each commit at once. True for a stream, whose consumers read from followers.
     var isUrgent: Bool { stream != nil && readMachine { $0.isStream } }
 
-    /// The queue's record in the local metadata.
     var record: QueueRecord? { host.topology.queue(group: replica.group) }
     /// Whether messages are waiting although the queue has consumers.
     var isBacklogged: Bool { !storage.isDormant && readMachine { $0.consumerCount > 0 && $0.messagesReady > 0 } }
 
-    /// The messages that this replica has confirmed as leader. A follower that catches up confirms nothing.
+    /// The number of messages that this replica has confirmed as leader. Entries applied as a follower do not count.
     var confirmed: UInt64 { confirmedEarlier &+ (leadership?.storedAtStart.map { machine.traffic.stored &- $0 } ?? 0) }
 
     var sample: QueueSample {
@@ -175,7 +173,7 @@ final class HostedQueue: HostedMachine {
         service.remove(replica.group)
     }
 
-    /// Counts the messages that have left the queue since the last call.
+    /// Adds the messages that were dropped, dead-lettered or purged since the last call to the node's metrics.
     private func countDepartures(_ leadership: QueueLeadership) {
         let traffic = machine.traffic
         if replica.isServing {
@@ -183,7 +181,7 @@ final class HostedQueue: HostedMachine {
         } else if !replica.isReplaying {
             return
         }
-        // Replayed departures were counted when they happened.
+        // Skip removals in replayed entries, which were counted before the restart.
         leadership.counted = traffic
     }
 
@@ -191,7 +189,7 @@ final class HostedQueue: HostedMachine {
 
     func didBecomeLeader() {
         leadership = QueueLeadership(term: replica.term, traffic: machine.traffic)
-        // The rules have to precede all commands of clients.
+        // Propose the version and rules first, so that they apply to all client commands of this term.
         proposeVersionAndRules()
     }
 
@@ -214,22 +212,22 @@ final class HostedQueue: HostedMachine {
     }
 
     func didStepDown() {
-        var farewells: [(GatewayID, LeaderMessage)] = []
-        leadership?.port.stepDown(term: replica.term, hint: replica.leader, into: &farewells)
-        service.deliver(farewells, group: replica.group)
+        var notices: [(GatewayID, LeaderMessage)] = []
+        leadership?.port.stepDown(term: replica.term, hint: replica.leader, into: &notices)
+        service.deliver(notices, group: replica.group)
         confirmedEarlier = confirmed
         leadership = nil
     }
 
     func receive(_ message: ClientMessage, _ leadership: QueueLeadership) {
         if case .status(let gateway, let requestID) = message {
-            // Every declaration asks for the counts, and counts as a use of the queue.
+            // Every `queue.declare` asks for the counts, and resets the queue's expiry timer.
             leadership.lease?.lastUse = host.now
             beginRead(.counts(gateway, requestID: requestID))
             return
         }
         if case .demand(let gateway, let requestID) = message {
-            // A stale answer only makes a federation link start or stop late, so no quorum confirms it.
+            // Skip the quorum check: a stale answer only makes a federation link start or stop late.
             return service.deliver([(gateway, .demand(requestID: requestID, of: machine))], group: replica.group)
         }
         let service = service
@@ -272,13 +270,13 @@ final class HostedQueue: HostedMachine {
             isAhead = replica.scanUnapplied { forecast.add($0) } && forecast.hasSlack
             leadership.port.sendAhead(forecast)
         }
-        // Deferred settlements are due now.
+        // The lookahead (speculative delivery) is running out, so propose the deferred settlements now.
         if leadership.isAheadOfSettlements && !isAhead { replica.setNeedsFlush() }
         leadership.isAheadOfSettlements = isAhead
     }
 
-    /// Settlements can wait as long as no message needs the consumer capacity that they free. An entry that
-    /// is on its way may bring one.
+    /// Whether a batch of only settlements may wait for a later entry. It may while the consumer is served
+    /// speculatively, or while no message needs the credit that it frees, including messages in unapplied entries.
     func mayDefer(_ proposal: Proposal) -> Bool {
         guard proposal.hasOnlySettlements else { return false }
         if leadership?.isAheadOfSettlements == true { return true }
@@ -286,7 +284,7 @@ final class HostedQueue: HostedMachine {
         return readMachine { $0.messagesReady == 0 && $0.messagesDead == 0 && (isIdle || $0.hasEligibleConsumer) }
     }
 
-    /// Proposes commands of the leader itself.
+    /// Proposes the leader's own commands.
     func propose(_ build: (inout CommandEncoder) -> Void) {
         var encoder = CommandEncoder()
         build(&encoder)
@@ -332,7 +330,7 @@ final class HostedQueue: HostedMachine {
         propose { $0.configure(rules, asOf: topology.lastApplied) }
     }
 
-    /// Makes the machine a stream, or starts or stops its history, as the record and the policies require.
+    /// Makes the machine a stream, or turns its archive on or off, as the queue's record and policies require.
     private func proposeStreamRole(of record: QueueRecord, _ leadership: QueueLeadership) {
         guard host.topology.isEnabled(.streams) else { return }
         stream?.setNeedsReview()
@@ -349,7 +347,7 @@ final class HostedQueue: HostedMachine {
     // MARK: Timer
 
     /// How often the leader requests a dead-letter publisher while it has none.
-    private static let deadLetterCallInterval = Interval.seconds(1)
+    private static let deadLetterRequestInterval = Interval.seconds(1)
 
     func checkIn(now: Instant) -> Instant {
         let next = min(requestDeadLetterPublisher(now: now), leadership?.spoolReplay.retryTime ?? .distantFuture)
@@ -359,18 +357,18 @@ final class HostedQueue: HostedMachine {
         return min(next, watch.nextCheck)
     }
 
-    /// Returns when to ask again.
+    /// Requests a dead-letter publisher if the queue lacks one, and returns when to check again.
     private func requestDeadLetterPublisher(now: Instant) -> Instant {
         guard readMachine({ $0.lacksDeadLetterConsumer }) else {
-            lastDeadLetterCall = nil
+            lastDeadLetterRequest = nil
             return .distantFuture
         }
-        // The publisher routes by the metadata, so it has to be current.
-        if host.isMetadataCurrent, lastDeadLetterCall.map({ now - $0 >= HostedQueue.deadLetterCallInterval }) ?? true {
-            lastDeadLetterCall = now
+        // Wait until the local metadata is current, because the publisher routes by it.
+        if host.isMetadataCurrent, lastDeadLetterRequest.map({ now - $0 >= Self.deadLetterRequestInterval }) ?? true {
+            lastDeadLetterRequest = now
             service.output.deadLettersWaiting.append(replica.group)
         }
-        return now + HostedQueue.deadLetterCallInterval
+        return now + Self.deadLetterRequestInterval
     }
 
     func timerFired() {
@@ -381,7 +379,7 @@ final class HostedQueue: HostedMachine {
 
     // MARK: Reads
 
-    /// Starts a linearizable read and returns its number.
+    /// Starts a linearizable read and returns its ID.
     @discardableResult
     func beginRead(_ read: Read) -> UInt64 {
         let id = host.nextRequestID()
@@ -405,7 +403,7 @@ final class HostedQueue: HostedMachine {
     func answerRead(_ id: UInt64) -> Bool {
         switch reads[id] {
         case .counts(let gateway, let requestID)?:
-            // If the queue is about to be deleted, the deletion answers the request.
+            // Postpone the answer while the queue may be deleted. If it is, the client gets `groupGone` instead.
             guard !isAbandoned, leadership?.lease?.end ?? .open == .open else { return false }
             service.deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
         case .image?: takeImage(id: id)
@@ -431,7 +429,7 @@ final class HostedQueue: HostedMachine {
 
     func table(of entry: Entry) -> MessageTable {
         if let lastTable, lastTable.index == entry.index, lastTable.term == entry.term { return lastTable.table }
-        // The table outlives the entry, and a slice of the headers would keep the bodies in memory too.
+        // Copy the headers: the table outlives the entry, and a slice would keep the bodies in memory too.
         let headers = entry.header.kind == .commands ? entry.headers.withUnsafeBytes { Bytes(copying: $0) } : Bytes()
         let table = MessageTable(headers: headers, bodiesLength: entry.header.bodiesLength)
         lastTable = (entry.index, entry.term, table)

@@ -1,10 +1,10 @@
 import QuorumQueue
 
-/// Holds a queue's state machine either awake, in full, or in its dormant form. It starts dormant.
+/// Holds a queue's state machine in full (awake) or compacted to a `DormantQueue` (dormant). It starts dormant.
 ///
 /// The full form is behind a pointer, because a class would add reference counting to every access.
 struct MachineStorage: ~Copyable {
-    /// Valid until `makeDormant`.
+    /// The full machine, or nil while it is dormant. The pointer is valid until `makeDormant`.
     private(set) var awake: UnsafeMutablePointer<QueueMachine>?
     /// Nil while the machine is awake or in its initial state.
     private var dormant: DormantQueue?
@@ -28,7 +28,7 @@ struct MachineStorage: ~Copyable {
         return allocated
     }
 
-    /// Makes the full form of a dormant machine the only one, so that it can be changed.
+    /// Expands a dormant machine and discards its compact form, so that the machine can be mutated.
     @inline(never)
     mutating func wake() -> UnsafeMutablePointer<QueueMachine> {
         let address = cached()
@@ -38,7 +38,7 @@ struct MachineStorage: ~Copyable {
         return address
     }
 
-    /// Does nothing if the machine has no dormant form.
+    /// Compacts the machine, unless it has state that a `DormantQueue` cannot hold.
     mutating func makeDormant() {
         if let address = awake, let compact = DormantQueue(address.pointee) {
             dormant = compact

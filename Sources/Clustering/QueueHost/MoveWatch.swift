@@ -3,11 +3,12 @@ import Primitives
 import QuorumQueue
 import Replication
 
-/// Hands the overdue moves of a queue that this node leads to the node's gateway, which finishes them.
+/// On a queue's leader, finds moves of messages that have timed out, and passes them to a local gateway to finish.
 final class MoveWatch {
-    /// The time between two batches doubles within this range while no message leaves.
+    /// The range of the check interval, which doubles while no move completes.
     private static let intervals = Interval.milliseconds(500)...Interval.seconds(8)
-    /// It exceeds a request's batch, so that the destination refuses the whole rest of one.
+    /// The size limit of a batch. It exceeds that of an operator's request, so that a destination that rejects one
+    /// message also rejects all later ones of that request.
     private static let byteLimit = 8 << 20
 
     private(set) var nextCheck: Instant
@@ -48,7 +49,7 @@ final class MoveWatch {
             batch.messages.append(message)
         }
         if batch.messages.isEmpty {
-            // Reading the whole entry starts its repair.
+            // The first body is unreadable. Read its whole entry, which detects the damage and starts a repair.
             queue.replica.prefetch(from: move.messages[0].id.index)
         } else {
             queue.service.output.overdueMoves.append((queue.replica.group, batch))

@@ -28,8 +28,8 @@ extension HostedQueue {
 }
 
 extension QueueService {
-    /// Returns those of the groups that are streams, or queues with messages, clients or recent traffic. The lengths
-    /// and rates of all others are 0.
+    /// Returns the groups that are streams, or queues with messages, clients or recent traffic. All others have lengths
+    /// and rates of 0.
     package func occupied(among groups: ArraySlice<GroupID>) -> [GroupID] {
         let now = host.now
         return groups.filter { group in
@@ -38,8 +38,8 @@ extension QueueService {
         }
     }
 
-    /// Returns the queues that were used or began to lead. The caller must pass each of them to `takeActivity`, or its
-    /// next use goes unnoticed.
+    /// Returns the queues that were used or gained leadership here since the last call. The caller must pass each to
+    /// `takeActivity`, or later changes of that queue are not reported.
     package func takeChangedQueues() -> Set<GroupID> {
         defer { changed = [] }
         return changed
@@ -47,7 +47,7 @@ extension QueueService {
 
     /// Returns the activity of a queue that has changed, or that this node leads.
     ///
-    /// - Parameter moment: when this round of samples began. A later election also belongs to the next round.
+    /// - Parameter moment: When this sampling round began. A queue elected after it is also sampled in the next round.
     package func takeActivity(of group: GroupID, asOf moment: Instant) -> QueueActivity? {
         guard let queue = queues[group] else { return nil }
         let elected = queue.replica.isServing ? queue.replica.leaderSince : nil

@@ -50,7 +50,7 @@ struct QueueBodies: MessageBodySource {
     @inline(__always)
     private func slice(_ delivery: Delivery, of entry: Entry) -> MessageBodies? {
         if entry.header.headersLength > Self.shortHeaders {
-            // The queue keeps the table of one entry, which is enough only in log order.
+            // The queue caches only one entry's message table, so use the layout cache for out-of-order deliveries.
             guard entry.index >= leadership.newestDelivered else { return slice(delivery, ofEarlier: entry) }
             leadership.newestDelivered = entry.index
         }

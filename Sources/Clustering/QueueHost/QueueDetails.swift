@@ -2,28 +2,27 @@ package import Primitives
 package import QuorumQueue
 import Replication
 
-/// What monitors are told about a queue besides its `GroupStatus`.
+/// Monitoring details about a queue, in addition to its `GroupStatus`.
 package struct QueueDetails: Sendable {
     package var contents: QueueContents
     /// Bytes of the bodies of ready and unacknowledged messages.
     package var messageBytes: Int
-    /// The recent share of time in which consumers could take a new message at once; 0 without consumers.
+    /// The recent fraction of time in which consumers could take a new message at once; 0 without consumers.
     package var consumerCapacity: Double
     /// When the queue was last used, if that was some seconds ago; zero if it was before this node started.
     package var idleSince: Instant?
     /// The oldest message without its body. The previous value stays while the new one is read from disk.
     package var head: Bytes?
-    /// The head has to be read, which begins with the next flush.
+    /// Whether a disk read for `head` is pending. It begins with the next flush.
     package var isReading: Bool
-    /// The stream, or the queue's history; nil for a queue that keeps none.
+    /// The summary of the stream or of the queue's archive; nil for a queue without an archive.
     package var stream: StreamSummary?
 }
 
-/// The part before the body of a queue's oldest message. It is read only when a monitor asks for it.
+/// The routing data and properties of a queue's oldest message. They are read only when the management API asks.
 struct QueueHead {
     private(set) var bytes: Bytes?
     fileprivate var message: MessageID?
-    /// The message that is being read from the disk.
     fileprivate var awaited: MessageID?
 
     fileprivate mutating func load(_ id: MessageID, from entry: Entry) {
@@ -34,7 +33,6 @@ struct QueueHead {
         }
     }
 
-    /// - Parameter entry: nil if the read failed.
     mutating func finishReading(_ entry: Entry?) {
         if let awaited, let entry, entry.index == awaited.index { load(awaited, from: entry) }
         awaited = nil
@@ -42,7 +40,7 @@ struct QueueHead {
 }
 
 extension QueueService {
-    /// Nil without a replica of that queue.
+    /// Returns a queue's monitoring details; nil if this node has no replica.
     package func details(of group: GroupID, readsHead: Bool = true) -> QueueDetails? {
         guard let queue = queues[group] else { return nil }
         let now = host.now
@@ -59,7 +57,7 @@ extension QueueService {
             isReading: queue.head.awaited != nil, stream: queue.stream?.summary)
     }
 
-    /// The part of `details` that concerns a stream or history. It is cheaper, because it does not look at consumers.
+    /// Returns only `QueueDetails.stream`. This is cheaper than `details`, because it visits no consumers.
     package func streamSummary(of group: GroupID) -> StreamSummary? { queues[group]?.stream?.summary }
 
     package func streamHoldings(of group: GroupID) -> StreamHoldings? { queues[group]?.stream?.holdings }

@@ -3,13 +3,13 @@
     package import QuorumQueue
 #endif
 
-/// A rule of the queues' leaders that the simulator breaks on purpose.
+/// The bugs that the simulator can plant in queue leaders, to test that its checks detect them.
 package enum QueueHostBug: Sendable {
     /// An auto-delete or expiring queue accepts consumers until the metadata deletes it.
     case endsLeasesUnsealed
-    /// A spool whose writer has died is removed without storing its messages.
+    /// An orphaned spool (messages held for an unreachable node-local queue) is removed without storing its messages.
     case dropsOrphanedSpools
-    /// In a memory alarm, a small queue loses keys like a large one.
+    /// During a memory alarm, every queue evicts the same fraction of its deduplication keys, however few it has.
     case cutsAllKeysAlike
 }
 

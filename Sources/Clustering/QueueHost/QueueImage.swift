@@ -6,7 +6,6 @@ package enum QueueImageAnswer: Sendable {
     /// The new image's ID, its number of messages, and the end of the queue's pause if it is paused.
     case opened(UInt64, messages: Int, pausedUntil: WallTime?)
     case part(QueueImagePart)
-    /// The part cannot be read now.
     case unreadable
     /// This node does not lead the queue, or no longer has the image.
     case gone
@@ -16,11 +15,11 @@ package struct QueueImagePart: Sendable {
     /// A message in its stored format.
     package struct Message: Sendable {
         package let body: Bytes
-        /// See `LiveRange.due`.
+        /// The earliest delivery time; zero if the message is not delayed.
         package let due: WallTime
     }
 
-    /// In the order of `QueueMachine.liveRanges`.
+    /// The messages, in the order of `QueueMachine.liveRanges`.
     package var messages: [Message] = []
     /// Where the next part begins; nil after the last part.
     package var next: Int?
@@ -29,7 +28,7 @@ package struct QueueImagePart: Sendable {
 /// A point-in-time view of a queue's messages. The queue keeps running while the image is read, and this replica's
 /// snapshots do not release the entries that hold those messages.
 struct QueueImage {
-    /// The ID of the request that this part answers.
+    /// The image's ID, which is that of the request that opened it.
     let id: UInt64
     let ranges: [LiveRange]
     /// The size in bytes of the replica's log when the image was taken.
@@ -39,12 +38,13 @@ struct QueueImage {
 
     struct Reading {
         var requestID: UInt64
-        /// The number of the read; nil before it begins.
+        /// The ID of the disk read; nil before it begins.
         var read: UInt64?
         var ranges: Range<Int>
         /// The entries that were in memory.
         var entries: [LogIndex: Entry]
-        /// The replacements of jobs.
+        /// The bodies of messages that replaced jobs. They are out of log order, so they are read without their
+        /// entries.
         var heirs = ScatteredBodies()
     }
 
@@ -54,6 +54,6 @@ struct QueueImage {
     static let growthLimit = 4 << 30
     /// The bytes of entries in one part. The last entry may exceed this limit.
     static let partSize = 1 << 20
-    /// The most replacements that one part reads without their entries.
+    /// The maximum number of job replacements whose bodies one part reads individually.
     static let heirLimit = 4_096
 }

@@ -5,7 +5,6 @@ import StreamLog
 
 /// The state of a queue that exists only while its replica leads.
 final class QueueLeadership {
-    /// The leader's side of the queue clients.
     var port = LeaderPort()
     /// Nil for a queue that is never deleted automatically.
     var lease: QueueLease?
@@ -13,20 +12,20 @@ final class QueueLeadership {
     var proposedRules: QueueRules?
     var proposedVersion: UInt32 = 0
     var proposedStreamRole: StreamState.Role?
-    /// The traffic whose departures have been counted, by this leader or an earlier one.
+    /// The counters up to which removed messages have been added to the metrics, by this leader or an earlier one.
     var counted: QueueTraffic
     /// `QueueTraffic.stored` when this leader began to serve; nil until then.
     var storedAtStart: UInt64?
     var hasConfirmed = false
-    /// Whether the consumer has been sent its next messages ahead, and can be sent more.
+    /// Whether a consumer is being served speculatively (`Lookahead`), and its limit allows more deliveries.
     var isAheadOfSettlements = false
-    /// For each silent node with consumers, the time from which other consumers may replace them.
+    /// For each unreachable node with consumers, the time from which other consumers may replace them.
     var takeovers: [NodeID: Instant] = [:]
     var waste = ReadAheadWaste()
     var spoolReplay = SpoolReplay()
     /// Nil until messages are moved.
     var moveWatch: MoveWatch?
-    /// The newest entry with long command headers that was delivered from.
+    /// The newest entry with long command headers from which a message was delivered.
     var newestDelivered = LogIndex.zero
 
     init(term: Term, traffic: QueueTraffic) {

@@ -1,7 +1,7 @@
 import Primitives
 import Topology
 
-/// Tracks when a queue is to be deleted automatically.
+/// The leader's record of when an auto-delete or expiring queue was last used, and how far its deletion has got.
 struct QueueLease {
     /// The queue is deleted when its last consumer leaves.
     let isAutoDelete: Bool
@@ -11,7 +11,7 @@ struct QueueLease {
     var lastUse: Instant
     /// Whether the queue had consumers or was paused at the last check.
     var wasInUse = false
-    /// Since when only pending dead letters have delayed the deletion after the last consumer left.
+    /// When the auto-delete began to wait for dead letters to be forwarded.
     var deadLettersSince: Instant?
     /// The time of the next check, which is scheduled in `QueueTimers.leases`.
     var nextCheck: Instant?
@@ -21,21 +21,21 @@ struct QueueLease {
 
     enum End {
         case open
-        /// A command in the queue's log checks whether the queue has consumers.
+        /// The leader has proposed `sealUnused`, which freezes the queue unless it has consumers.
         case sealing
         /// The deletion has been proposed to the metadata.
         case deleting
     }
 
     enum Claim: Equatable {
-        /// Another node may lead the queue, and have clients.
+        /// The leadership is unconfirmed: another node may lead the queue and have clients.
         case assumed
-        /// The followers are confirming the leadership, through the read with this number.
+        /// A quorum check of the leadership is in progress, with this request ID.
         case asked(UInt64)
         case confirmed
     }
 
-    /// Nil for a queue that is never deleted automatically.
+    /// Returns nil for a queue that is never deleted automatically.
     /// - Parameter isSealed: a conditional deletion has sealed the queue.
     init?(of record: QueueRecord, _ arguments: TopologyArguments, isSealed: Bool, now: Instant) {
         isAutoDelete = record.autoDelete

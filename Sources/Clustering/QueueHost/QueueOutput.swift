@@ -2,7 +2,7 @@ package import Primitives
 package import QueueClient
 package import QuorumQueue
 
-/// What the queues of a shard have produced in a tick for this node's event loops.
+/// The output of a shard's queues during one tick, for this node's event loops.
 package struct QueueOutput: Sendable {
     /// Messages from leaders, on any node, for the queue clients of one event loop, or of all loops if `to` is nil.
     package var leaderMessages: [(group: GroupID, from: NodeID, to: UInt16?, message: LeaderMessage)] = []

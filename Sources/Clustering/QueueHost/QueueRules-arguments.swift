@@ -25,14 +25,14 @@ extension QueueRules {
         if queue.hasClassicRules {
             deliveryLimit = nil
             delayedRetry = .disabled
-            // Nodes of an older release do not know the rules of classic queues.
+            // Older releases do not support `isClassic`, so set it only if the queue's record allows it.
             isClassic = queue.followsType
             let highest = UInt8(clamping: number("max-priority") ?? 0)
             maxPriority = isClassic && highest == 0 ? nil : highest
         } else if topology.hasClassicDefaults(queue) {
             isClassic = true
             deliveryLimit = nil
-            // With a limit from a policy, the default delay keeps a short outage from using it up.
+            // If a policy sets a delivery limit, keep the default back-off, so that a short outage does not exhaust it.
             if arguments["delivery-limit"] == nil { delayedRetry = .disabled }
         }
         if case .int(let limit)? = arguments["delivery-limit"] {
@@ -61,7 +61,8 @@ extension QueueRules {
         setLimits(arguments)
     }
 
-    /// A setting that qualifies an absent one keeps its default, so that it does not change the rules.
+    /// Sets the delivery limits. A dependent setting, such as a burst without a rate, is ignored so that it does not
+    /// count as a change of the rules.
     private mutating func setLimits(_ arguments: TopologyArguments) {
         // Clamping turns -1 into 0, which stands for no limit.
         func number(_ key: WorkQueueKey) -> UInt32? {

@@ -4,17 +4,18 @@ import Replication
 import Topology
 
 extension QueueService {
-    /// The main shard and its workers, which is one more than the configured number if there are workers.
+    /// The numbers of all shards: 0 for the main shard, followed by its workers.
     package var shardNumbers: ClosedRange<Int> { 0...ShardLayout(shards: configuration.shards).workers }
 
     /// The deduplication keys of delivered messages in all replicas of this shard.
     package var rememberedKeyCount: Int { queues.values.reduce(0) { $0 + $1.rememberedKeyCount } }
 
-    /// The same for each replica that has any.
+    /// The number of remembered keys in each replica that has any.
     package var rememberedKeyCounts: [Int] { queues.values.map(\.rememberedKeyCount).filter { $0 > 0 } }
 
-    /// Makes each queue that this shard leads, and that has a replica on `node`, keep at most `ceiling` remembered
-    /// keys. A queue that no longer deduplicates keeps none. One call does a part of the work.
+    /// Evicts remembered deduplication keys down to `ceiling` in each queue that this shard leads and that has a
+    /// replica on `node`. A queue that no longer deduplicates keeps none. One call evicts a bounded number from each
+    /// queue.
     ///
     /// - Returns: how many keys will be forgotten.
     package func forgetKeys(above ceiling: Int, for node: NodeID) -> Int {

@@ -2,8 +2,8 @@ package import Primitives
 import QuorumQueue
 
 extension QueueService {
-    /// The dead letters that may need an operator: all of them without a dead-letter exchange, and otherwise the
-    /// blocked ones. Those on their way are left out, because a healthy queue can have some at any moment.
+    /// The number of dead letters that may need an operator: all of them without a dead-letter exchange, and otherwise
+    /// the blocked ones. Those being forwarded are excluded, because a healthy queue can have some at any moment.
     package func parkedMessages(of group: GroupID) -> Int {
         guard let queue = queues[group] else { return 0 }
         return queue.readMachine { machine in

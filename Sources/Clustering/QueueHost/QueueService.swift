@@ -13,9 +13,9 @@ package final class QueueService: MachineService {
 
     let host: MachineHost
     let configuration: ShardConfiguration
-    /// The queues that have a replica with a state on this node. No behaviour may depend on their order.
+    /// The queues whose replica on this node has a state machine. No behaviour may depend on the iteration order.
     private(set) var queues: [GroupID: HostedQueue] = [:]
-    /// The only queue that can be dormant and yet have its full machine in memory.
+    /// The one dormant queue whose machine may be cached in expanded form.
     var lastExpanded: GroupID?
     /// The queues that were used or began to lead since `takeChangedQueues`.
     var changed: Set<GroupID> = []
@@ -23,13 +23,13 @@ package final class QueueService: MachineService {
     var output = QueueOutput()
     /// The effects of the entry that was applied last. All queues share the buffer.
     var effects: [QueueEffect] = []
-    /// The pieces of scans that wait for the disk, by the number of the read.
+    /// The chunks of message scans that are waiting for the disk, by the ID of the read.
     var pieceReads: [UInt64: PieceRead] = [:]
     private var rules = RulePass()
     /// The event loops of this node that are behind on their deliveries, and the queues that wait for each.
     private var backedUpLoops: [UInt16: Set<GroupID>] = [:]
     package private(set) lazy var streams = StreamService(self)
-    /// Messages that left the queues led by this node other than by an acknowledgement.
+    /// Counts of the messages that left the queues led by this node without being acknowledged.
     package private(set) var departures = Departures()
 
     package struct Departures: Sendable {
@@ -37,7 +37,7 @@ package final class QueueService: MachineService {
         package var classic = RemovalCounts()
     }
 
-    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    /// The bug that the simulator has planted. `planted(…)` is always false in a server.
     var planted = BugSwitch<QueueHostBug>()
 
     package init(host: MachineHost) {
@@ -65,7 +65,6 @@ package final class QueueService: MachineService {
         streams.replica(of: group).repair.fetch(snapshot, then: done)
     }
 
-    /// Returns a copy of a queue's state machine.
     package func machine(of group: GroupID) -> QueueMachine? { queues[group]?.machine }
 
     /// Returns what the queues have produced since the last call. To be called after each `Shard.flush`.
@@ -148,7 +147,7 @@ package final class QueueService: MachineService {
         for group in backedUpLoops.removeValue(forKey: loop)?.sorted() ?? [] { queues[group]?.replica.setNeedsFlush() }
     }
 
-    /// Returns whether a queue's deliveries to a gateway have to wait. The queue is then flushed when they may go on.
+    /// Returns whether a congested gateway's deliveries must wait. The queue is flushed again when the congestion ends.
     func holdsBack(_ group: GroupID, from gateway: GatewayID) -> Bool {
         guard gateway.node == host.node else { return host.isBackedUp(gateway.node) }
         return !backedUpLoops.isEmpty && backedUpLoops[gateway.loop]?.insert(group) != nil
@@ -172,7 +171,7 @@ package final class QueueService: MachineService {
     }
 
     func countDepartures(of replica: ReplicaHandle, _ change: (inout RemovalCounts) -> Void) {
-        // These hold copies of messages, which are counted in the queues that receive them.
+        // Skip archives and delay queues: they hold copies, which are counted in the queues that receive them.
         if let record = host.topology.queue(group: replica.group), record.isHistory || record.isDelayQueue { return }
         if replica.isVolatile { change(&departures.classic) } else { change(&departures.quorum) }
     }
@@ -184,7 +183,7 @@ package final class QueueService: MachineService {
         switch change {
         // After a start, a queue may have a leader before the metadata has replayed its declaration.
         case .queueCreated(let record): queues[record.group]?.renewLease()
-        // The main shard notifies the gateways, so that they get this together with the metadata change.
+        // The main shard notifies the gateways, so that `groupGone` reaches them together with the metadata change.
         case .queueDeleted(let record) where host.hosts(.topology):
             output.leaderMessages.append((record.group, host.node, nil, .groupGone))
         case .policySet(let policy), .policyCleared(let policy): policiesChanged(in: policy.vhost)
@@ -204,7 +203,7 @@ package final class QueueService: MachineService {
         }
     }
 
-    /// Begins to refresh the queues that this node leads. A few queues are refreshed at once, many over several ticks.
+    /// Starts applying changed policies to the queues that this node leads, over several ticks if there are many.
     ///
     /// - Parameter vhost: the virtual host whose policies have changed; nil when any queue may be affected.
     private func policiesChanged(in vhost: String? = nil) {
@@ -224,7 +223,7 @@ package final class QueueService: MachineService {
         }
     }
 
-    /// Brings a queue up to date if the pass under way has not reached it yet.
+    /// Applies changed policies to a queue, if the current `RulePass` has not reached it yet.
     ///
     /// - Returns: the work done, in the units of `RulePass`.
     @discardableResult
@@ -262,7 +261,7 @@ package final class QueueService: MachineService {
 }
 
 extension ShardOutput {
-    /// What the queues of a worker have produced.
+    /// The output of a worker shard's queues.
     package var workerQueues: QueueOutput {
         serviceOutputs.lazy.compactMap { $0 as? QueueOutput }.first ?? QueueOutput()
     }

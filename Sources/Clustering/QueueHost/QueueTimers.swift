@@ -2,7 +2,7 @@ import Primitives
 import Replication
 
 struct QueueTimers {
-    /// When the sessions of a silent node are suspended or closed.
+    /// When the sessions of an unreachable node are suspended or closed.
     var sessions = DeadlineQueue<(group: GroupID, node: NodeID)>() { didSet { update() } }
     /// When queues may expire or be deleted automatically.
     var leases = DeadlineQueue<GroupID>() { didSet { update() } }

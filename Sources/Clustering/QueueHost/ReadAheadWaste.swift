@@ -1,11 +1,12 @@
 import Replication
 
-/// Counts the bytes that a leader has read as whole entries and not delivered. While there are too many, it reads
-/// single bodies. A drain in log order delivers what it reads, so it never gets there.
+/// Decides whether a leader reads whole log entries or individual message bodies from disk. It counts the bytes that
+/// were read in whole entries but not delivered, and switches to individual bodies while that waste is too high.
+/// Delivery in log order uses everything that is read, so it never causes the switch.
 struct ReadAheadWaste {
-    /// The bytes that may be read along with each message, for its headers and for entries without messages.
+    /// The overhead per delivered message that does not count as waste, for headers and entries without messages.
     private static let allowance = 256
-    /// Whole entries are tried again after this many times the excess has been delivered as single bodies.
+    /// Delivering this many bytes as individual bodies cancels one byte of waste, so whole entries are retried later.
     private static let retryFactor = 16
 
     private var bytes = 0

@@ -1,9 +1,9 @@
 import Primitives
 
-/// The progress of bringing the queues that this node leads up to date after a change of policies or features.
+/// The progress of applying changed policies or features to all queues that this node leads.
 ///
-/// The pass visits the groups in order, one slice per tick. A queue that is about to take a command is refreshed out of
-/// turn, so a change holds for every queue from the moment it is applied.
+/// The pass visits the Raft groups in order, one slice per tick. A queue that receives a command is refreshed out of
+/// turn, so a change takes effect for every queue as soon as the metadata applies it.
 struct RulePass {
     /// The work of one slice. Skipping a group costs 1, and refreshing a queue `refreshCost` plus 1 for each policy.
     private static let sliceWork = 4_096
@@ -12,10 +12,10 @@ struct RulePass {
 
     /// The group at which the pass continues; nil when no pass is under way.
     private(set) var cursor: GroupID?
-    /// A change came after the pass had begun, so the groups before the cursor need another round.
+    /// Whether a change arrived after the pass began, so that the groups before the cursor need another round.
     private var needsAnotherRound = false
 
-    /// Changes are numbered from 1 within a pass.
+    /// The number of the latest change. Changes are numbered from 1 within a pass.
     private var lastChange = 0
     private var lastChangeEverywhere = 0
     private var lastChangeByHost: [String: Int] = [:]
@@ -42,7 +42,7 @@ struct RulePass {
         return true
     }
 
-    /// Returns whether the present slice has work left, beginning a new slice if one is due.
+    /// Returns whether the current slice has budget left. Begins a new slice if one is due.
     mutating func hasWorkLeft(at now: Instant) -> Bool {
         if now >= nextSlice {
             workLeft = RulePass.sliceWork
@@ -57,7 +57,7 @@ struct RulePass {
         workLeft -= work
     }
 
-    /// The cursor has passed the last group.
+    /// Ends the pass or restarts it from the first group. Call it when the cursor has passed the last group.
     mutating func endRound() {
         precondition(isUnderWay)
         cursor = needsAnotherRound ? .topology : nil

@@ -3,11 +3,11 @@ import Primitives
 import QuorumQueue
 import Replication
 
-/// The bodies of messages that are not in log order, for which reading whole entries would take far too long.
+/// Message bodies that are scattered over the log, so that reading their whole entries would take far too long.
 typealias ScatteredBodies = [MessageID: BodyRun]
 
 extension ReplicaHandle {
-    /// Reads about `byteLimit` bytes from memory and as many from disk, and leaves out what is unreadable. `done` may
+    /// Reads about `byteLimit` bytes of bodies from memory and as many from disk, omitting unreadable ones. `done` may
     /// be called at once, or after the replica has been removed.
     func readBodies(of ids: [MessageID], byteLimit: Int, done: @escaping (ScatteredBodies) -> Void) {
         var found = ScatteredBodies()

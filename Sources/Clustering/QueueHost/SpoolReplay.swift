@@ -3,15 +3,16 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Stores the messages of orphaned spools in a node-local queue, once each.
+/// Publishes orphaned spools to a node-local queue, once each. A spool (hinted handoff) holds messages in the metadata
+/// while the queue's node is unreachable; it is orphaned when the node that wrote it can no longer deliver them.
 struct SpoolReplay {
-    /// The number of no event loop, so that the replay's sessions are apart from those of clients.
+    /// An event loop number that no real loop has, so that the replay's session IDs cannot collide with clients'.
     private static let loop = StreamRepair.loop - 1
     private static let retryInterval = Interval.seconds(1)
 
     /// The spools that were replayed, and that the metadata still has.
     private var replayed: [SpoolID] = []
-    /// When their removal is proposed again.
+    /// When to propose again that the metadata remove the replayed spools.
     private(set) var retryTime = Instant.distantFuture
 
     /// Returns the batches to propose, and asks the metadata to remove the spools.

@@ -45,7 +45,7 @@ package struct TrafficSamples {
     private static let interval = Interval.seconds(5)
 
     private struct TimedSample {
-        /// Empty if all counters are zero, or else the one value.
+        /// The sample as the only element; empty if all counters are zero, to save memory.
         private let storage: [QueueSample]
         let at: Instant
 
@@ -61,12 +61,12 @@ package struct TrafficSamples {
     private var newer = TimedSample()
     private(set) var lastActivity = Instant.zero
 
-    /// As of the last activity; see `capacity(at:isBacklogged:)`.
+    /// The consumer capacity as of the last activity; see `capacity(at:isBacklogged:)`.
     private var capacity = 1.0
 
     package init() {}
 
-    /// The recent share of time in which consumers could take a new message at once.
+    /// The recent fraction of time in which consumers could take a new message at once.
     ///
     /// - Parameter isBacklogged: messages have waited for busy consumers since the last activity.
     func capacity(at now: Instant, isBacklogged: Bool) -> Double {

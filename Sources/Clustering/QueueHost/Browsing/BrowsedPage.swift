@@ -16,7 +16,7 @@ package struct BrowsedMessage: Equatable, Sendable {
     package var consumer: ConsumerID?
     /// Whether a move has reserved the message.
     package var isReserved = false
-    /// The place that the message has inherited from the job that it replaced.
+    /// The position in the delivery order that the message has inherited from the job that it replaced, if any.
     package var place: MessageID?
     /// The queue in which the message first became a dead letter.
     package var origin: String?
@@ -26,14 +26,14 @@ package struct BrowsedMessage: Equatable, Sendable {
 
 /// The dead letters that have the same origin and reason.
 package struct OriginGroup: Hashable, Sendable {
-    /// Empty if there is none. Names are kept as bytes, because `String` equates different spellings of a letter.
+    /// The origin queue's name, or empty. Stored as bytes, because `String` equates different Unicode normalizations.
     package var queue: Bytes
     package var reason: Bytes
 }
 
-/// What a scan has found in a range of IDs.
+/// One page of results from browsing a queue's messages.
 package struct BrowsedPage: Equatable, Sendable {
-    /// The envelopes' bytes, and the number of origins, at which a page ends. The last message may exceed the size.
+    /// A page ends at this many bytes of messages or this many origins. The last message may exceed the size.
     private static let sizeLimit = 4 << 20
     private static let originLimit = 1_000
 
@@ -41,13 +41,13 @@ package struct BrowsedPage: Equatable, Sendable {
     package var origins: [OriginGroup: Int] = [:]
     /// The answer to `ScanGoal.deliveryOrder`.
     package var order: [MessageID] = []
-    /// The last ID that was examined; nil if no message is left up to `end`.
+    /// The last ID that was examined, after which the next page begins; nil if no message is left up to `end`.
     package var next: MessageID?
     package var end = MessageID(rawValue: 0)
     package var scanned = 0
     /// The number of messages that are now in the selected state.
     package var total = 0
-    /// Whether any message of the queue has inherited a place.
+    /// Whether any message in the queue has inherited a replaced job's place in the delivery order.
     package var hasHeirs = false
     private var size = 0
 
@@ -60,7 +60,7 @@ package struct BrowsedPage: Equatable, Sendable {
         size += message.envelope.count
     }
 
-    /// Adds the page that begins at `next`.
+    /// Appends the following page, which must begin at `next`.
     package mutating func extend(by page: BrowsedPage) {
         for message in page.messages { append(message) }
         origins.merge(page.origins, uniquingKeysWith: &+)

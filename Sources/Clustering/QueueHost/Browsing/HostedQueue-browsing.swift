@@ -4,7 +4,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// A piece that waits for entries from the disk.
+/// A chunk of a message scan that is waiting for log entries to be read from disk.
 struct PieceRead {
     var group: GroupID
     var ticket: UInt64
@@ -13,7 +13,8 @@ struct PieceRead {
 }
 
 extension QueueService {
-    /// Reads a piece of a queue that this node leads. The read changes nothing, and keeps no entry in the log.
+    /// Reads the next chunk of a message scan from a queue that this node leads. The read changes no state, and does
+    /// not pin log entries.
     ///
     /// - Parameter ticket: identifies the answer in `QueueOutput.pieces`.
     package func readPiece(_ request: PieceRequest, of group: GroupID, ticket: UInt64, now: Instant) {
@@ -30,7 +31,7 @@ extension QueueService {
         }
     }
 
-    /// False if another node is known to run a release without browsing.
+    /// Whether a node supports message browsing. True unless the node is known to run an older release.
     package func canBrowse(at node: NodeID) -> Bool {
         host.featureLevel(of: node).map { $0 >= ClusterFeature.singleMessages.level } ?? true
     }
@@ -44,7 +45,7 @@ extension QueueService {
 }
 
 extension HostedQueue {
-    /// - Parameter heirs: nil until the replacements among the messages have been read.
+    /// - Parameter heirs: The bodies of the listed messages that replaced jobs; nil until they have been read.
     func readPiece(_ request: PieceRequest, ticket: UInt64, heirs: ScatteredBodies? = nil) {
         var piece = QueuePiece(
             end: request.end ?? MessageID(index: replica.applied, ordinal: 0).endOfEntry,
@@ -56,12 +57,12 @@ extension HostedQueue {
             return service.output.pieces.append((ticket, .piece(piece)))
         case .places(let after) where machine.backlog.hasHeirs:
             let listing = PlaceListing(request.state, of: machine, after: after, end: piece.end, limit: request.limit)
-            guard let heirs else { return readHeirs(in: listing, for: request, ticket: ticket) }
+            guard let heirs else { return readReplacements(in: listing, for: request, ticket: ticket) }
             piece.heirs = heirs
             piece.next = listing.next
             locations = fill(&piece, from: listing.ranges, limit: request.limit)
         case .range(let after), .places(let after):
-            // One more message shows whether the piece is the last.
+            // List one extra message, to find out whether this chunk is the last.
             let listed = machine.messages(request.state, after: after, limit: request.limit + 1)
             locations = fill(&piece, from: listed, limit: request.limit)
         case .job(let key):
@@ -71,7 +72,7 @@ extension HostedQueue {
             if hasMore { piece.next = ids.last }
             locations = fill(&piece, from: machine.messages(request.state, among: ids), limit: request.limit)
         }
-        if machine.backlog.hasNotes { addNotes(to: &piece) }
+        if machine.backlog.hasNotes { addAnnotationsAndPlaces(to: &piece) }
         guard let range = piece.ranges.first else { return service.output.pieces.append((ticket, .piece(piece))) }
         let read = PieceRead(group: replica.group, ticket: ticket, first: range.firstID, piece: piece)
         guard !locations.isEmpty else { return finish(read, .success([])) }
@@ -79,7 +80,7 @@ extension HostedQueue {
         service.pieceReads[id] = read
     }
 
-    private func readHeirs(in listing: PlaceListing, for request: PieceRequest, ticket: UInt64) {
+    private func readReplacements(in listing: PlaceListing, for request: PieceRequest, ticket: UInt64) {
         let ids = listing.ranges.filter { $0.place != nil }.map(\.firstID)
         replica.readBodies(of: ids, byteLimit: QueuePiece.sizeLimit) { [unowned service, group = replica.group] in
             guard let queue = service.queues[group], queue.replica.isServing else {
@@ -136,8 +137,9 @@ extension HostedQueue {
         return locations
     }
 
-    /// Adds annotations and places. Sharing the machine's tables instead would make their next change copy them.
-    private func addNotes(to piece: inout QueuePiece) {
+    /// Copies the chunk's annotations and inherited places. Sharing the machine's tables would make it copy them in
+    /// full on its next change.
+    private func addAnnotationsAndPlaces(to piece: inout QueuePiece) {
         if machine.backlog.hasHeirs { piece.places = [:] }
         for range in piece.ranges {
             for ordinal in range.ordinals {

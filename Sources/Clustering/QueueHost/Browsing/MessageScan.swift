@@ -3,18 +3,18 @@ package import Messages
 import Primitives
 package import QuorumQueue
 
-/// What a scan collects. Other nodes depend on the names.
+/// The kind of result that a scan collects. The case names are part of the protocol between nodes.
 package enum ScanGoal: String, Codable, Sendable {
     /// The selected messages, with or without their envelopes.
     case bodies, descriptions
     /// The number of selected messages for each origin and reason.
     case origins
-    /// The IDs of the ready messages that would be delivered next, whatever the selection.
+    /// The IDs of the ready messages that would be delivered next. The selection is ignored.
     case deliveryOrder
 }
 
-/// Collects one page of a queue's messages from one replica. The owner passes each `request` to
-/// `QueueService.readPiece` and the answer to `receive`, which may run on any thread. It can stop at any time.
+/// Collects one page of a queue's messages from one replica, chunk by chunk. The caller passes each `request` to
+/// `QueueService.readPiece`, and the answer to `receive`, which may run on any thread. The caller may stop at any time.
 package struct MessageScan: Sendable {
     package enum Obstacle: Error, Equatable {
         case notLeader
@@ -25,12 +25,12 @@ package struct MessageScan: Sendable {
     private let search: MessageSearch
     private let goal: ScanGoal
     private let limit: Int
-    /// The messages to ask for. It follows the size of the last piece, so that the shard lists few in vain.
+    /// How many messages to request. It adapts to the last chunk's size, so that few are listed but not returned.
     private var stride = QueuePiece.entryLimit
     private var found = BrowsedPage()
     private var hasBegun = false
 
-    /// - Parameter limit: the most messages in the page; at least 1.
+    /// - Parameter limit: The maximum number of messages in the page; at least 1.
     package init(_ selection: MessageSelection, goal: ScanGoal, limit: Int) throws(MessageSearch.Invalid) {
         search = try MessageSearch(filter: selection.filter, text: selection.text)
         self.selection = selection
@@ -38,10 +38,10 @@ package struct MessageScan: Sendable {
         self.limit = max(1, limit)
     }
 
-    /// What has been found so far; nil before the first piece.
+    /// The results so far; nil before the first chunk has arrived.
     package var page: BrowsedPage? { hasBegun ? found : nil }
 
-    /// Nil when the page is complete.
+    /// The request for the next chunk; nil when the page is complete.
     package var request: PieceRequest? {
         if hasBegun && (found.next == nil || found.isFull(limit: limit)) { return nil }
         var request = PieceRequest(
@@ -71,7 +71,7 @@ package struct MessageScan: Sendable {
         case .notLeader: throw .notLeader
         case .unreadable(let first):
             guard stride > 1 else { throw .unreadable(first) }
-            // Small pieces reach the messages that precede a damaged entry.
+            // Retry one message at a time, so that the messages before the damaged entry are still returned.
             stride = 1
         case .piece(let piece):
             hasBegun = true
@@ -96,7 +96,7 @@ package struct MessageScan: Sendable {
         var last: MessageID?
         var parsed = (index: LogIndex.zero, table: MessageTable(headers: Bytes(), bodiesLength: 0))
         func stored(_ id: MessageID) -> (body: Bytes, time: WallTime, checksum: UInt32)? {
-            if let heir = piece.heirs[id] { return (heir.bytes, heir.timestamp, CRC32C.checksum(heir.bytes)) }
+            if let run = piece.heirs[id] { return (run.bytes, run.timestamp, CRC32C.checksum(run.bytes)) }
             guard let entry = piece.entries[id.index] else { return nil }
             if parsed.index != id.index { parsed = (id.index, MessageTable(entry)) }
             return parsed.table[Int(id.ordinal)].map { (entry.bodies[$0.range], entry.header.timestamp, $0.checksum) }
@@ -130,10 +130,10 @@ package struct MessageScan: Sendable {
         let origin = selection.usesFirstDeath ? view.firstDeath : view.origin
         message.origin = origin.queue
         message.reason = message.history.death?.name ?? origin.reason
-        func holds(_ wanted: String?, _ actual: String?) -> Bool {
+        func matchesName(_ wanted: String?, _ actual: String?) -> Bool {
             wanted?.utf8.elementsEqual((actual ?? "").utf8) ?? true
         }
-        return holds(selection.origin, message.origin) && holds(selection.reason, message.reason)
+        return matchesName(selection.origin, message.origin) && matchesName(selection.reason, message.reason)
     }
 
     private mutating func collect(_ message: BrowsedMessage, _ envelope: Bytes) {
@@ -143,7 +143,7 @@ package struct MessageScan: Sendable {
         }
         var message = message
         if goal == .bodies {
-            // A small slice would keep its whole entry in memory.
+            // Copy a small slice, which would otherwise keep its whole log entry in memory.
             message.envelope = envelope.count < envelope.heldByteCount / 2 ? envelope.compacted() : envelope
         }
         found.append(message)

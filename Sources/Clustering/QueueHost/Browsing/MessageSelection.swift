@@ -1,26 +1,26 @@
 package import QuorumQueue
 
-/// Which messages of a queue an operator means. All given criteria must hold.
+/// An operator's criteria for selecting messages in a queue. A message must satisfy all that are set.
 package struct MessageSelection: Sendable {
     package var state: MessageStatus
-    /// Strictly ascending. An empty list selects nothing.
+    /// The IDs to select, strictly ascending. An empty list selects nothing.
     package var ids: [MessageID]?
     /// Selects the waiting message with this key, in place of `ids`.
     package var job: JobKey?
-    /// An SQL expression.
+    /// An SQL filter expression.
     package var filter: String?
-    /// A text that the body contains.
+    /// A substring that the body must contain.
     package var text: String?
-    /// See `BrowsedMessage`. An empty text selects the messages that have no origin, or no reason.
+    /// The required `BrowsedMessage.origin` and `reason`. An empty string selects the messages that have none.
     package var origin: String?
     package var reason: String?
     /// Whether a message's origin and reason are those of its first death, instead of its last failure.
     package var usesFirstDeath = false
-    /// The most messages. A scan ignores it, because its caller counts across pages.
+    /// The maximum number of messages. `MessageScan` ignores it, because its caller counts across pages.
     package var count: Int?
     /// Only higher IDs are selected.
     package var after = MessageID(rawValue: 0)
-    /// Whether the messages are taken in the order of a `PlaceListing`. `after` is then a place.
+    /// Whether messages are listed by their place in the delivery order (`PlaceListing`). `after` is then a place.
     package var isByPlace = false
     /// The highest ID that is selected.
     package var end: MessageID?

@@ -6,9 +6,9 @@ package import QuorumQueue
 package struct PieceRequest: Sendable {
     enum Subject {
         case range(after: MessageID)
-        /// See `PlaceListing`.
+        /// Lists messages by their place in the delivery order; see `PlaceListing`.
         case places(after: MessageID)
-        /// `hasMore` says that the scan has further IDs to ask for.
+        /// `hasMore` is true if the scan will request further IDs.
         case ids([MessageID], hasMore: Bool)
         case job(JobKey)
         /// Only the IDs of the next deliveries.
@@ -18,35 +18,35 @@ package struct PieceRequest: Sendable {
     var state: MessageStatus
     var subject: Subject
     var end: MessageID?
-    /// The most messages; at least 1.
+    /// The maximum number of messages; at least 1.
     var limit: Int
-    /// Whether a quorum has to confirm the leader first. Later pieces come from the same replica, and so are newer.
+    /// Whether a quorum must confirm the leader first. Later chunks need no check: the same replica only gets newer.
     var isFirst: Bool
 }
 
 package enum PieceAnswer: Sendable {
     case piece(QueuePiece)
-    /// An entry is damaged or has just been relocated. The ID is that of the piece's first message.
+    /// A log entry is damaged or has just been moved by compaction. The ID is that of the chunk's first message.
     case unreadable(MessageID)
     case notLeader
 }
 
-/// Some messages of a queue with their log entries. It shares no mutable state with the queue, so any thread can
-/// examine it.
+/// One chunk of a message scan: some messages with their log entries. It shares no mutable state with the queue, so any
+/// thread can examine it.
 package struct QueuePiece: Sendable {
-    /// These limits bound the work in one turn of the shard. The last entry may exceed the size.
+    /// These limits bound the work in one tick of the shard. The last entry may exceed the size.
     static let messageLimit = 4_096
     static let entryLimit = 512
     static let sizeLimit = 1 << 20
 
     var ranges: [ListedRange] = []
     var entries: [LogIndex: Entry] = [:]
-    /// The replacements of jobs that were read without their entries.
+    /// The bodies of messages that replaced jobs. They are out of log order, so they are read without their entries.
     var heirs = ScatteredBodies()
     var annotations: [MessageID: [Annotation]] = [:]
-    /// The places that the piece's messages have inherited; nil if no message of the queue has one.
+    /// The places that these messages have inherited from replaced jobs; nil if no message in the queue has one.
     var places: [MessageID: MessageID]?
-    /// The ID after which the next piece begins; nil for the last piece.
+    /// The ID after which the next chunk begins; nil for the last chunk.
     var next: MessageID?
     var end: MessageID
     var total: Int

@@ -3,7 +3,8 @@ import Primitives
 import Replication
 import StreamLog
 
-/// Knows where the node log holds the data of a stream's unwritten chunks, so that the files can refer to it.
+/// Tracks where a stream's unwritten chunks lie in the node log, so that the stream's files can refer to that data
+/// instead of copying it.
 struct ChunkOrigins {
     /// A replica may apply an entry before its own log has synced it. A write waits this long for that sync.
     private static let syncTimeout = Interval.milliseconds(250)
@@ -16,9 +17,10 @@ struct ChunkOrigins {
         let start: Int
     }
 
-    /// One for each unwritten chunk; nil if its data has to be copied.
+    /// The origin of each unwritten chunk; nil if its data must be copied.
     private var origins = Ring<Origin?>()
-    /// Set while the oldest chunk's entry is not durable. Once it has passed, no write waits until the log catches up.
+    /// When to stop waiting for the oldest chunk's entry to be synced. After it, data is copied until the log catches
+    /// up.
     private var deadline: Instant?
 
     mutating func add(_ append: StreamAppend, of entry: Entry, mayShare: Bool) {
@@ -32,7 +34,7 @@ struct ChunkOrigins {
         if origins.isEmpty { origins.removeAll() }
     }
 
-    /// Returns a place, or nil, for each of the oldest chunks that need not wait for the log.
+    /// Returns the log position of each of the oldest chunks that can be written now; nil for one that must be copied.
     mutating func places(in replica: ReplicaHandle?, now: Instant) -> [LogPlace?] {
         var places: [LogPlace?] = []
         for position in 0..<origins.count {

@@ -4,11 +4,11 @@ import StreamLog
 /// Remembers which log entries hold a replica's records until a snapshot releases them, so that the replica can repair
 /// its files from its own log.
 struct LoggedAppends {
-    /// The most appends that the streams of a node remember together. Beyond it, each new one replaces an older one.
+    /// The limit on the appends that all of a node's streams remember. Beyond it, each new one evicts an older one.
     private static let limit = 131_072
 
     private unowned let service: StreamService
-    /// Consecutive, and without their messages.
+    /// Consecutive appends, without their message data.
     private var appends = Ring<StreamAppend>()
 
     init(_ service: StreamService) { self.service = service }
@@ -18,7 +18,7 @@ struct LoggedAppends {
 
     mutating func add(_ append: StreamAppend) {
         var append = append
-        // The filter would keep its whole entry in memory.
+        // Copy the filter, because a slice would keep its whole entry in memory.
         if !append.chunk.filter.isEmpty { append.chunk.filter = append.chunk.filter.compacted() }
         appends.append(append)
         if service.loggedCount < LoggedAppends.limit { service.loggedCount += 1 } else { appends.popFirst() }

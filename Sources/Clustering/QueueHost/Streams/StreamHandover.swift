@@ -2,20 +2,20 @@ import Primitives
 import Replication
 import StreamLog
 
-/// Keeps leaving members from deleting the last intact copy of a record. They stay until the leader has read all of its
-/// own files, and has fetched whatever it lacks and any replica has.
+/// Prevents a membership change from deleting the last intact copy of a record. Leaving members are removed only after
+/// the leader has verified all of its own files, and has fetched every missing record that any replica has.
 final class StreamHandover {
-    /// Other jobs on the node's stream files wait for at most this much reading.
+    /// The bytes verified in one job, which bounds how long other jobs on the node's stream files must wait.
     private static let stepSize = 2 << 20
     private static let retryDelay = Interval.seconds(1)
 
-    /// The verification for one revision of the members.
+    /// The verification of the leader's files for one membership revision.
     private struct Pass {
         let revision: UInt64
         let term: Term
         /// The records that remain to be read.
         var offsets: Range<UInt64>
-        /// The shard waits to be told that the members may go.
+        /// Whether the shard is waiting for a notification that the leaving members may be removed.
         var isAwaited = true
     }
 
@@ -28,7 +28,7 @@ final class StreamHandover {
 
     private var isComplete: Bool { pass?.offsets.isEmpty == true && stream.repair.isExhausted }
 
-    /// See `HostedMachine.canReleaseLeavingMembers`.
+    /// Whether the leaving members may be removed now; starts the verification if needed.
     func canRelease(revision: UInt64, term: Term) -> Bool {
         guard !stream.service.planted(.releasesUnverified) else { return true }
         if pass?.revision != revision || pass?.term != term {

@@ -13,7 +13,7 @@ package struct StreamJob: Sendable {
         case trim(before: UInt64)
         case verify(from: UInt64, byteLimit: Int)
         case remove
-        // These concern all streams.
+        // The remaining cases concern all streams, and ignore `group`.
         case list
         case scrub(byteLimit: Int)
         case freeSpace
@@ -25,11 +25,10 @@ package struct StreamJob: Sendable {
         var offset: UInt64?
         var groups: [GroupID] = []
         var space = SpaceRecovery.finished
-        /// What the stream's files hold after the job.
+        /// The contents of the stream's files after the job.
         var inventory: StreamInventory?
     }
 
-    /// Names the job in `StreamService.finished`.
     package let id: UInt64
     package let group: GroupID
     package let work: Work

@@ -3,10 +3,10 @@ import QueueClient
 import Replication
 import StreamLog
 
-/// Finds out whether a follower's readers wait because the stream is idle, or because this replica gets no entries.
+/// Detects whether a follower's readers are waiting because the stream is idle or because the follower is lagging.
 ///
-/// The follower cannot tell from its own log, because a leader stops sending to a stalled disk and a broken peer link
-/// delivers nothing. It therefore asks the leader where the stream ends.
+/// The follower cannot tell from its own log: the leader stops sending to a follower with a stalled disk, and a broken
+/// peer link delivers nothing. The follower therefore asks the leader for the stream's end offset.
 final class StreamLagCheck {
     /// How long readers wait without a new record before the leader is asked, and how long it may take to answer.
     private static let interval = Interval.seconds(1)
@@ -24,7 +24,7 @@ final class StreamLagCheck {
     /// Whether the leader is known to have records that this replica does not have yet.
     var isBehind: Bool { stream.writer.availableEnd < leaderEnd }
 
-    /// A reader has begun to wait.
+    /// Schedules a check. Call it when a reader begins to wait.
     func start() {
         guard next == nil, !stream.service.planted(.keepsReadersWaiting) else { return }
         let time = stream.host.now + StreamLagCheck.interval
@@ -32,7 +32,7 @@ final class StreamLagCheck {
         stream.wake(at: time)
     }
 
-    /// Makes the check that is due, and returns whether waiting readers should try another replica.
+    /// Runs the check if it is due, and returns whether waiting readers should try another replica.
     func isCutOff(hasReaders: Bool) -> Bool {
         guard let (time, end) = next else { return false }
         guard stream.host.now >= time else {

@@ -5,19 +5,20 @@ import Replication
 import StreamLog
 import Topology
 
-/// Fetches the records that a replica's files lack from the other replicas: damaged ones, and those that a leader's
-/// snapshot covers. Committed records never change, so any replica that has them will do, and so will its own log.
+/// Fetches the records that a replica's files lack: damaged ones, and those that a leader's snapshot covers. Committed
+/// records never change, so they can come from any other replica or from this replica's own log.
 final class StreamRepair {
     /// The event loop number in requests between replicas. No real loop has it.
     static let loop = UInt16.max
-    /// The most streams of a node that fetch at once.
+    /// The maximum number of streams on a node that fetch at the same time.
     private static let concurrency = 4
-    /// A request is lost with its peer link, so the timeout is short. It adapts to slow networks and disks.
+    /// The range of the answer timeout. It starts short, because a peer link reset loses requests, and adapts to slow
+    /// networks and disks.
     private static let answerTimeouts = Interval.milliseconds(250)...Interval.seconds(8)
     private static let retryDelay = Interval.milliseconds(100)
     /// Records that no replica has are asked for again at this interval.
     private static let lostRetryDelay = Interval.seconds(5)
-    /// An installation is given up after this time without progress.
+    /// A snapshot installation fails after this time without progress.
     private static let installTimeout = Interval.seconds(10)
 
     private enum Phase {
@@ -38,16 +39,16 @@ final class StreamRepair {
     private var installation: Installation?
     /// The end of the records that were fetched for a snapshot.
     private(set) var fetchedEnd: UInt64 = 0
-    /// What the peers have answered about `askedOffset`: up to where they lack it too, or nil for no answer.
+    /// Each peer's answer for `askedOffset`: the offset up to which it lacks the records too, or nil if it gave none.
     private var refusals: [NodeID: UInt64?] = [:]
     private var askedOffset: UInt64 = 0
-    /// The search for gaps continues here. During an installation, all replicas have said that they lack earlier gaps.
+    /// The offset at which the search for gaps continues. During an installation, no replica has the earlier gaps.
     private var cursor: UInt64 = 0
-    /// The records of which every replica has said that it lacks them.
+    /// The records that every replica has reported as missing.
     private var lostEverywhere = OffsetRanges()
     private var retryAt = Instant.zero
     private var answerTimeout = StreamRepair.answerTimeouts.lowerBound
-    /// Fetched records are not synced yet.
+    /// Whether some fetched records have not been synced yet.
     private var isDirty = false
     /// How many reads of the log have failed in a row.
     private var logFailures = 0
@@ -60,10 +61,10 @@ final class StreamRepair {
     private var host: MachineHost { stream.host }
     var isInstalling: Bool { installation != nil }
 
-    /// After a start, files without a trim mark may have been trimmed further than the machine has got yet.
+    /// Whether the log is being replayed. A gap may then be a trim that the files have done but the machine has not.
     private var isReplaying: Bool { stream.queue.map { $0.replica.isReplaying } ?? false }
 
-    /// The records before the end of the files that the files lack.
+    /// The gaps in the files, up to the last record written.
     var missing: OffsetRanges { OffsetRanges(isReplaying ? [] : stream.gaps(before: stream.writer.writtenEnd)) }
 
     /// Whether the files durably hold every record that any replica can supply.
@@ -75,7 +76,7 @@ final class StreamRepair {
     /// Fetches and syncs the records of a leader's snapshot; see `MachineService.prepareToInstall`.
     func fetch(_ snapshot: StreamState, then done: @escaping (Bool) -> Void) {
         let status = snapshot.status
-        // An earlier transfer has been abandoned, so nobody waits for its answer.
+        // Replace any earlier installation without calling it back: its snapshot transfer has been abandoned.
         installation = Installation(
             end: status.nextOffset, deadline: host.now + StreamRepair.installTimeout, done: done)
         fetchedEnd = max(fetchedEnd, status.nextOffset)
@@ -102,7 +103,6 @@ final class StreamRepair {
         phase = next
     }
 
-    /// Takes the next step, if one is due.
     func review() {
         if case .asking(let peer, _, let offset, let since) = phase {
             let deadline = since + answerTimeout
@@ -144,7 +144,7 @@ final class StreamRepair {
     }
 
     private func readLog(for gap: Range<UInt64>) {
-        // After a failure, only one entry is read, so that no other entry's damage is held against it.
+        // After a failure, read only one entry, so that damage in a later entry is not counted against this one.
         let appends = stream.writer.logged.appends(in: gap, limit: logFailures == 0 ? 1_024 : 1)
         guard let id = stream.queue?.replica.readFirstEntries(of: appends) else {
             return noteLogFailure(at: gap.lowerBound)
@@ -153,7 +153,7 @@ final class StreamRepair {
         stream.wake(at: host.now + StreamRepair.answerTimeouts.upperBound)
     }
 
-    /// Returns whether the read was this repair's.
+    /// Handles a completed log read. Returns false if this repair did not start it.
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) -> Bool {
         guard case .readingLog(let appends, id, let offset, _) = phase, let queue = stream.queue else { return false }
         enter(.idle)
@@ -173,7 +173,7 @@ final class StreamRepair {
         return true
     }
 
-    /// After three failures, the record is left to the other replicas.
+    /// Counts a failed log read. After three failures, the record is fetched from the other replicas instead.
     private func noteLogFailure(at offset: UInt64) {
         logFailures += 1
         if logFailures >= 3 {
@@ -193,18 +193,18 @@ final class StreamRepair {
     }
 
     private func ask(for gap: Range<UInt64>) {
-        // New damage or a trim may have made this another gap than the one that the peers have refused.
+        // New damage or a trim may have moved the gap, so the peers' earlier refusals no longer apply.
         if gap.lowerBound != askedOffset {
             askedOffset = gap.lowerBound
             refusals = [:]
         }
-        // A new replica knows only the group's first members until it has a snapshot.
+        // Ignore the Raft configuration during an installation: a new replica knows only the initial members.
         let leader = host.leaderHint(for: stream.group).node
         let known = installation == nil ? host.peers(in: stream.group) : []
-        // A member that is leaving may have the last copy.
+        // Include the members that are leaving, because one of them may have the last copy.
         let members = known + (host.topology.queue(group: stream.group)?.replicas.map(\.node) ?? [])
         let peers = Set(members + [leader ?? host.node]).subtracting([host.node]).sorted()
-        // Followers are asked first, because the leader has the most to do.
+        // Ask the followers first, because the leader is the busiest.
         let candidates = peers.filter { $0 != leader } + peers.filter { $0 == leader }
         guard let peer = candidates.first(where: { host.isUp($0) && refusals[$0] == nil }) else {
             return skip(gap, peers: peers)
@@ -214,8 +214,9 @@ final class StreamRepair {
         stream.wake(at: host.now + answerTimeout)
     }
 
-    /// No peer has supplied a gap, so the search continues behind it. An installation does that only if every peer has
-    /// said that it lacks the gap: once this replica counts for those records, the one that has them could be removed.
+    /// Continues the search after a gap that no peer has supplied. An installation skips the gap only if every peer has
+    /// reported it missing: once this replica counts as holding those records, the last one that has them could be
+    /// removed.
     private func skip(_ gap: Range<UInt64>, peers: [NodeID]) {
         let answers = refusals.compactMapValues { $0 }
         refusals = [:]
@@ -284,7 +285,7 @@ final class StreamRepair {
         }
     }
 
-    /// Everything that can be fetched has been.
+    /// Syncs the fetched records and completes any installation, once nothing more can be fetched.
     private func finishPass() {
         if isDirty || installation != nil {
             enter(.writing)

@@ -5,13 +5,13 @@ import Replication
 import StreamLog
 import Topology
 
-/// The messages of one replica of a stream, or of a queue's history. It joins the parts that write, serve, repair and
-/// trim them, and holds what those share.
+/// One replica's messages of a stream, or of a queue's archive. It owns the components that write, serve, repair and
+/// trim the messages, and holds their shared state.
 final class StreamReplica {
     let group: GroupID
     unowned let service: StreamService
     let host: MachineHost
-    /// Nil while the replica has no state of the stream, and only fetches the records of a leader's snapshot.
+    /// Nil while the replica has no state machine yet, and only fetches the records of a leader's snapshot.
     private(set) weak var queue: HostedQueue?
     private(set) lazy var writer = StreamWriter(self)
     private(set) lazy var server = StreamResponder(self)
@@ -20,19 +20,19 @@ final class StreamReplica {
     private(set) lazy var lag = StreamLagCheck(self)
     private(set) lazy var handover = StreamHandover(self)
 
-    /// What the files held after the last job; nil until they have been opened.
+    /// The contents of the files after the last job; nil until they have been opened.
     private(set) var inventory: StreamInventory?
     /// No record before this offset is needed. It may be ahead of the machine, if another replica has reported it or
     /// an earlier process has trimmed the files.
     private(set) var firstOffset: UInt64 = 0
-    /// See `StreamState.givenUp`. It is ahead of the machine while a leader's snapshot is installed.
+    /// The lost records that an operator has told consumers to skip. Ahead of the machine during a snapshot
+    /// installation.
     private(set) var givenUp = OffsetRanges()
     private var cachedSettings: (generation: UInt64, settings: StreamSettings)?
     private var timerDeadline = Instant.distantFuture
     private var hasEnded = false
-    /// The role after the last entry.
     private var role: StreamState.Role?
-    /// The names that the machine had forgotten after the last entry.
+    /// How many stored offsets and publisher sequences the machine had evicted after the last entry.
     private var evictedOffsets = 0
     private var evictedSequences = 0
     /// The failure that was logged last; nil after a successful write.
@@ -65,7 +65,7 @@ final class StreamReplica {
         return settings ?? StreamSettings()
     }
 
-    /// Whether this node keeps the replica only until the members no longer need it.
+    /// Whether this replica is being removed, and stays only until the other members no longer need its records.
     var isLeaving: Bool { host.topology.queue(group: group)?.replica(on: host.node)?.isLeaving ?? false }
 
     var segmentLimits: SegmentLimits {
@@ -85,7 +85,7 @@ final class StreamReplica {
             missing: repair.missing, duplicateCount: duplicates)
     }
 
-    /// Nil until the files have been opened.
+    /// The records that this replica has and lacks; nil until the files have been opened.
     var holdings: StreamHoldings? {
         guard inventory != nil else { return nil }
         let end = writer.nextOffset
@@ -113,7 +113,8 @@ final class StreamReplica {
 
     // MARK: The machine
 
-    /// Starts at the machine's state, before the entry that it has just applied, if any.
+    /// Connects to the queue's state machine, starting before the records of the entry that it has just applied, if
+    /// any.
     func attach(to queue: HostedQueue) {
         self.queue = queue
         writer.restart(at: state { $0.appended.first?.chunk.firstOffset ?? $0.nextOffset } ?? 0)
@@ -122,7 +123,7 @@ final class StreamReplica {
         refreshInventory()
     }
 
-    /// The machine has taken the state of a snapshot, whose records are in the files.
+    /// Called after the machine has been restored from a snapshot, whose records are already in the files.
     func restored() {
         guard let status = state({ $0.status }) else { return }
         evictedOffsets = 0
@@ -200,7 +201,7 @@ final class StreamReplica {
             guard let self, !hasEnded else { return }
             if let files = result.inventory {
                 inventory = files
-                // Later records are written again from the log, which also repeats their trims.
+                // Adopt the files' trim only up to `writtenEnd`: the log replay rewrites later records and trims them.
                 raiseFirstOffset(to: min(files.storedTrimOffset, writer.writtenEnd))
             }
             if let failure = result.failure, failure != reportedFailure {
@@ -222,7 +223,7 @@ final class StreamReplica {
         handover.review()
     }
 
-    /// The leadership or the policies have changed.
+    /// Schedules a review. Call it when the leadership or the policies have changed.
     func setNeedsReview() { wake(at: host.now) }
 
     /// Schedules `timerFired` for that time or earlier. Each component must then request its next deadline again.

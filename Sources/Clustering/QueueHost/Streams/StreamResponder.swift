@@ -6,15 +6,15 @@ import StreamLog
 
 /// Answers the requests of gateways and other replicas from one replica of a stream.
 final class StreamResponder {
-    /// A replica that lacks a range is sent this much at a time.
+    /// The bytes sent in one answer to a replica that is repairing a gap.
     private static let fetchSize = 4 << 20
 
-    /// Gateways do not withdraw the requests of consumers that have left, so both kinds of backlog are bounded. A
-    /// refused request is repeated after a pause.
+    /// The limits on file reads in progress and on waiting requests. They are needed because gateways do not cancel the
+    /// requests of consumers that have left. A gateway repeats a refused request after a pause.
     private static let readingLimit = 64
     private static let waitingLimit = 65_536
 
-    /// A consumer tries another replica if the files take this long. It still accepts the late answer.
+    /// After this long without a file read's result, a consumer tries another replica. It still accepts a late answer.
     private static let fileTimeout = Interval.seconds(2)
 
     private typealias Waiting = (query: StreamReplicaRequest, expiry: Instant)
@@ -24,13 +24,13 @@ final class StreamResponder {
     /// costs nothing for the inactive members of consumer groups.
     private var reads: [Waiting] = []
     private var watches: [Waiting] = []
-    /// What the waiting requests were last compared with.
+    /// The end offset and consumer group version against which the waiting requests were last checked.
     private var seenEnd: UInt64 = 0
     private var seenGroupsVersion: UInt64 = 0
     private var lastRead: Instant?
     /// The reads of the files that are under way, oldest first.
     private var fileReads = Ring<Waiting>()
-    /// How many of those have taken too long. Their senders have been told to ask another replica.
+    /// How many of `fileReads` have timed out. Their senders have been told to ask another replica.
     private var lateCount = 0
 
     init(_ stream: StreamReplica) { self.stream = stream }
@@ -47,7 +47,7 @@ final class StreamResponder {
 
     private func refuse(_ query: StreamReplicaRequest) { stream.service.refuse(query, group: stream.group) }
 
-    /// Answers a request, now or later. For those that need the leader, a quorum has confirmed this one.
+    /// Answers a request, now or later. If it needs the leader, a quorum has already confirmed the leadership.
     func answer(_ query: StreamReplicaRequest) {
         guard !answersNow(query) else { return }
         guard !stream.repair.isInstalling, !stream.lag.isBehind,
@@ -63,7 +63,7 @@ final class StreamResponder {
         stream.wake(at: expiry)
     }
 
-    /// Returns false if the request has to wait for the stream.
+    /// Answers a request if possible. Returns false if it must wait for the stream to change.
     private func answersNow(_ query: StreamReplicaRequest) -> Bool {
         switch query.request {
         case .read(_, 0): reply(.chunks([], stream.status), to: query)
@@ -80,7 +80,8 @@ final class StreamResponder {
         case .storedOffset(let name):
             reply(.number(stream.state { $0.storedOffsets[Bytes(name)] } ?? nil), to: query)
         case .sequence where stream.state({ $0.copying?.takesSequences == true }) == true:
-            // A copy must not raise a sequence that a publisher has read. The gateway asks again.
+            // Stop the copy from raising sequences first, or it could change one that a publisher has already read. The
+            // gateway repeats the refused request.
             stream.queue?.propose { $0.stream(.copy(.freezeSequences), isLeaderOnly: true) }
             refuse(query)
         case .sequence(let name): reply(.number(stream.state { $0.sequences[Bytes(name)] } ?? nil), to: query)
@@ -108,7 +109,7 @@ final class StreamResponder {
             send(chunks, from: offset, to: query)
             return true
         }
-        // Files may hold more than this replica has applied, from before a restart.
+        // Read only up to `writtenEnd`: after a restart, the files may hold records that are not applied yet.
         readFiles(offset..<stream.writer.writtenEnd, byteLimit: byteLimit, for: query)
         return true
     }
@@ -123,9 +124,10 @@ final class StreamResponder {
             return reply(.chunks([], extent), to: query)
         }
         guard !read(from: offset, byteLimit: StreamResponder.fetchSize, for: query) else { return }
-        // Applied records that wait for a full or slow disk are not lost, even if this replica is leaving.
+        // Do not report applied records as missing while they wait for a full or slow disk, even on a leaving replica.
         guard offset >= stream.writer.nextOffset else { return refuse(query) }
-        // The log may still bring the records, unless a snapshot replaces it or the group goes on without this replica.
+        // Do not report records as missing while unapplied entries may still add them. That cannot happen if a snapshot
+        // replaces the log or this replica is leaving the group.
         let isLogApplied = host.progress(of: stream.group).map { $0.applied >= $0.lastIndex } ?? false
         let hasOnlyFiles = stream.isLeaving || isLogApplied && stream.queue == nil
         let end = hasOnlyFiles ? StreamChunk.offsetLimit : stream.repair.fetchedEnd
@@ -138,8 +140,8 @@ final class StreamResponder {
         }
     }
 
-    /// The end of the records that the log may hold. A leaving member answers from its files although it may have
-    /// entries that it has not applied, and may never learn that they are committed. Delaying its removal is safe.
+    /// The end of the records that the log may hold. It is unbounded on a leaving member with unapplied entries, which
+    /// may never learn that they are committed. Refusing those offsets only delays its removal, which is safe.
     private var loggedEnd: UInt64 {
         let hasBacklog = host.progress(of: stream.group).map { $0.applied < $0.lastIndex } ?? false
         guard hasBacklog, stream.isLeaving, stream.queue != nil else { return stream.writer.nextOffset }
@@ -147,7 +149,7 @@ final class StreamResponder {
     }
 
     private func readFiles(_ offsets: Range<UInt64>, byteLimit: Int, for query: StreamReplicaRequest) {
-        // A gateway repeats a late read. Reading twice would make slow files slower still.
+        // Refuse a gateway's retry of a read that is still in progress, which would slow the disk down further.
         let isUnderWay = (0..<fileReads.count).contains {
             fileReads[$0].query.id == query.id && fileReads[$0].query.gateway == query.gateway
         }
@@ -160,7 +162,7 @@ final class StreamResponder {
             lateCount = max(0, lateCount - 1)
             guard offset >= stream.firstOffset else { return answer(query) }
             var chunks = Array(result.chunks.prefix { $0.endOffset <= offsets.upperBound })
-            // A reader with a small share of its gateway's memory must not hold whole blocks.
+            // Copy the chunks for a reader with a small memory quota, so that they do not pin whole blocks.
             if byteLimit < StreamRequest.readLimit { chunks = chunks.map(\.withOwnMemory) }
             guard chunks.isEmpty else { return send(chunks, from: offset, to: query) }
             guard result.failure == nil, let gap = result.inventory?.firstGap(in: offsets), gap.lowerBound == offset
@@ -168,7 +170,8 @@ final class StreamResponder {
             if stream.service.planted(.readsPastGaps), read(from: gap.upperBound, byteLimit: byteLimit, for: query) {
                 return
             }
-            // Records that the log still has are not lost. A reader waits only for those that need no restart.
+            // Do not report records as missing if the log still has them. For a consumer, that counts only the records
+            // that can be repaired without a restart.
             var start = stream.writer.syncedEnd
             if case .read = query.request { start = stream.writer.logged.start ?? stream.writer.availableEnd }
             let logged = start..<max(start, loggedEnd)
@@ -179,7 +182,7 @@ final class StreamResponder {
     }
 
     private func send(_ chunks: [StreamChunk], from offset: UInt64, to query: StreamReplicaRequest) {
-        // Records that were given up stay so, even if a disk can read them again.
+        // Do not send records that an operator has given up as lost, even if the disk can read them again.
         let end = stream.givenUp.range(from: offset)?.lowerBound ?? .max
         var chunks = chunks
         while chunks.count > 1, chunks[chunks.count - 1].firstOffset >= end { chunks.removeLast() }
@@ -190,7 +193,7 @@ final class StreamResponder {
     private func resolve(_ position: StreamPosition, for query: StreamReplicaRequest) {
         let status = stream.status
         func found(_ offset: UInt64) {
-            // A reader that stops at the end must not wait for last records that were given up.
+            // If all remaining records were given up, answer with the end offset, so that the reader does not wait.
             let isAtEnd = firstReadable(from: offset) == status.nextOffset
             reply(.position(isAtEnd ? status.nextOffset : max(offset, status.firstOffset), status), to: query)
         }
@@ -242,7 +245,7 @@ final class StreamResponder {
         while lateCount < fileReads.count {
             let (query, expiry) = fileReads[lateCount]
             guard expiry <= now else { return stream.wake(at: expiry) }
-            // A replica that fetches adapts its own timeout, and would drop the late answer.
+            // Refuse only consumers' reads. A repairing replica adapts its own timeout, and would drop the late answer.
             if case .read = query.request { refuse(query) }
             lateCount += 1
         }
@@ -259,7 +262,7 @@ final class StreamResponder {
         if let next = self[keyPath: list].first { stream.wake(at: next.expiry) }
     }
 
-    /// Sends the waiting requests to other replicas.
+    /// Refuses all waiting requests, so that their senders try other replicas.
     func refuseWaiting() {
         refuseAll(\.reads)
         refuseAll(\.watches)

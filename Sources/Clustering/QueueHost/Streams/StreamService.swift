@@ -12,7 +12,7 @@ package final class StreamService {
 
     unowned let queues: QueueService
     let host: MachineHost
-    /// No behaviour may depend on their order.
+    /// The stream replicas of this shard. No behaviour may depend on the iteration order.
     private(set) var replicas: [GroupID: StreamReplica] = [:]
     private var completions: [UInt64: (StreamJob.Result) -> Void] = [:]
     private var isScrubbing = false
@@ -21,13 +21,13 @@ package final class StreamService {
     var unwrittenBytes = 0
     /// The bytes of written chunks that stay in memory for readers.
     var writtenBytes = 0
-    /// The bound on each of the two.
+    /// The limit on `unwrittenBytes`, and separately on `writtenBytes`.
     let memoryLimit: Int
-    /// The streams that are waiting for another node's chunks or writing them.
+    /// The number of streams with a repair in progress.
     var fetchCount = 0
     /// The size of all `LoggedAppends` together.
     var loggedCount = 0
-    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    /// The bug that the simulator has planted. `planted(…)` is always false in a server.
     package var planted = BugSwitch<StreamBug>()
 
     init(_ queues: QueueService) {
@@ -36,7 +36,6 @@ package final class StreamService {
         memoryLimit = queues.configuration.cacheLimit / 2
     }
 
-    /// Returns the replica of a stream, and creates it on first use.
     func replica(of group: GroupID) -> StreamReplica {
         if let known = replicas[group] { return known }
         let replica = StreamReplica(group, service: self)
@@ -78,7 +77,8 @@ package final class StreamService {
     // MARK: Requests
 
     func receive(_ query: StreamReplicaRequest, group: GroupID) {
-        // A replica without a state has to say what it lacks too, because other replicas wait for its answer.
+        // Answer a fetch even without a state machine, because other replicas wait to learn which records this one
+        // lacks.
         if case .fetch = query.request, host.hasReplica(of: group) {
             return replica(of: group).server.answer(query)
         }
@@ -92,7 +92,7 @@ package final class StreamService {
         }
     }
 
-    /// Sends a replica's request to another replica, and returns the number of its answer.
+    /// Sends a request to another replica, and returns the ID that its answer will have.
     func ask(_ peer: NodeID, _ request: StreamRequest, group: GroupID) -> UInt64 {
         let query = StreamReplicaRequest(
             request, from: GatewayID(node: host.node, loop: StreamRepair.loop),
@@ -127,7 +127,7 @@ package final class StreamService {
         }
     }
 
-    /// Goes on until nothing is left to free, even if the alarm ends.
+    /// Frees disk space in steps until nothing is left to free, even if the disk alarm ends meanwhile.
     private func freeSpace() {
         isFreeingSpace = true
         submit(.freeSpace, for: .topology) { [unowned self] result in
@@ -137,7 +137,7 @@ package final class StreamService {
         }
     }
 
-    /// All shards share the files, so the main shard scrubs for all. It does not know whether its workers have streams.
+    /// Whether this shard runs the scrub. The main shard does so for all, and assumes that its workers have streams.
     private var drivesScrub: Bool { host.hosts(.topology) && !(replicas.isEmpty && host.workers.isEmpty) }
 
     func startScrub() {

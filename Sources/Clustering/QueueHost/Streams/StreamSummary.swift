@@ -1,11 +1,11 @@
 package import Primitives
 package import StreamLog
 
-/// What monitors are told about one replica of a stream, or of a queue's history.
+/// Monitoring data for one replica of a stream, or of a queue's archive.
 package struct StreamSummary: Sendable {
     package let isHistory: Bool
     package let status: StreamStatus
-    /// The bytes of the messages before compression, without the last second's.
+    /// The uncompressed size of the messages in the files. Those of the last second may not be written yet.
     package let dataBytes: UInt64
     package let diskBytes: UInt64
     package let segmentCount: Int
@@ -21,6 +21,6 @@ package struct StreamSummary: Sendable {
 package struct StreamHoldings: Sendable {
     /// From the first record that is retained to the end of what the replica has applied.
     package let offsets: Range<UInt64>
-    /// Those of them that it can get only from another replica.
+    /// The records within `offsets` that the replica can get only from another replica.
     package let lacking: OffsetRanges
 }

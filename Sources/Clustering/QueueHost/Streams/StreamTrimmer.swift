@@ -4,21 +4,22 @@ import QuorumQueue
 import Replication
 import StreamLog
 
-/// Applies a stream's retention. The leader looks up in its own files where the stream has to start, and proposes that
-/// offset, so that all replicas remove the same records.
+/// Enforces a stream's retention. The leader finds the new first offset in its own files and proposes it, so that all
+/// replicas remove the same records.
 final class StreamTrimmer {
-    /// The least time between two trims.
+    /// The minimum time between two trims.
     private static let interval = Interval.milliseconds(250)
-    /// The longest wait for a message to expire, after which the clock is read again.
+    /// The longest timer for a message's expiry, in milliseconds, after which the clock is read again.
     private static let longestWait: UInt64 = 60_000
 
-    /// How long a history outlives its policy. Any other policy with a higher priority ends it, often by mistake.
-    private static let graceTime = Interval.seconds(3_600)
+    /// How long an archive is kept after its policy stops applying. A higher-priority policy often displaces it by
+    /// mistake.
+    private static let gracePeriod = Interval.seconds(3_600)
 
     private unowned let stream: StreamReplica
     private var searchCount = 0
     private var nextSearch = Instant.zero
-    /// When this replica first saw that the queue keeps no history any more.
+    /// When this replica first saw that the queue no longer archives messages.
     private var abandonedSince: Instant?
 
     init(_ stream: StreamReplica) { self.stream = stream }
@@ -32,7 +33,7 @@ final class StreamTrimmer {
         let retention = stream.settings.retention
         let now = stream.host.now
         guard !retention.isUnlimited else { return }
-        // Outdated metadata could hold a limit that has been lifted.
+        // Wait for current metadata: a stale retention limit would delete records that must now be kept.
         guard stream.host.isMetadataCurrent else { return stream.wake(at: now + .seconds(1)) }
         let time = queue.replica.time.milliseconds
         let age = time - min(time, oldest.milliseconds)
@@ -57,7 +58,7 @@ final class StreamTrimmer {
         let since = abandonedSince ?? now
         abandonedSince = since
         guard status.recordCount > 0, let queue = stream.queue, queue.replica.isServing else { return }
-        let due = max(since + StreamTrimmer.graceTime, nextSearch)
+        let due = max(since + StreamTrimmer.gracePeriod, nextSearch)
         guard now >= due else { return stream.wake(at: due) }
         nextSearch = now + StreamTrimmer.interval
         queue.propose { $0.stream(.trim(before: status.nextOffset), isLeaderOnly: true) }
@@ -71,8 +72,8 @@ final class StreamTrimmer {
             guard result.failure == nil, let ranges = result.inventory?.ranges, let queue = stream.queue,
                 queue.replica.isServing, queue.replica.term == term
             else { return }
-            // Without a result, every chunk has expired. Records that the files lack stay until a later one goes,
-            // because nothing is known of their size and age.
+            // No result means that every chunk has expired. Records missing from the files are trimmed only together
+            // with a later record, because their size and age are unknown.
             let found = result.offset ?? .max
             let offset = min(ranges.last { $0.lowerBound < found }.map { min($0.upperBound, found) } ?? 0, end)
             guard offset > stream.firstOffset else { return }

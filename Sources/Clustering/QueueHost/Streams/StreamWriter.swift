@@ -7,8 +7,8 @@ import Topology
 
 /// Copies a replica's new records from the log to its files, and keeps the newest in memory for readers.
 ///
-/// The log is the journal: files are written in large pieces that no client waits for, and are synced only before a
-/// snapshot releases the entries.
+/// The Raft log is the journal. The files are written in large batches that no client waits for, and are synced only
+/// before a snapshot releases the log entries.
 ///
 ///     files ……………………………………………… writtenEnd
 ///                  recent ………………………………………………… availableEnd
@@ -17,9 +17,10 @@ final class StreamWriter {
     /// A write starts at this many bytes, or after this time.
     private static let batchBytes = 256 << 10
     private static let batchDelay = Interval.seconds(1)
-    /// The most written bytes that one stream keeps for its readers.
+    /// The maximum bytes of written chunks that one stream caches for its readers.
     private static let cacheLimit = 4 << 20
-    /// Applying pauses while this many appends wait, unless writes fail: a full disk needs the next trim.
+    /// Applying entries pauses while this many appends wait. The limit is higher while writes fail, because a full disk
+    /// needs the next trim command to be applied.
     private static let waitingLimit = 4_096
     private static let waitingLimitWhileFailing = 262_144
     /// Snapshots, each of which syncs the files, are at least this far apart in bytes or in time.
@@ -36,12 +37,12 @@ final class StreamWriter {
     private var origins = ChunkOrigins()
     private var unwrittenBytes = 0
     private var writtenBytes = 0
-    /// The end of what has been given to the files. Offsets before it that they lack have to be repaired.
+    /// The end offset of the records passed to the files. Any earlier record that the files lack must be repaired.
     private(set) var writtenEnd: UInt64 = 0
-    /// The end of what can be read.
+    /// The end offset of the records that readers can get.
     private(set) var availableEnd: UInt64 = 0
 
-    /// Changes with `restart`, which outdates the write in progress.
+    /// Increases with each `restart`, so that the result of an earlier write is ignored.
     private var generation = 0
     private var isBusy = false
     /// When the unwritten chunks are written at the latest, or a failed job is repeated.
@@ -51,7 +52,7 @@ final class StreamWriter {
     /// The log still holds the records from this offset on.
     private(set) var syncedEnd: UInt64 = 0 { didSet { logged.forget(before: syncedEnd) } }
     var logged: LoggedAppends
-    /// A sync that has found records missing is not repeated before this.
+    /// The earliest time at which to repeat a sync that found records missing.
     private var syncAt = Instant.zero
     private var bytesSinceSync = 0
     private var lastSync = Instant.zero
@@ -74,7 +75,7 @@ final class StreamWriter {
 
     var nextOffset: UInt64 { waiting.last?.chunk.endOffset ?? availableEnd }
 
-    /// Continues at an offset before which the files are supposed to hold everything.
+    /// Discards the buffered records and continues at `offset`. The files should hold all earlier records.
     func restart(at offset: UInt64) {
         release()
         syncedEnd = offset
@@ -83,7 +84,6 @@ final class StreamWriter {
         advance()
     }
 
-    /// Releases everything in memory.
     func release() {
         account(unwritten: -unwrittenBytes, written: -writtenBytes)
         waiting = Ring()
@@ -110,16 +110,16 @@ final class StreamWriter {
             waiting.append(append)
             if case .bodies(let range) = append.source { size += range.count }
         }
-        // An entry's chunks leave memory at about the same time. Two entries may have arrived in one buffer.
+        // Keep slices of the entry only if its chunks fill much of the buffer, which may hold another entry too.
         advance(entry, sharesMemory: appends.count > 1 && entry.bodies.heldByteCount <= 3 * size)
     }
 
     private var isOverBudget: Bool { service.unwrittenBytes >= service.memoryLimit }
 
-    /// - Parameter sharesMemory: whether the chunks of `current` use enough of its memory to keep it without a copy.
+    /// - Parameter sharesMemory: Whether the chunks of `current` may keep slices of its buffer instead of copies.
     private func advance(_ current: Entry? = nil, sharesMemory: Bool = false) {
         guard let queue = stream.queue else { return }
-        // A stream without unwritten chunks may always take one, so that others cannot starve it.
+        // A stream without unwritten chunks may buffer one even over budget, so that other streams cannot starve it.
         while let next = waiting.first, !isOverBudget || unwrittenBytes == 0 {
             let index = next.index
             if let entry = current?.index == index
@@ -160,14 +160,14 @@ final class StreamWriter {
 
     private func readEntries(for queue: HostedQueue) {
         guard source.read == nil else { return }
-        // After a failure, only one entry is read, so that no other entry's damage is held against it.
+        // After a failure, read only one entry, so that damage in a later entry is not counted against this one.
         source.read = queue.replica.readFirstEntries(of: waiting.prefix(source.failures == 0 ? 1_024 : 1))
         guard source.read == nil else { return }
         source.failures += 1
         stream.wake(at: now + .milliseconds(100))
     }
 
-    /// Returns whether the read was this stream's.
+    /// Handles a completed log read. Returns false if this stream did not start it.
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) -> Bool {
         guard source.read == id else { return stream.repair.entriesRead(id, result) }
         source.read = nil
@@ -191,20 +191,20 @@ final class StreamWriter {
             stream.wake(at: syncAt)
         }
         guard unwrittenBytes > 0 else { return }
-        let isPressing = end != nil || isOverBudget || source.failures > 0
-        guard isPressing || unwrittenBytes >= StreamWriter.batchBytes || now >= writeAt else {
+        let isUrgent = end != nil || isOverBudget || source.failures > 0
+        guard isUrgent || unwrittenBytes >= StreamWriter.batchBytes || now >= writeAt else {
             return stream.wake(at: writeAt)
         }
         let places = origins.places(in: stream.queue?.replica, now: now)
         guard !places.isEmpty else { return stream.wake(at: now + ChunkOrigins.pollInterval) }
-        // A restart replays the log from the snapshot's offset, so a write has to begin exactly there.
+        // End the batch at the pending snapshot's offset: a restart replays from there, so a write must begin there.
         let ready = writtenCount..<writtenCount + places.count
         let chunks = ready.lazy.map { self.recent[$0] }.prefix { $0.firstOffset < end ?? .max }
         let batch = Array(chunks)
         let limits = stream.segmentLimits
         let generation = generation
         isBusy = true
-        // Records that were fetched for a leader's snapshot must not be discarded.
+        // Insert instead of appending, which would discard the later records fetched for a leader's snapshot.
         let isBehindFetched = writtenEnd < stream.repair.fetchedEnd
         let work: StreamJob.Work = isBehindFetched ? .insert(batch, limits) : .append(batch, places, limits)
         stream.submit(work) { [unowned self] result in
@@ -258,7 +258,7 @@ final class StreamWriter {
         bytesSinceSync < StreamWriter.syncBytes && now - lastSync < StreamWriter.syncInterval
     }
 
-    /// See `HostedMachine.persist`.
+    /// Writes and syncs all applied records, then calls `done`, so that a snapshot can release their log entries.
     func persist(then done: @escaping () -> Void) {
         bytesSinceSync = 0
         lastSync = now
@@ -270,7 +270,7 @@ final class StreamWriter {
     private func sync() {
         isBusy = true
         stream.submit(.sync) { [unowned self] result in
-            // A failed write-back may have cost records. The log keeps them until they are repaired or replayed.
+            // A failed write-back may have lost records. Keep them in the log until they are repaired or replayed.
             let gap = stream.firstGap(from: syncedEnd, to: persisting?.through ?? 0)
             finishJob(isSuccess: result.failure == nil)
             if gap != nil { syncAt = now + StreamWriter.batchDelay }
@@ -295,7 +295,7 @@ final class StreamWriter {
             size += recent[position].footprint
             position += 1
         }
-        // A reader is charged only for these chunks, so a short read must not keep a large entry in memory.
+        // Copy chunks that would pin a much larger buffer, because the reader's quota counts only their size.
         for index in 0..<chunks.count where chunks[index].data.heldByteCount > 2 * size {
             chunks[index] = chunks[index].withOwnMemory
         }
@@ -357,7 +357,7 @@ extension StreamAppend {
 }
 
 extension StreamChunk {
-    /// The same chunk, which keeps at most twice its size in memory.
+    /// The chunk, copied if necessary so that it retains at most twice its own size in memory.
     var withOwnMemory: StreamChunk {
         guard data.heldByteCount > 2 * footprint else { return self }
         var chunk = self
