@@ -1,28 +1,29 @@
 import MQTTStore
 import Primitives
 
-/// The leader's position in the queue of a connected session, and the window of what it may send.
+/// The leader's position in a connected session's queue, and its flow-control window. A delivery is *unfinished* until
+/// the session's queue no longer holds it.
 final class DeliveryCursor {
-    /// The unfinished bytes from which a session is sent no more.
+    /// The limit on the bytes of a session's unfinished deliveries.
     private static let fullWindow = 2 << 20
-    /// The same while its gateway is full. The window then grows with the session's own progress.
-    private static let leastWindow = 64 << 10
-    /// The time in which that progress loses half of its weight.
+    /// The limit while the session's gateway is full. It grows with the bytes that the session has recently finished.
+    private static let minimumWindow = 64 << 10
+    /// The half-life of `progressBytes`.
     private static let halfLife = Interval.milliseconds(250)
 
     let session: UInt64
     let connection: UInt64
     unowned let attachment: GatewayAttachment
     var next: UInt64 = 0
-    /// It is in `GatewayAttachment.ready`, or waits for an entry.
+    /// Whether the cursor is in `GatewayAttachment.ready`, or is waiting for a log entry to be read.
     var isScheduled = false
     var hasEnded = false
     /// The sizes of the deliveries just below `next`; 0 for those that are finished.
     private var sizes = Ring<UInt32>()
     private var bytes = 0
-    /// The IDs of the messages that the gateway keeps, by delivery number.
+    /// The IDs of the large messages that the gateway caches (`KeptMessages`), by delivery number.
     private var kept: [UInt64: UInt64] = [:]
-    /// The bytes that have been finished lately.
+    /// A decaying sum of the bytes of recently finished deliveries.
     private var progressBytes = 0
     private var progressSince = Instant.zero
 
@@ -32,13 +33,13 @@ final class DeliveryCursor {
         self.attachment = attachment
     }
 
-    /// Sessions that do not read can fill a gateway, but must not slow down those that do.
+    /// Whether more may be sent. Sessions that do not read can fill a gateway, but must not slow down those that do.
     var hasCapacity: Bool {
         bytes < DeliveryCursor.fullWindow
-            && (!attachment.isFull || bytes < max(DeliveryCursor.leastWindow, progressBytes))
+            && (!attachment.isFull || bytes < max(DeliveryCursor.minimumWindow, progressBytes))
     }
 
-    /// - Parameter message: nil for a delivery that needs none.
+    /// - Parameter message: nil for a delivery that carries no message.
     func noteSent(_ message: StoredMessage?, isKept: Bool = false) {
         let size = message?.length ?? 0
         if isKept, let message {
@@ -52,7 +53,7 @@ final class DeliveryCursor {
         bytes += size
     }
 
-    /// Frees the window of all deliveries that are finished, also of those behind an unfinished one.
+    /// Removes all finished deliveries from the window, including those after an unfinished one.
     func noteFinished(in queue: DeliveryQueue, now: Instant) {
         if now > progressSince + DeliveryCursor.halfLife {
             let isIdle = now - progressSince > DeliveryCursor.halfLife + DeliveryCursor.halfLife

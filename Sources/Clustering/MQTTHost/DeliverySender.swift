@@ -2,18 +2,18 @@ import MQTTStore
 import Primitives
 import Replication
 
-/// Sends the messages of connected sessions from a store's leader to their gateways.
+/// Sends the messages of connected sessions from an MQTT store's leader to their gateways.
 final class DeliverySender {
-    /// How long unacknowledged deliveries may hold up a client that has room for more.
+    /// How long a client may block its own deliveries by not acknowledging the oldest, before it is disconnected.
     private static let blockLimit = Interval.seconds(30)
 
     private unowned let store: HostedMQTTStore
     private let entries: MQTTStoreEntryCache
-    /// By session.
+    /// The cursor of each connected session.
     private var cursors: [UInt64: DeliveryCursor] = [:]
-    /// The sessions that can be sent nothing until the delivery `number` is finished, although later ones are.
+    /// The sessions that can get nothing more until delivery `number` is finished, although later ones already are.
     private var blocked: [UInt64: (number: UInt64, since: Instant)] = [:]
-    /// The work that the leader has not taken into account yet.
+    /// The work done since the leader last charged it to its `WorkPause`.
     var work = 0
 
     init(_ store: HostedMQTTStore, _ entries: MQTTStoreEntryCache) {
@@ -21,7 +21,7 @@ final class DeliverySender {
         self.entries = entries
     }
 
-    /// Whether `closeBlocked` will have something to do.
+    /// Whether any session is blocked, so that `closeBlocked` must be called later.
     var needsTimer: Bool { !blocked.isEmpty }
 
     func follow(_ session: UInt64, connection: UInt64, _ attachment: GatewayAttachment) {
@@ -58,7 +58,7 @@ final class DeliverySender {
         cursor.noteFinished(in: queue, now: store.service.host.now)
         var hasSkipped = cursor.next < queue.first && cursor.next > 0
         cursor.next = max(cursor.next, queue.first)
-        // Wills need no packet identifiers, and one for an unavailable queue must not hold up those behind it.
+        // Wills need no packet identifiers, so no window applies: one for an unavailable queue must not block others.
         let isWills = cursor.session == StoredSession.wills
         let start = cursor.next
         let end = isWills ? queue.next : min(queue.next, queue.first + DeliveryQueue.window)
@@ -92,7 +92,7 @@ final class DeliverySender {
         }
     }
 
-    /// Whether gateways keep the message instead of getting it in each frame that needs it.
+    /// Whether the message is so large that gateways cache it, instead of receiving it in each frame that needs it.
     func isLarge(_ message: StoredMessage) -> Bool {
         message.length >= KeptMessages.threshold && store.machine.rules.isSecond
     }
@@ -106,13 +106,13 @@ final class DeliverySender {
             indices.append(index)
         }
         cursor.isScheduled = true
-        // The delivery cannot wait for the flush, because the next read may evict its entry.
+        // Deliver as soon as the read completes, not at the next flush, because the next read may evict the entry.
         entries.read(indices) { [unowned self] in deliver(cursor) }
     }
 
     // MARK: Missing acknowledgements
 
-    /// Whether the client has room for a waiting message, which has no packet identifier until the oldest is finished.
+    /// Whether the client could take another message, but no packet identifier is free until the oldest is finished.
     private func isBlocked(_ cursor: DeliveryCursor, _ queue: DeliveryQueue) -> Bool {
         let end = queue.first + DeliveryQueue.window
         guard cursor.next == end, queue.next > end, cursor.session != StoredSession.wills, store.machine.rules.isSecond,
@@ -121,7 +121,7 @@ final class DeliverySender {
         return (queue.first..<end).count { queue[$0] != nil } < min(slots, Int(DeliveryQueue.window))
     }
 
-    /// Disconnects the clients that have been blocked for too long. MQTT repeats a message only on a new connection.
+    /// Disconnects the clients that have been blocked for too long, because MQTT resends only on a new connection.
     func closeBlocked(now: Instant) {
         let due = blocked.filter { now >= $0.value.since + DeliverySender.blockLimit }
         for (session, block) in due.sorted(by: { $0.key < $1.key }) {

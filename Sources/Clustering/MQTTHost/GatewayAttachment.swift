@@ -3,18 +3,19 @@ import MQTTStore
 import Primitives
 import Replication
 
-/// The leader's side of one gateway's epoch.
+/// An MQTT store leader's state for one attached gateway, during one epoch (from one attach request to the next).
 final class GatewayAttachment {
     /// The size from which a frame is sent without waiting for the end of the tick.
     private static let frameSize = 512 << 10
-    /// The unfinished bytes from which the sessions of a node have smaller windows. Its gateways get equal shares.
+    /// The limit on a node's unfinished deliveries in bytes, split equally among its gateways. Above it, windows
+    /// shrink.
     private static let window = 64 << 20
 
-    /// Names the gateway and its epoch. The number is that of the last frame received.
+    /// The gateway and its epoch, with the number of the last frame received.
     var header: MQTTStoreFrameHeader
-    /// The request to attach, until the leader serves.
+    /// The gateway's attach request, held until the leader begins to serve.
     var request: (answeredThrough: UInt64, filterVersion: UInt64)?
-    /// The peer link has lost frames, so nothing more is sent or accepted.
+    /// Whether the peer link has lost frames, so that nothing more is sent or accepted.
     var isBroken = false
     /// The last command whose outcome has been sent.
     var reported: UInt64 = 0
@@ -23,7 +24,7 @@ final class GatewayAttachment {
     var unfinishedBytes = 0
     /// How many gateways of its node are attached, including this one.
     var gatewaysOfNode = 1
-    /// The queries that the state is current enough for.
+    /// The queries whose linearizable read has been confirmed, so that they can be answered.
     var queries = Ring<(id: UInt64, query: MQTTStoreQuery)>()
     /// A `retained` query that takes several ticks. Later queries wait for it.
     var search: (id: UInt64, search: RetainedSearch)?
@@ -54,10 +55,10 @@ final class GatewayAttachment {
         if frame.count >= GatewayAttachment.frameSize { send() }
     }
 
-    /// Returns the position of a message in the current frame, to which it is added once for all of its deliveries.
-    /// Returns nil if it has to be added and `content` is nil.
+    /// Returns a message's position in the current frame, which holds it once for all of its deliveries. Returns nil if
+    /// the message must be added but `content` returns nil.
     ///
-    /// - Parameter isKept: have the gateway keep the message. `hold` must follow.
+    /// - Parameter isKept: Whether the gateway should cache the message. The caller must then call `hold`.
     func position(of id: UInt64, isKept: Bool, content: () -> MQTTMessage?) -> Int? {
         guard !isKept || keep(id, content) else { return nil }
         if let known = positions[id] { return known }
@@ -67,14 +68,14 @@ final class GatewayAttachment {
         return positions.count - 1
     }
 
-    /// Has the gateway keep a retained message. Returns false if it has to be sent and `content` is nil.
+    /// Makes the gateway cache a retained message. Returns false if it must be sent but `content` returns nil.
     func keepFetched(_ id: UInt64, content: () -> MQTTMessage?) -> Bool {
         guard keep(id, content) else { return false }
         kept.noteFetch(of: id, now: service.host.now)
         return true
     }
 
-    /// Notes a delivery of a message that the gateway keeps.
+    /// Counts an unfinished delivery of a message that the gateway caches.
     func hold(_ id: UInt64) { kept.hold(id) }
 
     func release(_ id: UInt64) {
@@ -84,7 +85,7 @@ final class GatewayAttachment {
     private func keep(_ id: UInt64, _ content: () -> MQTTMessage?) -> Bool {
         guard !kept.contains(id) else { return true }
         guard let message = content() else { return false }
-        // A gateway of this node keeps a frame of the right size without copying it.
+        // Send the message in its own, exactly sized frame, which a local gateway can cache without copying.
         send()
         frame.reserve(message.bytes.count + 64)
         append(.keep(id: id, message))

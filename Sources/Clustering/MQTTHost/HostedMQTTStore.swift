@@ -8,7 +8,7 @@ final class HostedMQTTStore: HostedMachine {
     let replica: ReplicaHandle
     unowned let service: MQTTStoreService
     private(set) var machine = MQTTStoreMachine()
-    /// Exists while the replica leads.
+    /// The leader's state; nil unless this replica leads.
     private(set) var leader: MQTTStoreLeader?
     private var effects: [MQTTStoreEffect] = []
     private var pause = WorkPause()
@@ -31,7 +31,7 @@ final class HostedMQTTStore: HostedMachine {
         leader?.perform(effects)
         effects.removeAll(keepingCapacity: effects.capacity <= 4_096)
         guard let timer = pause.charge(machine.work, limit: service.workLimit, now: now) else { return }
-        // A replica that catches up has many entries at once, and must leave the event loop to others between them.
+        // Pause, so that a replica that is catching up on many entries does not monopolize the event loop.
         replica.pauseApplying(true)
         service.timers.insert(replica.group, at: timer)
     }

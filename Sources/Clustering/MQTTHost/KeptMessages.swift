@@ -1,9 +1,9 @@
 import Primitives
 
-/// The large messages that a gateway keeps, so that they cross the peer link once and its sessions share them.
+/// The leader's record of the large messages that a gateway caches, so that each crosses the peer link only once.
 ///
-/// A message is kept while a delivery of it is unfinished. The leader does not learn when a clean session has been
-/// sent a retained message, so those are kept for some time after they were last asked for.
+/// A message stays cached while any delivery of it is unfinished. The leader does not learn when a clean session has
+/// received a retained message, so retained messages stay for some time after they were last fetched.
 struct KeptMessages {
     private struct Use {
         let size: Int
@@ -11,25 +11,25 @@ struct KeptMessages {
         var lastFetch: Instant?
     }
 
-    /// The size from which a message is kept.
+    /// The minimum size of a cached message, in bytes.
     static let threshold = 64 << 10
-    /// How long retained messages are kept, and their size from which the least recently fetched ones are given up.
+    /// How long retained messages stay cached, and the total size above which the least recently fetched are evicted.
     private static let fetchedLifetime = Interval.seconds(30)
     private static let fetchedLimit = 32 << 20
 
     private var uses: [UInt64: Use] = [:]
-    /// The messages that have a `lastFetch`, in its order.
+    /// The IDs of the messages that have a `lastFetch`, least recently fetched first.
     private var fetched: [UInt64] = []
     private var fetchedBytes = 0
     /// The size of the messages with unfinished deliveries.
     private(set) var deliveredBytes = 0
 
-    /// Whether `expire` will have something to do.
+    /// Whether any retained message is cached, so that `expire` must be called later.
     var needsTimer: Bool { !fetched.isEmpty }
 
     func contains(_ id: UInt64) -> Bool { uses[id] != nil }
 
-    /// `hold` or `noteFetch` must follow.
+    /// Records a newly cached message. The caller must then call `hold` or `noteFetch`.
     mutating func insert(_ id: UInt64, size: Int) { uses[id] = Use(size: size) }
 
     mutating func hold(_ id: UInt64) {
@@ -37,7 +37,7 @@ struct KeptMessages {
         if let use = uses[id], use.deliveries == 1 { deliveredBytes += use.size }
     }
 
-    /// Returns whether the gateway can forget the message.
+    /// Ends one delivery of a message, and returns whether the gateway can now drop the message.
     mutating func release(_ id: UInt64) -> Bool {
         uses[id]?.deliveries -= 1
         if let use = uses[id], use.deliveries == 0 { deliveredBytes -= use.size }
@@ -51,7 +51,7 @@ struct KeptMessages {
         fetched.append(id)
     }
 
-    /// Returns the retained messages that the gateway can forget.
+    /// Expires fetched retained messages, and returns those that the gateway can now drop.
     mutating func expire(now: Instant) -> [UInt64] {
         var unused: [UInt64] = []
         while let id = fetched.first, let use = uses[id], let lastFetch = use.lastFetch,

@@ -3,14 +3,14 @@ import MQTTStore
 import Primitives
 import Replication
 
-/// Copies the last messages of mostly dead entries into new ones.
+/// Frees mostly obsolete log entries of an MQTT store, by copying their remaining messages into new entries.
 ///
-/// An entry stays on disk as long as one of its messages is needed. Without this, a small retained message could keep
-/// a megabyte of delivered messages for ever.
+/// An entry stays on disk as long as any of its messages is needed. Without compaction, one small retained message
+/// could pin a megabyte of delivered messages for ever.
 struct LogCompactor {
-    /// An entry is sparse if its messages take less than this fraction of it.
+    /// An entry is sparse if it is more than this many times the size of its live messages.
     private static let sparseness = 4
-    /// The bytes of entries that one step reads, and the messages that it examines.
+    /// The limits of one step: the bytes of entries read, and the number of messages examined.
     private static let readLimit = 4 << 20
     private static let scanLimit = 65_536
 
@@ -18,17 +18,16 @@ struct LogCompactor {
     private var position: UInt64 = 0
     private var reading: (id: UInt64, messages: [UInt64])?
 
-    /// The headers of an entry count as part of its messages, because a copy needs them too.
+    /// The largest entry size that is not sparse. Each message counts with its header, which a copy needs too.
     private static func weight(of bytes: Int, messages: Int) -> Int { sparseness * (bytes + 128 * messages) }
 
-    /// Whether the log holds too much that is dead. The stores of a node share one allowance.
+    /// Whether the log holds too much garbage. All MQTT stores of a node share one allowance.
     static func isDue(_ messages: StoredMessages, _ service: MQTTStoreService) -> Bool {
         let configuration = service.host.configuration
         let allowance = 4 * configuration.snapshotThreshold / (configuration.shards * max(1, service.stores.count))
         return messages.pinnedBytes > allowance + weight(of: messages.bytes, messages: messages.count)
     }
 
-    /// Starts to read the next sparse entries.
     mutating func start(_ messages: StoredMessages, _ replica: ReplicaHandle) {
         guard reading == nil else { return }
         var locations: [LogIndex: EntryLocation] = [:]
@@ -51,7 +50,7 @@ struct LogCompactor {
         if !ids.isEmpty { reading = (replica.read(locations.values.sorted { $0.index < $1.index }), ids) }
     }
 
-    /// Returns the commands that relocate the messages of a read.
+    /// Completes a read, and returns the commands that copy its live messages.
     mutating func finish(
         _ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, _ messages: StoredMessages, _ replica: ReplicaHandle
     ) -> MQTTStoreBatch? {

@@ -4,20 +4,20 @@ import MQTTStore
 import Primitives
 import Replication
 
-/// Reads entries back for a leader, whose sessions may wait for messages anywhere in the log.
+/// Reads and caches log entries for an MQTT store's leader, whose sessions may need messages anywhere in the log.
 ///
-/// Readers wait by entry, so that thousands of sessions that need the same entry cause one read.
+/// Waiters are grouped by entry, so that thousands of sessions that need the same entry cause one read.
 final class MQTTStoreEntryCache {
-    /// The bytes of one read, and of the entries that are kept afterwards.
+    /// The limit in bytes on one read, and on the cache.
     private static let limit = 4 << 20
-    /// How long entries are kept, and how long a failed one is not tried again.
+    /// How long entries stay cached, and the delay before a failed read is retried.
     static let pause = Interval.seconds(1)
 
     private let replica: ReplicaHandle
     private var cache: [LogIndex: Entry] = [:]
     private var cached = Ring<LogIndex>()
     private var cachedBytes = 0
-    /// The entries that have been asked for and have not arrived, with those who wait for each.
+    /// The callbacks that wait for each requested entry.
     private var waiters: [LogIndex: [() -> Void]] = [:]
     private var wanted = Ring<LogIndex>()
     private var reading: (id: UInt64, indices: [LogIndex])?
@@ -25,7 +25,7 @@ final class MQTTStoreEntryCache {
 
     init(_ replica: ReplicaHandle) { self.replica = replica }
 
-    /// Whether `timerFired` has something to do.
+    /// Whether there are cached entries to release or failed reads to retry.
     var needsTimer: Bool { !cache.isEmpty || !failed.isEmpty }
 
     /// Returns nil if the message's entry is not in memory.
@@ -33,8 +33,8 @@ final class MQTTStoreEntryCache {
 
     private func entry(at index: LogIndex) -> Entry? { replica.cachedEntry(at: index) ?? cache[index] }
 
-    /// Calls `resume` when the first of the entries has arrived, or should be asked for again. The others are read
-    /// ahead, as far as they can be kept.
+    /// Requests entries, and calls `resume` when the first has arrived or must be requested again. The others are read
+    /// ahead, as far as the cache can hold them.
     func read(_ indices: some Sequence<LogIndex>, then resume: @escaping () -> Void) {
         var size = 0
         for (position, index) in indices.enumerated() where position == 0 || entry(at: index) == nil {
@@ -48,7 +48,7 @@ final class MQTTStoreEntryCache {
         }
     }
 
-    /// Starts the next read, unless one is under way.
+    /// Starts the next read, unless one is in progress.
     func start() {
         guard reading == nil else { return }
         var locations: [EntryLocation] = []
@@ -88,7 +88,7 @@ final class MQTTStoreEntryCache {
         }
     }
 
-    /// Releases the kept entries, and lets the readers of failed ones try again.
+    /// Empties the cache, and lets the waiters for failed entries try again.
     func timerFired() {
         cache = [:]
         cached = Ring()

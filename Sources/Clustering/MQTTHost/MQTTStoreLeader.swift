@@ -4,12 +4,12 @@ import Primitives
 import Replication
 import Topology
 
-/// What a store's replica does while it leads: it proposes the gateways' commands, and sends them outcomes, deliveries
-/// and answers. Nothing in it outlives the leadership, because all of it follows from the state.
+/// The leader's role in an MQTT store: it proposes the gateways' commands, and sends them outcomes, deliveries and
+/// query answers. Its state is dropped on a step-down, because a new leader can derive it from the state machine.
 final class MQTTStoreLeader {
-    /// The least time between two log lines about messages that were not retained.
+    /// The minimum time between two log lines about messages that were not retained.
     private static let reportInterval = Interval.seconds(60)
-    /// The steps of one gateway's queries in one tick. A search for retained messages takes at least three.
+    /// The limit on the query steps for one gateway in one tick. A search for retained messages takes at least three.
     private static let queryStepsPerTick = 768
 
     private typealias Query = (attachment: GatewayAttachment, id: UInt64, query: MQTTStoreQuery)
@@ -21,11 +21,11 @@ final class MQTTStoreLeader {
     private var compactor = LogCompactor()
     private var pacer = ProposalPacer()
     private let sender: DeliverySender
-    /// Interrupts answers and deliveries. Applying has a pause of its own, so that neither starves the other.
+    /// Interrupts queries and deliveries. Applying entries has its own pause, so that neither starves the other.
     private var pause = WorkPause()
-    /// The work of the queries that `pause` has not been charged for.
+    /// The work of queries that has not been charged to `pause` yet.
     private var queryWork = 0
-    /// Ascending by gateway.
+    /// The attached gateways, by ascending ID.
     private var attachments: [GatewayAttachment] = []
     /// The queries of this tick, which share one linearizable read, and those of earlier reads.
     private var newQueries: [Query] = []
@@ -102,12 +102,12 @@ final class MQTTStoreLeader {
         reviewNodes()
     }
 
-    /// Tells a gateway everything that it may have missed.
+    /// Completes a gateway's attach request, and sends it everything that it may have missed.
     private func open(_ attachment: GatewayAttachment) {
         guard let request = attachment.request.take() else { return }
         let machine = store.machine
         let record = machine.gateways[attachment.header.gateway]
-        // The gateway has heard from a later leader.
+        // If the gateway has outcomes that this replica has not applied, a newer leader exists.
         guard record.applied >= request.answeredThrough else { return detach(attachment) }
         if request.filterVersion != machine.queues.index.version {
             attachment.write(.filtersAreReplaced)
@@ -182,7 +182,8 @@ final class MQTTStoreLeader {
         replica.setNeedsFlush()
     }
 
-    /// A gateway's new process attaches before the store has ended the connections of its previous one.
+    /// Returns the attachment that owns a connection. The incarnation must match, because a restarted gateway attaches
+    /// before the MQTT store has closed the connections of its previous process.
     private func owner(of connection: ConnectionID) -> GatewayAttachment? {
         guard let attachment = attachment(of: connection.gateway), attachment.isOpen else { return nil }
         return connection.incarnation == attachment.header.gateway.incarnation ? attachment : nil
@@ -231,9 +232,9 @@ final class MQTTStoreLeader {
         for query in reads.removeValue(forKey: id) ?? [] where query.attachment.isOpen { detach(query.attachment) }
     }
 
-    /// Answers a gateway's queries until their work reaches `share`.
-    private func answerQueries(of attachment: GatewayAttachment, share: Int) {
-        let limit = queryWork + share
+    /// Answers a gateway's queries until their work reaches `quota`.
+    private func answerQueries(of attachment: GatewayAttachment, quota: Int) {
+        let limit = queryWork + quota
         for _ in 0..<MQTTStoreLeader.queryStepsPerTick {
             guard queryWork < limit, hasCapacity(attachment) else { return }
             if attachment.search?.search.isFinished == false {
@@ -285,13 +286,13 @@ final class MQTTStoreLeader {
         }
         var isWorkLeft = false
         var needsTimer = false
-        // Each gateway gets its share, however much work the others have.
-        let share = max(1, store.service.workLimit / max(1, attachments.count { $0.hasWork }))
+        // Give each gateway an equal quota of work, so that a busy one cannot starve the others.
+        let quota = max(1, store.service.workLimit / max(1, attachments.count { $0.hasWork }))
         for attachment in attachments where attachment.isOpen {
             let node = attachment.gateway.node
             if !pause.isPaused && (node == host.node || !host.isBackedUp(node)) {
-                answerQueries(of: attachment, share: share)
-                let limit = sender.work + share
+                answerQueries(of: attachment, quota: quota)
+                let limit = sender.work + quota
                 while sender.work < limit, hasCapacity(attachment), let cursor = attachment.ready.popFirst() {
                     sender.deliver(cursor)
                 }

@@ -11,9 +11,10 @@ package final class MQTTStoreService: MachineService {
     let host: MachineHost
     var stores: [GroupID: HostedMQTTStore] = [:]
     var timers = DeadlineQueue<GroupID>()
-    /// The work at which proposals are cut, jobs are interrupted and replicas pause. The simulator lowers it.
+    /// The amount of work at which proposals are split, jobs are interrupted and replicas pause. The simulator lowers
+    /// it.
     package var workLimit = MQTTStoreWork.limit
-    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    /// The bug that the simulator has planted. `planted(…)` is always false in a server.
     package var planted = BugSwitch<MQTTBug>()
 
     package init(host: MachineHost) { self.host = host }
@@ -24,10 +25,8 @@ package final class MQTTStoreService: MachineService {
         return store
     }
 
-    /// Returns a copy of the state of this node's replica.
     package func machine(of group: GroupID) -> MQTTStoreMachine? { stores[group]?.machine }
 
-    /// Handles a frame of a gateway.
     package func receive(
         _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
     ) throws(DecodingFailure) {

@@ -1,19 +1,19 @@
 import MQTTStore
 import Primitives
 
-/// Holds the gateways' batches back, and cuts them, so that no entry takes long to apply.
+/// Delays and splits the gateways' batches, so that no log entry takes long to apply.
 ///
 /// The size of a batch does not bound its work: one small message may go to a hundred thousand sessions.
 struct ProposalPacer {
     private var waiting = Ring<MQTTStoreBatch>()
-    /// The estimated work of what has been proposed and may not have been applied.
+    /// The estimated work of the proposed commands that may not have been applied yet.
     private var unapplied = 0
 
     var isEmpty: Bool { waiting.isEmpty }
 
     mutating func append(_ batch: MQTTStoreBatch) { waiting.append(batch) }
 
-    /// The gateway sends its batches again when it attaches.
+    /// Drops a detached gateway's waiting batches. The gateway resends them when it attaches again.
     mutating func removeBatches(of gateway: GatewayID) {
         for _ in 0..<waiting.count {
             if let batch = waiting.popFirst(), batch.sender?.gateway != gateway { waiting.append(batch) }
@@ -38,7 +38,7 @@ struct ProposalPacer {
                 }
             }
         } catch {
-            // The machine counts the fault.
+            // Propose a malformed batch as it is. The state machine counts it as malformed.
             end = commands.count
         }
         guard end < commands.count else { return waiting.popFirst() }

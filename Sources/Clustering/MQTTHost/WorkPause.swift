@@ -2,8 +2,8 @@ import Primitives
 
 /// Interrupts a long run of work, so that the event loop polls its sockets in between.
 ///
-/// The loop runs all tasks that are due before it polls. The time of a tick is that of its start, so a pause that was
-/// measured from it would be over before the work is. The pause is therefore measured from the next tick.
+/// The loop runs all due tasks before it polls. A tick's clock is read at its start, so a pause measured from then
+/// would end before the work does. The pause is therefore measured from the next tick.
 struct WorkPause {
     private enum State {
         case working
@@ -21,7 +21,7 @@ struct WorkPause {
 
     var isPaused: Bool { if case .working = state { false } else { true } }
 
-    /// Returns the time for a timer if a pause begins.
+    /// Adds work. If that starts a pause, returns when to call `timerFired`.
     mutating func charge(_ added: Int, limit: Int, now: Instant) -> Instant? {
         guard added > 0, !isPaused else { return nil }
         if now > since + WorkPause.horizon {
@@ -36,7 +36,7 @@ struct WorkPause {
         return nextTick
     }
 
-    /// Returns the time for another timer, if it needs one.
+    /// Advances the pause, and returns when to call this method again, if at all.
     mutating func timerFired(now: Instant) -> Instant? {
         switch state {
         case .beginning(let start) where start <= now:
