@@ -48,7 +48,6 @@ extension SessionID {
         writer.writeVarint(number)
     }
 
-    /// - Throws: when the bytes end early or the number is out of bounds.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let node = NodeID(try reader.read())
         let loop = try reader.read(UInt16.self)
@@ -66,7 +65,6 @@ extension ConsumerID {
         writer.writeVarint(UInt64(number))
     }
 
-    /// - Throws: when the bytes end early or a number is out of bounds.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let session = try SessionID(decoding: &reader)
         self.init(session: session, number: try reader.readVarint32("consumer number"))

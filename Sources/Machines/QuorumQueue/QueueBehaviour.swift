@@ -1,22 +1,22 @@
-/// What differs between the versions of the queue's state machine. A log is replayed by the rules of the version that
-/// wrote it, so no rule of a released version may change.
+/// The rules that differ between versions of the queue's state machine. A log is replayed by the rules of the version
+/// that wrote it, so no rule of a released version may change.
 package struct QueueBehaviour: Sendable {
     private let version: UInt32
 
     package init(_ version: UInt32) { self.version = version }
 
-    /// Deliveries and limits are settled before a command such as `get` looks at the queue.
+    /// The queue delivers messages and enforces its limits before it applies a command such as `get`.
     package var servesBeforeQueries: Bool { version >= 2 }
-    /// A lost consumer fails only its oldest message, and another may take its place.
+    /// Only a lost consumer's oldest message counts as a failed delivery, and a new consumer may replace a lost one.
     package var replacesLostConsumers: Bool { version >= 2 }
     package var storesSeal: Bool { version >= 2 }
     package var storesGapsAsRanges: Bool { version >= 2 }
 
     package var sealsBeforeAutoDeletion: Bool { version >= 3 }
     package var ordersDueMessagesByAge: Bool { version >= 3 }
-    /// Numbered messages may arrive out of order.
+    /// Deduplication tracks gaps in a publisher's sequence numbers, so that messages may arrive out of order.
     package var tracksSkippedNumbers: Bool { version >= 3 }
-    /// Dead letters count against a limit only if they have an exchange to go to.
+    /// Dead letters count against a length limit only if the queue has a dead-letter exchange.
     package var ignoresParkedForLimit: Bool { version >= 3 }
 
     /// Retries of forwarding a dead letter do not count as deliveries.
@@ -24,14 +24,14 @@ package struct QueueBehaviour: Sendable {
     package var countsAutoAckInFlight: Bool { version >= 4 }
     package var reportsDeadLetteredRefusals: Bool { version >= 4 }
     package var marksRevivedAsRedelivered: Bool { version >= 4 }
-    /// A publisher's first number need not be its lowest.
+    /// Deduplication also tracks sequence numbers below the first one received from a publisher.
     package var acceptsLowerNumbers: Bool { version >= 4 }
 
     package var recordsLengths: Bool { version >= 5 }
-    /// Without this, two full queues that dead-letter to each other would wait for ever.
+    /// A queue ignores its own dead letters when it admits one. Otherwise two full queues could block each other.
     package var admitsDeadLettersPastOwn: Bool { version >= 5 }
 
-    /// A refused message holds up later ones until its retry.
+    /// A nacked message blocks later ones until its retry.
     package var backsOffInOrder: Bool { version >= 6 }
     package var isolatesPoisonMessages: Bool { version >= 6 }
     package var keepsDeadLettersInOrder: Bool { version >= 6 }

@@ -1,4 +1,4 @@
-/// A rule of the queue state machine that the simulator breaks on purpose.
+/// The bugs that the simulator can plant in the queue state machine, to test that its checks detect them.
 package enum QueueBug: Hashable, Sendable {
     /// Each process serves consumers in a different order, as it would by iterating over a `Dictionary`.
     case servesByHash(seed: UInt64)
@@ -12,7 +12,7 @@ package enum QueueBug: Hashable, Sendable {
     case letsLinksOvertake
     /// When a shovel or federation link reconnects, its old consumer keeps its unsettled messages.
     case keepsOldLinkConsumers
-    /// A message that waits for a retry does not hold its group.
+    /// A message that waits for a retry does not use a slot of its group, so later messages overtake it.
     case retryFreesSlot
     /// Redeliveries do not count against the delivery rate.
     case redeliveriesAreFree
@@ -22,12 +22,12 @@ package enum QueueBug: Hashable, Sendable {
     case deliveryKeepsKey
     /// A repeated move stores its messages again.
     case ignoresReceipts
-    /// The messages of an abandoned move vanish instead of returning.
+    /// The messages of an abandoned move are deleted instead of returning to the queue.
     case lapsedReservationIsLost
-    /// A new leader does not reserve the messages that its predecessor may have sent ahead.
+    /// A new leader does not reserve the messages that its predecessor may have delivered speculatively.
     case forgetsLookahead
-    /// The floor ignores the dead letters that the forwarder holds.
+    /// `DeadLetterFloor` ignores the dead letters that the forwarding consumer holds.
     case floorPassesBlockedLetters
-    /// An edit of one blocked letter takes all of them from the forwarder.
+    /// An edit of one blocked dead letter recalls all of them from the forwarding consumer.
     case recallsAllLetters
 }

@@ -43,7 +43,7 @@ public struct Delivery: Hashable, Sendable {
     public var history: DeliveryRecord
     /// Whether the consumer is a shovel or federation link, which is also told the messages' log positions.
     public var isForLink: Bool
-    /// For dead letters that have numbers, what to add to their log positions to get those; otherwise 0.
+    /// For numbered dead letters, the offset from log position to dead letter number; otherwise 0.
     public var deadLetterOffset: UInt64
 
     public init(
@@ -60,14 +60,14 @@ public struct Delivery: Hashable, Sendable {
         self.deadLetterOffset = deadLetterOffset
     }
 
-    /// The last message's delivery number.
     @inlinable public var lastNumber: UInt64 { firstNumber &+ UInt64(count) &- 1 }
     /// The numbers of the delivered messages within their log entry, from 0.
     @inlinable public var ordinals: Range<Int> { Int(firstOrdinal)..<Int(firstOrdinal) + Int(count) }
 }
 
 extension [QueueEffect] {
-    /// Groups deliver one message at a time. Joining neighbours in the log lets the leader send them as one range.
+    /// Appends a delivery, merged with the previous one if contiguous. Message groups deliver one message at a time,
+    /// and merging lets the leader send them as one range.
     @inline(never)
     mutating func append(merging next: Delivery) {
         guard case .deliver(var joined)? = last, joined.index == next.index,

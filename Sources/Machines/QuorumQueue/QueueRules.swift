@@ -1,8 +1,6 @@
 public import Primitives
 
-/// How a full queue handles a published message.
 public enum OverflowRule: UInt8, Hashable, Sendable {
-    /// The queue accepts the message, and drops or dead-letters messages from its head.
     case dropHead = 0
     /// The queue rejects the message. A publisher in confirm mode gets a `basic.nack`.
     case rejectPublish = 1
@@ -12,11 +10,9 @@ public enum OverflowRule: UInt8, Hashable, Sendable {
 
 /// Which requeued messages wait before they are delivered again.
 public enum DelayedRetryRule: UInt8, Hashable, Sendable {
-    /// No message is delayed.
     case disabled = 0
-    /// Every requeued message is delayed.
     case all = 1
-    /// Messages whose delivery failed are delayed.
+    /// Only messages whose delivery failed are delayed.
     case failed = 2
     /// Messages that were requeued without a failure are delayed.
     case returned = 3
@@ -27,7 +23,7 @@ public enum DelayedRetryRule: UInt8, Hashable, Sendable {
     /// How often a nacked message is redelivered immediately before the back-off begins.
     static let immediateRetries: UInt32 = 10
     private static let longestDoubling: UInt32 = 9
-    /// The longest back-off for which a sole consumer gets no other message, in milliseconds.
+    /// The cap on a back-off during which a sole consumer gets no other message, in milliseconds.
     package static let longestHold: UInt64 = 4_000
 
     /// Returns the back-off in milliseconds after this many failures, or nil for immediate redelivery.
@@ -46,13 +42,11 @@ public struct QueueRules: Hashable, Sendable {
     /// The limit on the ready messages' body bytes. Before state machine version 5, messages that were enqueued before
     /// the limit was set do not count.
     public var maxLengthBytes: UInt64?
-    /// What happens to a publish when the queue is at its length or byte limit.
     public var overflow = OverflowRule.dropHead
     /// The number of failed deliveries allowed for a message; nil for no limit.
     public var deliveryLimit: UInt32? = QueueRules.defaultLimit
-    /// Whether a user has set a limit that equals the default. Requires state machine version 8.
+    /// Whether a user has explicitly set the delivery limit to its default value. Requires state machine version 8.
     public var hasChosenDefaultLimit = false
-    /// Whether dead letters are published to a dead-letter exchange.
     public var hasDeadLetterExchange = false
     /// Whether a message over the delivery limit is dropped, instead of kept, if there is no dead-letter exchange.
     public var dropsFailed = false
@@ -62,9 +56,7 @@ public struct QueueRules: Hashable, Sendable {
     /// The highest message priority. If it is set, messages without a priority have priority 0. If it is nil, a classic
     /// queue ignores priorities and a quorum queue uses its full range.
     public var maxPriority: UInt8?
-    /// Whether only one consumer is served at a time.
     public var singleActiveConsumer = false
-    /// Which requeued messages are delayed before redelivery.
     public var delayedRetry = DelayedRetryRule.refused
     /// The retry delay in milliseconds, which is multiplied by the number of failures (at least 1).
     public var delayedRetryMin: UInt64 = 0
@@ -75,15 +67,15 @@ public struct QueueRules: Hashable, Sendable {
     public var delayedRetryMultiplier: UInt8 = 0
     /// The percentage by which a retry delay may be shortened at random.
     public var delayedRetryJitter: UInt8 = 0
-    /// Any other value than the default requires the feature `work_queues` on all nodes.
+    /// The queue-wide delivery limits and message groups. Non-default values require the feature `work_queues`.
     public var limits = DeliveryLimits()
 
     public static let defaultLimit: UInt32 = 20
-    /// How often a message fails beyond the default limit if its back-off was cut short to `longestHold`.
+    /// The extra failures allowed beyond the default limit if a message's back-off was capped at `longestHold`.
     static let extraFailures = QueueRules.defaultLimit - DelayedRetryRule.immediateRetries
 
-    /// Whether a message that is over the delivery limit stays all the same. Short retries use the default limit up
-    /// within 35 seconds, so a brief outage would otherwise park one message after another.
+    /// Whether a message over the default delivery limit is retried anyway. Capped back-offs exhaust that limit within
+    /// 35 seconds, so a brief outage would otherwise park one message after another.
     func allowsExtraFailure(_ state: MessageState, _ reason: ReturnReason, hasShortRetries: Bool) -> Bool {
         guard deliveryLimit == QueueRules.defaultLimit, !hasChosenDefaultLimit, delayedRetry == .refused,
             !singleActiveConsumer, state.group == 0
@@ -93,7 +85,6 @@ public struct QueueRules: Hashable, Sendable {
         return reason == .refused && hasShortRetries
     }
 
-    /// Creates the rules of a queue without arguments or policies.
     public init() {}
 
     /// Returns the effective priority in this queue of a message that was published with `priority`.
@@ -182,7 +173,6 @@ extension QueueRules {
         writer.write(delayedRetryJitter)
     }
 
-    /// - Throws: when the bytes end early or hold what `encode(into:)` does not write.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let flags = try reader.read(UInt16.self)
         guard flags < 1 << QueueRules.flagCount else { throw .invalid("rules' flags") }

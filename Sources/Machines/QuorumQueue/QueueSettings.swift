@@ -2,7 +2,6 @@
 public struct QueueSettings: Hashable, Sendable {
     /// The version of the machine's behaviour that the queue starts with.
     public var version: UInt32
-    /// The maximum number of open sessions.
     public var sessionLimit: Int
     /// The maximum number of consumers, including detached ones that still hold messages.
     public var consumerLimit: Int
@@ -12,7 +11,6 @@ public struct QueueSettings: Hashable, Sendable {
     /// eighth is discarded. A queue client has at most half this many commands in flight.
     public var outcomeLimit: Int
 
-    /// Creates settings. The limits and the prefetch must be positive.
     public init(
         version: UInt32 = 1, sessionLimit: Int = 65_536, consumerLimit: Int = 65_536,
         defaultPrefetch: UInt32 = 2_000, outcomeLimit: Int = 65_536

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The messages that no consumer holds, and what the queue records about single messages.
+/// The messages that no consumer holds, and per-message data such as annotations and job keys.
 package struct Backlog: Sendable {
     var ready = ReadySet()
     var delayed = DelayedMessages()
@@ -13,15 +13,15 @@ package struct Backlog: Sendable {
     var unreadyCount: Int { delayed.count + deadLetters.count + reserved.count }
 
     package var reservedCount: Int { reserved.count }
-    /// Whether the order of delivery differs from that of the log because jobs were replaced.
+    /// Whether any message has inherited a replaced job's place, so that delivery order differs from log order.
     package var hasHeirs: Bool { !ready.places.isEmpty }
 
-    /// The place that a message has inherited from the job that it replaced.
+    /// The place in the delivery order that a message has inherited from the job that it replaced, if any.
     package func place(of id: MessageID) -> MessageID? {
         ready.places.first(in: MessageRun(first: Position(id), count: 1, state: .plain))?.place.messageID
     }
 
-    /// Whether `forget` has anything to do for messages that were delivered.
+    /// Whether any message has annotations or an inherited place, which `forget` must drop when it is settled.
     @inline(__always)
     package var hasNotes: Bool { !annotations.isEmpty || !ready.places.isEmpty }
 
@@ -34,7 +34,7 @@ package struct Backlog: Sendable {
 
     var nextTimeout: UInt64 { min(min(ready.nextExpiry, delayed.nextDue), reserved.deadlines.next) }
 
-    /// Ends the reservations and the remembered keys whose time has passed.
+    /// Ends the move reservations and forgets the job keys that have expired by `time`.
     @inline(never)
     mutating func expireRecords(at time: UInt64, _ planted: BugSwitch<QueueBug>) {
         jobs.expire(at: time)
@@ -45,7 +45,8 @@ package struct Backlog: Sendable {
 
     // MARK: Single messages
 
-    /// Finds a message that is not reserved. It prepares a ready message for removal, so it changes the snapshot.
+    /// Finds a message that is not reserved. Mutating, because it prepares a ready message for removal, which changes
+    /// the snapshot.
     mutating func find(_ position: Position) -> WaitingMessage? {
         if let item = delayed.runs.message(at: position) {
             return WaitingMessage(run: item.run, status: .delayed, isBackOff: item.isBackOff, due: item.rank)
@@ -54,7 +55,7 @@ package struct Backlog: Sendable {
         return ready.find(position).map { WaitingMessage(run: $0, status: .ready) }
     }
 
-    /// Removes a message that `find` has returned. It keeps its group's slot, if it has one.
+    /// Removes a message that `find` has returned, without freeing any slot that it uses in its message group.
     private mutating func detach(_ message: WaitingMessage) {
         switch message.status {
         case .ready, .unacknowledged: ready.remove(message.run)
@@ -81,7 +82,7 @@ package struct Backlog: Sendable {
 
     // MARK: Reservations
 
-    /// Reserves a message, or extends its reservation. Returns false if there are too many.
+    /// Reserves a message for a move, or extends its reservation. Returns false at the limit on reservations.
     mutating func reserve(_ reservation: Reservations.Reservation) -> Bool {
         let message = reservation.message
         if let earlier = reserved[message.run.first] {
@@ -95,7 +96,7 @@ package struct Backlog: Sendable {
         return true
     }
 
-    /// Puts a reserved message back.
+    /// Ends a reservation, and returns the message to its former status.
     mutating func release(_ reservation: Reservations.Reservation) {
         let message = reservation.message
         switch message.status {
@@ -111,7 +112,7 @@ package struct Backlog: Sendable {
         adjustSlot(ofReserved: reservation.message, by: -1)
     }
 
-    /// A ready message uses a slot while it is reserved, so that its group stays in order if the move fails.
+    /// A reserved ready message uses a slot of its message group, so that the group stays in order if the move fails.
     private mutating func adjustSlot(ofReserved message: WaitingMessage, by change: Int) {
         guard message.status == .ready, message.run.state.group != 0 else { return }
         ready.groups.adjustSlots(of: message.run.state.group, retrying: change)
@@ -150,9 +151,9 @@ package struct Backlog: Sendable {
         ready.insert(&runs)
     }
 
-    /// Frees the slots of dead letters, and resets the counters that detect poison messages.
-    private mutating func revived(_ letters: MessageRun, version: UInt32) -> MessageRun {
-        var run = letters
+    /// Prepares dead letters for redelivery: frees their group slots, and resets their poison message counters.
+    private mutating func revived(_ dead: MessageRun, version: UInt32) -> MessageRun {
+        var run = dead
         // A consumer received and rejected this message, so its next delivery is a redelivery.
         if QueueBehaviour(version).marksRevivedAsRedelivered, run.state.death == .rejected {
             run.state.redelivered = true
@@ -207,7 +208,7 @@ extension Backlog {
         }
     }
 
-    /// Writes the optional sections that edits and jobs need.
+    /// Writes the optional snapshot sections: spans, inherited places, move reservations and job keys.
     func encodeSections(into writer: inout ByteWriter) {
         ready.encodeSpans(into: &writer)
         ready.places.encodeSection(into: &writer)

@@ -1,14 +1,15 @@
 import Primitives
 
-/// The lowest number among a queue's unsettled dead letters and moves. It travels with each of them, so that a target
-/// can forget all lower numbers. Requires state machine version 8.
+/// The low-water mark of a queue's dead letter numbers: the lowest among its unsettled dead letters and moves. Each of
+/// those messages carries it, so that a target queue can drop its deduplication state for lower numbers. Requires state
+/// machine version 8.
 ///
-/// The floor only rises, unless the queue loses the end of its log. Floors are therefore ordered by their epoch and
-/// time, and a target follows the newest even if its number is lower.
+/// The floor only rises, unless a forced recovery loses the end of the queue's log. Floors are therefore ordered by
+/// epoch and time, and a target adopts the newest floor even if its number is lower.
 public struct DeadLetterFloor: Hashable, Sendable {
-    /// Counts the forced recoveries.
+    /// The number of forced recoveries.
     let epoch: UInt64
-    /// In milliseconds.
+    /// The queue's wall time in milliseconds when the floor was computed.
     let time: UInt64
     let number: UInt64
 
@@ -18,7 +19,7 @@ public struct DeadLetterFloor: Hashable, Sendable {
 }
 
 extension DeadLetterFloor {
-    /// Takes time in proportion to the unsettled letters. The parameter is `inout` only to avoid a copy.
+    /// Computes the floor in time linear in the unsettled dead letters. `queue` is `inout` only to avoid a copy.
     package init(of queue: inout QueueMachine) {
         var lowest = queue.deadLetterNumbers.next
         func include(_ run: MessageRun) {

@@ -1,16 +1,16 @@
 import Primitives
 
-/// Numbers a queue's dead letters and moved messages as they leave, so that their targets recognize a repetition.
+/// Assigns sequence numbers to a queue's outgoing dead letters and moved messages, so that targets can deduplicate.
 struct DeadLetterNumbers: Sendable {
-    /// 0 until `skip` is first called.
+    /// The next number to assign; 0 until `skip` is first called.
     var next: UInt64 = 0
-    /// The epoch of the last forced recovery, and the queue's first entry in it.
+    /// The epoch that the last forced recovery began, and the index of the queue's first entry in that epoch.
     private(set) var epoch: UInt64 = 0
     private var epochStart = LogIndex.zero
     private static let marker: UInt8 = 0x4E
 
-    /// Leaves a wide gap at the start of a term. A forced recovery can lose the end of the log, and a target would
-    /// drop a new letter that had the number of a lost one. The term keeps the numbers apart if the clock does not.
+    /// Skips far ahead at the start of a term. A forced recovery can lose the end of the log, and a target would drop a
+    /// new dead letter that reused a lost one's number. A hash of the term separates the numbers if the clock fails to.
     mutating func skip(at entry: Entry, time: WallTime) {
         let term = entry.term
         if term.rawValue / Term.countPerEpoch > epoch {
@@ -19,19 +19,20 @@ struct DeadLetterNumbers: Sendable {
         next = max(next, min(time.milliseconds, 1 << 43) << 20) &+ 1 &+ (term.rawValue &* 0x9E37_79B9_7F4A_7C15) >> 28
     }
 
-    mutating func assign(to letters: inout MessageRun) {
-        letters.state.deadLetterOffset = next &- letters.first.rawValue
-        next &+= UInt64(letters.count)
+    mutating func assign(to deadLetters: inout MessageRun) {
+        deadLetters.state.deadLetterOffset = next &- deadLetters.first.rawValue
+        next &+= UInt64(deadLetters.count)
     }
 
-    /// Returns nil before state machine version 7.
+    /// Returns the next number, for a moved message; nil before state machine version 7.
     mutating func take() -> UInt64? {
         guard next != 0 else { return nil }
         next &+= 1
         return next &- 1
     }
 
-    /// A message from before a forced recovery may have left under another number, in the lost end of the log.
+    /// Counts messages from before a forced recovery as possible duplicates: the lost end of the log may have forwarded
+    /// them under other numbers.
     func countIfRecovered(_ run: MessageRun, in traffic: inout QueueTraffic) {
         if run.first.index < epochStart { traffic.recordUnchecked(Int(run.count)) }
     }

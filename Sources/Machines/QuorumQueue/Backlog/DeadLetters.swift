@@ -1,12 +1,12 @@
 /// The dead letters that wait to be published, in the order in which they were dead-lettered.
 struct DeadLetters: Sendable {
-    /// Ranks grow in both directions from here. They differ between replicas, so only their order may matter.
+    /// The initial rank, from which ranks grow in both directions. Replicas agree only on the order of the ranks.
     private static let middleRank: UInt64 = 1 << 63
 
     private(set) var runs = IndexedRuns()
     /// The size of the dead letters, as counted towards the queue's byte limit.
     private(set) var bytes = 0
-    /// How many of them a forwarder has had, so that they have numbers.
+    /// How many of the dead letters have a number, because they were delivered to the forwarding consumer before.
     private(set) var numberedCount = 0
     /// The dead letters that the forwarding consumer last reported as unpublishable. They are not in `count`.
     var blocked = BlockedDeadLetters()
@@ -22,7 +22,7 @@ struct DeadLetters: Sendable {
 
     private mutating func insert(_ run: MessageRun, rank: UInt64) {
         adjustTotals(run, by: 1)
-        // The parts of a divided run share a rank, and stay in order by their positions.
+        // If the run is split later, its parts share this rank and are ordered by log position.
         runs.insert(joining: IndexedRuns.Item(rank: rank, place: run.first, run: run))
     }
 

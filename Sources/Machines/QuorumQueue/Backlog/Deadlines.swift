@@ -1,4 +1,4 @@
-/// Message positions by a wall time in milliseconds.
+/// Message positions, ordered by a deadline that is a wall time in milliseconds.
 struct Deadlines: Sendable {
     private struct Deadline: Sendable {
         var time: UInt64
@@ -15,7 +15,7 @@ struct Deadlines: Sendable {
         all.insert(Deadline(time: time, position: position), at: index(of: position, at: time))
     }
 
-    /// The deadline must be present.
+    /// Removes a deadline, which must be present.
     mutating func remove(_ position: Position, at time: UInt64) { all.remove(at: index(of: position, at: time)) }
 
     private func index(of position: Position, at time: UInt64) -> SortedChunks<Deadline>.Index {

@@ -17,7 +17,7 @@ struct DelayedMessages: Sendable {
         runs.insert(IndexedRuns.Item(rank: due, place: run.first, run: run, isBackOff: isBackOff))
     }
 
-    /// Makes each message due at its own time, up to `jitter` milliseconds early. All replicas choose the same.
+    /// Delays each message until up to `jitter` milliseconds before `due`. All replicas compute the same jitter.
     mutating func insert(_ run: MessageRun, due: UInt64, jitter: UInt64) {
         var rest = run
         while rest.count > 0 {

@@ -3,8 +3,8 @@ import Primitives
 /// Messages that were never delivered, in log order and run-length encoded. A series of log entries with the same
 /// message count takes 16 bytes. If expiry times or lengths are tracked, each series of equal values takes 32 more.
 ///
-/// Removing a message from the middle first moves it and all older ones to `spans`, which take 48 bytes a series. No
-/// message moves twice, and a queue that removes only from the front never pays for it.
+/// To remove a message from the middle, it and all older messages first move to `spans`, at 48 bytes per series. No
+/// message moves twice, and a queue that removes only from the front never uses `spans`.
 struct FreshRuns: Sendable {
     private typealias Run = EntrySpan
 
@@ -107,7 +107,7 @@ struct FreshRuns: Sendable {
         (0..<runs.count).partitioningIndex { runs[$0].end > position }
     }
 
-    /// Restores the oldest messages from a snapshot, after the others.
+    /// Restores `spans` from a snapshot. Call it after the newer messages have been restored.
     mutating func restore(_ restored: FreshSpans) throws(DecodingFailure) {
         guard let last = restored.items.last, first.map({ last.span.end <= $0 }) ?? true else {
             throw .invalid("order of messages")

@@ -14,12 +14,12 @@ struct EntrySpan: Sendable {
         first <= position && position < end && first.ordinal..<first.ordinal + count ~= position.ordinal
     }
 
-    /// The number of entries before the one of `position`.
+    /// The number of this span's entries that precede the entry of `position`.
     func entries(before position: Position) -> UInt32 {
         min(entries, UInt32(clamping: max(position, first).index.rawValue - first.index.rawValue))
     }
 
-    /// Visits each entry's messages from the entry of `start` on. Returns false as soon as `visit` does.
+    /// Visits the messages entry by entry, beginning with the entry of `start`. Returns false as soon as `visit` does.
     func scan(from start: Position, _ visit: (Position, Int) -> Bool) -> Bool {
         (entries(before: start)..<entries).allSatisfy { visit(first.advanced(entries: $0), Int(count)) }
     }
@@ -35,7 +35,7 @@ struct FreshSpans: Sendable {
     private(set) var items = SortedChunks<Item>()
     private(set) var count = 0
 
-    /// The messages must follow all others. Spans are joined, because replicas may divide them differently.
+    /// Appends the newest messages. Adjacent spans are merged, so that all replicas store the same spans.
     mutating func append(_ span: EntrySpan, state: MessageState) {
         count += span.messageCount
         guard var last = items.last, last.state == state, last.span.count == span.count,
@@ -56,7 +56,7 @@ struct FreshSpans: Sendable {
         return run
     }
 
-    /// Removes messages that lie within one span. Up to four parts of it remain.
+    /// Removes messages that lie within one span, which may split the span into four.
     mutating func remove(_ run: MessageRun) {
         let at = items.search { $0.span.end > run.first }
         guard let item = items[at] else { return }

@@ -4,9 +4,9 @@
 /// runs when it inserts them must also join them when it reads, so that all replicas deliver and encode the same.
 struct IndexedRuns: Sendable {
     struct Item: Sendable {
-        /// Runs are ordered by rank, and then by place.
+        /// The primary sort key. Runs of equal rank are ordered by `place`.
         var rank: UInt64
-        /// The run's position, or the one that a single message has inherited from a job that it replaced.
+        /// The run's log position, or the position that a single message has inherited from the job that it replaced.
         var place: Position
         var run: MessageRun
         /// For delayed messages: whether the delay is the default back-off after repeated nacks.
@@ -40,7 +40,7 @@ struct IndexedRuns: Sendable {
     private typealias Index = SortedChunks<Item>.Index
 
     private var items = SortedChunks<Item>()
-    /// By position.
+    /// The sort keys of `items`, ordered by log position.
     private var keys = SortedChunks<Key>()
     /// The number of messages.
     private(set) var count = 0
@@ -69,7 +69,7 @@ struct IndexedRuns: Sendable {
         return position < item.run.end ? item : nil
     }
 
-    /// None of the messages may be present already.
+    /// Inserts messages, none of which may be present already.
     mutating func insert(_ item: Item) {
         count += Int(item.run.count)
         items.insert(item, at: index(of: item.key))
@@ -107,7 +107,7 @@ struct IndexedRuns: Sendable {
         } else {
             remove(rest, at: at)
         }
-        // The rest is inserted anew, because it must follow a message that has just inherited the removed place.
+        // Reinsert the remainder, because it must sort after a replacement that has just inherited the removed place.
         _ = rest.split(at: Int(run.count))
         if rest.run.count > 0 { insert(rest) }
     }
@@ -167,7 +167,7 @@ struct IndexedRuns: Sendable {
         return runs
     }
 
-    /// Visits by position the runs that end after `start`, until `visit` returns false.
+    /// Visits the runs that end after `start` in log order, until `visit` returns false.
     func scan(from start: Position, _ visit: (Item) -> Bool) {
         let first = item(containing: start)?.run.first ?? start
         keys.scan(from: keys.search { $0.first >= first }) { items[index(of: $0)].map(visit) ?? false }

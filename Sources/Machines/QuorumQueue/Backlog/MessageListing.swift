@@ -1,14 +1,12 @@
 public import Primitives
 
-/// What a message in a queue is doing, as an operator sees it. The raw value is part of the log and snapshot formats.
+/// A message's status as operators see it. The raw value is part of the log and snapshot formats.
 public enum MessageStatus: UInt8, Hashable, Sendable, CaseIterable {
-    /// It waits for a consumer.
     case ready = 0
-    /// It waits for a publish delay or retry delay to end.
+    /// Waiting for a publish delay or retry delay to end.
     case delayed = 1
-    /// A consumer holds it.
     case unacknowledged = 2
-    /// It is a dead letter that is still in the queue.
+    /// Dead-lettered, but still in the queue.
     case parked = 3
 }
 
@@ -24,7 +22,7 @@ public struct ListedRange: Hashable, Sendable {
     public var consumer: ConsumerID?
     /// Whether an operator is moving the messages.
     public var isReserved = false
-    /// In a ``PlaceListing``, the place that a single message has inherited.
+    /// In a ``PlaceListing``, the position that this message has inherited from the job that it replaced.
     public var place: MessageID?
 
     init(_ first: Position, count: Int) {
@@ -44,19 +42,19 @@ public struct ListedRange: Hashable, Sendable {
     fileprivate var end: Position { first.advanced(by: ordinals.count) }
 }
 
-/// Collects the lowest positions of a range from several sources, each of which is ordered by position.
+/// Merges several lists that are ordered by log position, and keeps the first `limit` messages from `start` on.
 private struct MessageListing {
     let start: Position
     let limit: Int
-    /// No later message can be in the result.
+    /// An upper bound on the positions in the result. It falls whenever one list yields `limit` messages.
     var last = Position(rawValue: .max)
     private var ranges: [ListedRange] = []
-    /// The messages from the current source.
+    /// The number of messages taken from the current list.
     private var count = 0
 
     init(from start: Position, limit: Int) { (self.start, self.limit) = (start, limit) }
 
-    /// Returns whether the source should continue.
+    /// Adds a range of messages. Returns whether to continue with the current list.
     private mutating func add(_ listed: ListedRange) -> Bool {
         guard listed.first <= last else { return false }
         guard listed.end > start else { return true }
@@ -85,7 +83,7 @@ private struct MessageListing {
         ready.groups.positions.scan(from: start) { add(ListedRange($0, count: $1)) }
     }
 
-    /// - Parameter held: the messages of that status that consumers hold, ascending.
+    /// - Parameter held: The messages with this status that consumers hold, in log order.
     mutating func collect(_ status: MessageStatus, from backlog: Backlog, held: [ListedRange]) -> [ListedRange] {
         _ = held[held.partitioningIndex { $0.end > start }...].allSatisfy { add($0) }
         switch status {
@@ -111,7 +109,7 @@ private struct MessageListing {
 }
 
 extension [Consumer] {
-    /// The held messages of a status, ascending.
+    /// The messages with this status that the consumers hold, in log order.
     fileprivate func held(_ status: MessageStatus) -> [ListedRange] {
         if status == .ready {
             return first { $0.lookahead.reserved > 0 }?.reservedRuns.map { ListedRange($0, isReserved: true) } ?? []
@@ -130,7 +128,7 @@ extension [Consumer] {
 }
 
 extension QueueMachine {
-    /// The number of messages that a whole listing has.
+    /// The number of messages with this status, as a complete listing would show them.
     public func count(of status: MessageStatus) -> Int {
         var count =
             switch status {
@@ -143,14 +141,14 @@ extension QueueMachine {
         return count
     }
 
-    /// Lists up to `limit` messages by ascending ID. Only the messages that consumers hold are visited beyond that.
+    /// Lists up to `limit` messages by ascending ID. The cost grows with `limit` and with the unsettled messages.
     public func messages(_ status: MessageStatus, after id: MessageID, limit: Int) -> [ListedRange] {
         guard id.index <= appliedIndex else { return [] }
         var listing = MessageListing(from: Position(id).advanced(by: 1), limit: limit)
         return listing.collect(status, from: backlog, held: consumers.held(status))
     }
 
-    /// Lists those of the given messages that have the status, one range for each and in the order given.
+    /// Lists the messages among `ids` that have this status, with one range for each, in the order of `ids`.
     public func messages(_ status: MessageStatus, among ids: [MessageID]) -> [ListedRange] {
         let held = consumers.held(status)
         return ids.flatMap { id in
@@ -160,7 +158,7 @@ extension QueueMachine {
         }
     }
 
-    /// Lists up to `limit` ready messages in the order of delivery. It works on a copy of their index.
+    /// Lists up to `limit` ready messages in delivery order, without changing the queue.
     public func nextMessages(limit: Int) -> [ListedRange] {
         var copy = backlog.ready
         return copy.peek(skipping: 0, count: limit).map { ListedRange($0) }

@@ -1,28 +1,29 @@
 package import Primitives
 
-/// Messages whose move has taken so long that their queue's leader finishes it.
+/// Messages whose move to another queue has timed out, so that the source queue's leader must finish it.
 package struct OverdueMove: Sendable {
     package struct Message: Sendable {
         package let id: MessageID
         package let number: UInt64
-        /// In milliseconds.
+        /// The message's remaining delay in milliseconds, if any.
         package let delay: UInt64?
-        /// Empty until the leader has read it from the log.
+        /// The stored message. Empty until the leader has read it from the log.
         package var envelope = Bytes()
     }
 
-    /// The milliseconds that a move is left to the node that began it.
+    /// For how many milliseconds the node that began a move may finish it, before the leader takes over.
     package static let timeout: UInt64 = 2_000
     private static let messageLimit = 1_024
 
     package let order: MoveOrder
     package let status: MessageStatus
-    /// By ascending number.
+    /// The messages, by ascending move number.
     package var messages: [Message]
-    /// Set by the leader, from state machine version 8 on.
+    /// The source queue's floor, which the leader sets from state machine version 8 on.
     package var floor: DeadLetterFloor?
 
-    /// Takes the oldest move to the destination that follows `previous`, so that an unavailable one delays no other.
+    /// Selects the oldest overdue move to the next destination after `previous`. Destinations take turns, so that an
+    /// unavailable one delays no other.
     package init?(in backlog: borrowing Backlog, at time: WallTime, after previous: UInt64) {
         let now = time.milliseconds
         var overdue: [Reservations.Reservation] = []

@@ -1,27 +1,27 @@
 import Primitives
 
-/// Lists messages by their places: a replacement stands where the job stood that it replaced, and any other message at
-/// its own ID. A copy of the queue that is made in this order delivers like the original.
+/// One page of messages, ordered by *place*. A message that replaced a job takes that job's place; any other message's
+/// place is its own ID. A copy of the queue that is made in this order delivers in the same order as the original.
 public struct PlaceListing: Sendable {
-    /// It can be empty although `next` is set.
+    /// The page's messages. The page can be empty although `next` is set.
     public private(set) var ranges: [ListedRange] = []
-    /// The place after which the next listing begins; nil at the end.
+    /// The place after which the next page begins; nil on the last page.
     public private(set) var next: MessageID?
 
     /// Examines at most `limit` replacements and `limit` other messages.
     ///
-    /// - Parameter end: the highest ID to list, so that later replacements are left out like all later messages.
+    /// - Parameter end: The highest ID to list. Newer messages are omitted, even if they inherited an earlier place.
     public init(_ status: MessageStatus, of machine: QueueMachine, after start: MessageID, end: MessageID, limit: Int) {
         let places = machine.backlog.ready.places
-        var heirs: [InheritedPlaces.Heir] = []
+        var replacements: [InheritedPlaces.Heir] = []
         places.byPlace.scan(from: places.byPlace.search { $0.place > Position(start) }) {
-            heirs.append($0)
-            return heirs.count < limit
+            replacements.append($0)
+            return replacements.count < limit
         }
         let byID = machine.messages(status, after: start, limit: limit)
-        // Beyond the end of a full list, the other one could overtake its messages.
+        // If either list was cut off at `limit`, end the page there; otherwise its remaining messages would be skipped.
         var last = Position(end)
-        if heirs.count == limit { last = min(last, heirs[limit - 1].place) }
+        if replacements.count == limit { last = min(last, replacements[limit - 1].place) }
         if let final = byID.last, byID.reduce(0, { $0 + $1.ordinals.count }) == limit {
             last = min(last, final.first.advanced(by: final.ordinals.count - 1))
         }
@@ -32,7 +32,7 @@ public struct PlaceListing: Sendable {
                 if place == nil { ranges.append(range) }
             }
         }
-        let wanted = heirs.filter { $0.place <= last && $0.position <= Position(end) }
+        let wanted = replacements.filter { $0.place <= last && $0.position <= Position(end) }
         for var range in machine.messages(status, among: wanted.map(\.position.messageID)) {
             range.place = machine.backlog.place(of: range.first.messageID)
             ranges.append(range)

@@ -24,7 +24,7 @@ struct ReadySet: Sendable {
     private(set) var others: [Level] = []
     /// The number of messages in `others` and `groups`.
     private var otherCount = 0
-    /// Empty, or the one value of `groups`, so that a queue without groups does not pay for its size.
+    /// Holds `groups` as its only element, if any. An array keeps this struct small for queues without groups.
     private var groupStorage: [MessageGroups] = []
     /// The size of the ready messages, as counted towards the queue's byte limit.
     private(set) var bytes = 0
@@ -86,10 +86,10 @@ struct ReadySet: Sendable {
     mutating func insert(_ run: MessageRun) {
         adjustTotals(run.state, Int(run.count))
         var rest = run
-        while let heir = places.first(in: rest) {
-            let before = rest.split(at: Int(heir.position.rawValue - rest.first.rawValue))
+        while let replacement = places.first(in: rest) {
+            let before = rest.split(at: Int(replacement.position.rawValue - rest.first.rawValue))
             insert(before, at: before.first)
-            insert(rest.split(at: 1), at: heir.place)
+            insert(rest.split(at: 1), at: replacement.place)
         }
         insert(rest, at: rest.first)
     }
@@ -229,7 +229,7 @@ struct ReadySet: Sendable {
 extension ReadySet {
     var hasGroups: Bool { !groupStorage.isEmpty }
 
-    /// Reading requires `hasGroups`. A change creates the groups if needed.
+    /// The message groups. Reading requires `hasGroups`; a mutation creates them if needed.
     var groups: MessageGroups {
         _read { yield groupStorage[0] }
         _modify {
@@ -238,11 +238,11 @@ extension ReadySet {
         }
     }
 
-    /// Whether a message is ready that its group does not hold back.
+    /// Whether any ready message can be delivered now, because it has no group or its group is eligible.
     @inline(__always)
     var hasDeliverable: Bool { count > 0 && (!hasGroups || count > groups.totals.waiting - groups.totals.deliverable) }
 
-    /// Whether the groups have the next message. The backlog from before grouping began or ended goes first.
+    /// Whether the next message comes from a group. Messages from before grouping was switched on or off go first.
     private var areGroupsNext: Bool {
         groups.isGrouping ? groups.totals.waiting == count : groups.totals.waiting > 0
     }
@@ -255,7 +255,7 @@ extension ReadySet {
         groups.append(run)
     }
 
-    /// Removes the next messages for a consumer, which requires `hasDeliverable`, or for an operator.
+    /// Removes the next messages to deliver. Unless they are for an operator, `hasDeliverable` must be true.
     @inline(__always)
     mutating func assign(limit: Int, toOperator: Bool = false) -> MessageRun? {
         hasGroups ? assignBesideGroups(limit: limit, toOperator: toOperator) : popFirst(limit: limit)
@@ -282,19 +282,19 @@ extension ReadySet {
         return run
     }
 
-    /// Frees the slots of messages whose delay ends, if they have any.
+    /// Frees the group slots, if any, that messages used while they waited for a retry.
     mutating func endDelay(of run: MessageRun) {
         if run.state.isGroupRetry { groups.adjustSlots(of: run.state.group, retrying: -Int(run.count)) }
     }
 
-    /// Frees the slots of messages that leave the waiting dead letters, if they have any.
+    /// Frees the group slots, if any, that messages used while they were parked as dead letters.
     mutating func unpark(_ run: inout MessageRun) {
         guard run.state.holdsGroup else { return }
         run.state.holdsGroup = false
         groups.adjustSlots(of: run.state.group, parked: -Int(run.count))
     }
 
-    /// Advances the groups' time, and forgets them once the queue neither uses nor has any.
+    /// Advances the groups' clock. Drops the group state once grouping is off and no group remains.
     @inline(never)
     mutating func advanceGroups(to time: UInt64) {
         groups.advance(to: time)
@@ -303,7 +303,7 @@ extension ReadySet {
 
     /// Returns up to `count` ready messages after the first `skipped`, in delivery order.
     mutating func peek(skipping skipped: Int, count: Int) -> [MessageRun] {
-        // Putting messages back would change the order in which groups are served.
+        // Restore a copy afterwards: reinserting the messages would change the order in which groups are served.
         let original = hasGroups ? self : nil
         if hasGroups { keepGroups(ofNext: skipped + count) }
         var seen: [MessageRun] = []
@@ -323,7 +323,7 @@ extension ReadySet {
         return shown
     }
 
-    /// Makes this a scratch copy for reading the next `count` messages, so that a peek need not copy every group.
+    /// Drops all groups except those of the next `count` messages, so that a peek's scratch copy stays small.
     private mutating func keepGroups(ofNext count: Int) {
         let indices = groups.order.lowest(count)
         otherCount -= groups.totals.waiting
@@ -346,7 +346,7 @@ extension ReadySet {
     func encode(into writer: inout ByteWriter) {
         var runs: [MessageRun] = []
         returned.forEach { runs.append($0) }
-        // The format orders by position. Inherited places have their own section.
+        // Snapshots order these messages by log position. Inherited places are written in a separate section.
         if !places.isEmpty { runs.sort { $0.precedes($1) } }
         var index: UInt64 = 0
         writer.writeVarint(UInt64(runs.count))
@@ -391,13 +391,13 @@ extension ReadySet {
         }
     }
 
-    /// Moves restored ungrouped messages to their inherited places. No message may be in the queue twice.
+    /// Moves restored ungrouped messages to their inherited places. Check for duplicate positions first.
     mutating func restorePlaces() {
-        let heirs = places.all
-        heirs.forEach { heir in
-            guard let run = returned.message(at: heir.position)?.run else { return }
+        let replacements = places.all
+        replacements.forEach { replacement in
+            guard let run = returned.message(at: replacement.position)?.run else { return }
             returned.remove(run)
-            insert(run, at: heir.place)
+            insert(run, at: replacement.place)
         }
     }
 }

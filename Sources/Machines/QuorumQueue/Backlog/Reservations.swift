@@ -1,6 +1,6 @@
 import Primitives
 
-/// One message that no consumer holds, with all that is needed to put it back.
+/// A message that no consumer holds, with the state needed to return it to the queue after a failed move.
 struct WaitingMessage: Sendable {
     var run: MessageRun
     var status: MessageStatus
@@ -15,9 +15,9 @@ struct Reservations: Sendable {
     struct Reservation: Sendable {
         var message: WaitingMessage
         var order: MoveOrder
-        /// From `DeadLetterNumbers`; 0 for a move by receipts, which clusters below feature level 13 make.
+        /// The move's number, from `DeadLetterNumbers`. It is 0 below feature level 13, where receipts deduplicate.
         var number: UInt64 = 0
-        /// In milliseconds. Then the leader finishes a numbered move, and any other message returns.
+        /// The deadline in milliseconds. After it, the leader finishes a numbered move; other messages are released.
         var until: UInt64
 
         var position: Position { message.run.first }
@@ -26,7 +26,7 @@ struct Reservations: Sendable {
     static let limit = 16_384
     private static let marker: UInt8 = 0x52
 
-    /// By position.
+    /// The reservations, ordered by log position.
     private(set) var all = SortedChunks<Reservation>()
     private(set) var deadlines = Deadlines()
 

@@ -12,7 +12,7 @@ struct SortedChunks<Element: Sendable>: Sendable {
 
     private static var chunkLimit: Int { 128 }
 
-    /// None is empty.
+    /// No chunk is empty.
     private var chunks: [[Element]] = []
     private(set) var count = 0
 
@@ -22,7 +22,7 @@ struct SortedChunks<Element: Sendable>: Sendable {
     var last: Element? { self[before(end)] }
     var end: Index { Index(chunk: chunks.count) }
 
-    /// Nil outside the array.
+    /// The element at `index`; nil if the index is out of range.
     subscript(index: Index) -> Element? {
         index.chunk >= 0 && index.chunk < chunks.count ? chunks[index.chunk][index.offset] : nil
     }
@@ -67,7 +67,7 @@ struct SortedChunks<Element: Sendable>: Sendable {
             chunks.remove(at: index.chunk)
             if chunks.isEmpty && chunks.capacity > 8 { chunks = [] }
         } else if chunks[index.chunk].capacity > 8 + 4 * chunks[index.chunk].count {
-            // Copying the elements releases the capacity, which a few survivors would otherwise hold.
+            // Copy the chunk to release its excess capacity, which a few remaining elements would otherwise retain.
             chunks[index.chunk] = chunks[index.chunk].map { $0 }
         }
     }

@@ -82,7 +82,6 @@ public enum Command: Hashable, Sendable {
     case get(autoAck: Bool)
     case purge
     case purgeDeadLetters
-    /// Moves the queue's dead letters back to its ready messages, and resets their delivery counts.
     case reviveDeadLetters
     /// Makes the queue deliver ready messages and enforce TTLs and length limits now, not only at the end of the log
     /// entry. The commands `get`, `peek`, `purge` and `seal` do so implicitly.
@@ -111,14 +110,14 @@ public enum Command: Hashable, Sendable {
     /// Assigns no messages until the given time; a past time resumes the queue. `pause` and `take` require the feature
     /// `work_queues`.
     case pause(until: WallTime)
-    /// An operator's `get`, which ignores the pause, the delivery limits and the slots of groups.
+    /// An operator's `get`, which ignores the queue's pause, its delivery limits and the concurrency limit of groups.
     case take
-    /// Changes chosen messages. `edit` and `cancelJob` require the feature `single_messages`.
+    /// Deletes, moves or releases selected messages. `edit` and `cancelJob` require the feature `single_messages`.
     indirect case edit(MessageEdit)
     /// Removes the message that has this key and waits for its first delivery.
     case cancelJob(JobKey)
     case share(TransactionPart)
-    /// Lets the leader send a consumer so many messages before its settlements are committed. Requires `queue_rules_7`.
+    /// Sets how many messages the leader may deliver speculatively; see ``Lookahead``. Requires `queue_rules_7`.
     case lookAhead(consumer: UInt32, UInt32)
     /// Asks for the queue's ``DeadLetterFloor``. Requires `queue_rules_8`.
     case readFloor
@@ -135,7 +134,7 @@ public enum Command: Hashable, Sendable {
     case sealUnused
     /// A command from the leader for a stream, or for the stream in which a queue archives acknowledged messages.
     case leaderStream(EmbeddedStreamCommand)
-    /// Forgets remembered job keys before their time, to free memory. Requires state machine version 7.
+    /// Evicts remembered job keys early, to free memory. Requires state machine version 7.
     case forgetKeys(keeping: UInt32)
 
     /// The number of commands that this header encodes: one per enqueued message, 0 for a session header, otherwise 1.
@@ -165,14 +164,14 @@ public struct EmbeddedStreamCommand: Hashable, Sendable {
     package init(command: StreamCommand) { self.command = command }
 }
 
-/// What has to hold for a queue to be deleted.
+/// The conditions under which a queue may be deleted.
 public struct SealConditions: OptionSet, Hashable, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
     /// The queue has no ready, delayed or unsettled messages, and no dead letters.
     public static let ifEmpty = SealConditions(rawValue: 1)
-    /// The queue has no consumers.
+    /// The queue has no consumers (if-unused).
     public static let ifUnused = SealConditions(rawValue: 2)
     /// No dead letter awaits forwarding to the dead-letter exchange. Requires state machine version 4 on all nodes.
     public static let ifDeadLettersForwarded = SealConditions(rawValue: 4)
@@ -182,7 +181,6 @@ public struct SealConditions: OptionSet, Hashable, Sendable {
 
 /// An action on all ready messages or all dead letters. `Outcome.purged` reports the number affected.
 public enum BulkAction: Sendable {
-    /// Drops the ready messages.
     case purge
     /// Drops the dead letters that are not currently being forwarded.
     case purgeDeadLetters
@@ -209,7 +207,7 @@ public struct EnqueueRun: Hashable, Sendable {
     public var options: PublishOptions
     /// The offset of the message's `JobHeader` within the command headers; 0 if it has none.
     var jobOffset: UInt32 = 0
-    /// The same for its `DeadLetterFloor`.
+    /// The offset of the message's `DeadLetterFloor` within the command headers; 0 if it has none.
     var floorOffset: UInt32 = 0
     /// The offset of the bodies' checksums within the command headers. Each is a little-endian CRC32C (u32), which in
     /// a grouped command is followed by the message's group (u32).
@@ -234,14 +232,14 @@ public struct EnqueueRun: Hashable, Sendable {
         return try? JobHeader(decoding: &reader)
     }
 
-    /// Returns the floor of the queue that has sent the command's only message, if it has one.
+    /// Returns the `DeadLetterFloor` that the source queue attached to the command's only message, if any.
     public func floor(in headers: UnsafeRawBufferPointer) -> DeadLetterFloor? {
         guard floorOffset != 0 else { return nil }
         var reader = ByteReader(UnsafeRawBufferPointer(rebasing: headers[Int(floorOffset)...]))
         return try? DeadLetterFloor(decoding: &reader)
     }
 
-    /// Machines before version 8 have no place for a floor in their snapshots.
+    /// Returns the attached floor, or nil before state machine version 8, whose predecessors cannot snapshot floors.
     func floor(in entry: Entry, version: UInt32) -> DeadLetterFloor? {
         floorOffset == 0 || !QueueBehaviour(version).usesDeadLetterFloors
             ? nil : entry.headers.withUnsafeBytes { floor(in: $0) }

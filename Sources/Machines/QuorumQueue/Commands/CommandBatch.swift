@@ -1,6 +1,5 @@
 public import Primitives
 
-/// Bounds of the command format.
 public enum CommandLimits {
     /// Largest session number, sequence number and delivery number, so that sums cannot overflow.
     public static let number: UInt64 = 1 << 62 - 1
@@ -17,7 +16,6 @@ public struct CommandBatch: Hashable, Sendable {
     /// The number of commands. Each message counts as one, and session headers do not count.
     public var commandCount: Int
 
-    /// Creates a batch. The headers, bodies and count must be consistent.
     public init(headers: Bytes, bodies: Bytes, commandCount: Int) {
         self.headers = headers
         self.bodies = bodies

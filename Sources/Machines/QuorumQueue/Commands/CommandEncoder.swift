@@ -7,7 +7,7 @@ package import StreamLog
 public struct CommandEncoder: ~Copyable, Sendable {
     /// The number of commands so far. Each message counts as one, and session headers do not count.
     public private(set) var commandCount = 0
-    /// The number of commands up to the last announcement of a share; 0 if there is none.
+    /// The number of commands up to and including the last ``TransactionPart``; 0 if there is none.
     public private(set) var countThroughShare = 0
     private var headers = ByteWriter()
     private var bodies = ByteWriter()
@@ -30,7 +30,6 @@ public struct CommandEncoder: ~Copyable, Sendable {
 
     /// The size of the batch so far, including command headers and message bodies.
     public var byteCount: Int { headers.count + bodies.count }
-    /// Whether the batch has no commands and no session header.
     public var isEmpty: Bool { headers.isEmpty }
     /// Whether the batch has reached the command or size limit of a log entry.
     public var isFull: Bool {
@@ -71,7 +70,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         append(checksum: checksum, length: length, options)
     }
 
-    /// Adds a message that has a key, or its source's floor, or both.
+    /// Adds a message with a job key, its source queue's ``DeadLetterFloor``, or both.
     public mutating func enqueue(
         _ options: PublishOptions, job: JobHeader?, floor: DeadLetterFloor? = nil, length: Int,
         fill: (UnsafeMutableRawBufferPointer) -> Void
@@ -146,7 +145,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(UInt64(prefetch))
     }
 
-    /// Sets how many messages the leader may send a consumer before its settlements are committed.
+    /// Sets how many messages the leader may deliver to a consumer speculatively; see ``Lookahead``.
     public mutating func lookAhead(consumer: UInt32, _ limit: UInt32) {
         precondition(consumer != 0)
         sessionCommand(.lookAhead)
@@ -167,7 +166,6 @@ public struct CommandEncoder: ~Copyable, Sendable {
         write(consumer, numbers)
     }
 
-    /// Requeues messages, and delays their redelivery until the given time.
     public mutating func postpone(
         consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason, until time: WallTime
     ) {
@@ -201,11 +199,11 @@ public struct CommandEncoder: ~Copyable, Sendable {
     }
 
     /// Reports dead letters that cannot be forwarded. The queue name and routing key may have 1,024 bytes each.
-    public mutating func blocked(consumer: UInt32, _ letters: BlockedDeadLetters) {
+    public mutating func blocked(consumer: UInt32, _ deadLetters: BlockedDeadLetters) {
         precondition(consumer != 0)
         sessionCommand(.blocked)
         headers.writeVarint(UInt64(consumer))
-        letters.encode(into: &headers)
+        deadLetters.encode(into: &headers)
     }
 
     /// Asks the queue to resend unsettled dead letters to the consumer that forwards them.
@@ -216,7 +214,6 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.writeVarint(first)
     }
 
-    /// Asks for the queue's ``DeadLetterFloor``.
     public mutating func readFloor() { sessionCommand(.readFloor) }
 
     /// Fetches one message, as for `basic.get`. It is delivered under the reserved consumer number 0.
@@ -225,10 +222,9 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.write((autoAck ? 1 : 0) as UInt8)
     }
 
-    /// Fetches one message for an operator, whatever the queue's pause and limits.
+    /// Fetches one message for an operator, ignoring the queue's pause and delivery limits.
     public mutating func takeMessage() { sessionCommand(.take) }
 
-    /// Pauses the queue's deliveries until `time`, or resumes them if that has passed.
     public mutating func pause(until time: WallTime) {
         sessionCommand(.pause)
         headers.writeVarint(time.milliseconds)
@@ -236,26 +232,23 @@ public struct CommandEncoder: ~Copyable, Sendable {
 
     public mutating func perform(_ action: BulkAction) { sessionCommand(action.tag) }
 
-    /// Changes chosen messages.
     public mutating func edit(_ edit: MessageEdit) {
         sessionCommand(.edit)
         edit.encode(into: &headers)
     }
 
-    /// Removes the message that has this key and waits for its first delivery.
     public mutating func cancelJob(_ key: JobKey) {
         sessionCommand(.cancelJob)
         key.encode(into: &headers)
     }
 
-    /// Announces the messages of a transaction.
-    public mutating func share(_ share: TransactionPart) {
+    /// Announces a transaction's messages for this queue, which must follow in the same batch.
+    public mutating func share(_ part: TransactionPart) {
         sessionCommand(.share)
-        share.encode(into: &headers)
+        part.encode(into: &headers)
         countThroughShare = commandCount
     }
 
-    /// Peeks at ready messages without removing them.
     public mutating func peek(skipped: UInt32, count: UInt32) {
         sessionCommand(.peek)
         headers.writeVarint(UInt64(skipped))
@@ -271,7 +264,6 @@ public struct CommandEncoder: ~Copyable, Sendable {
         headers.write(conditions.rawValue)
     }
 
-    /// Announces that a shovel or federation link starts or restarts publishing through the session.
     public mutating func link(_ round: LinkRound) {
         sessionCommand(.link)
         round.encode(into: &headers)
@@ -321,7 +313,6 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Leader only: closes the queue for deletion unless it has consumers. Requires state machine version 3 everywhere.
     public mutating func sealUnused() { leaderCommand(.sealUnused) }
 
-    /// Leader only: see `Command.forgetKeys`.
     public mutating func forgetKeys(keeping count: UInt32) {
         leaderCommand(.forgetKeys)
         headers.writeVarint(UInt64(count))

@@ -8,7 +8,7 @@ public struct CommandReader {
     /// The reader does not copy `headers`, so that memory must outlive it.
     public init(_ headers: UnsafeRawBufferPointer) { reader = ByteReader(headers) }
 
-    /// Begins at the command that has this offset.
+    /// Starts reading at `offset`, which must be the start of a command.
     init(_ headers: UnsafeRawBufferPointer, from offset: Int) {
         self.init(headers)
         try? reader.skip(offset)

@@ -1,6 +1,5 @@
 public import Primitives
 
-/// The options with which a consumer attaches to a queue.
 public struct ConsumerOptions: Hashable, Sendable {
     /// The maximum number of unsettled messages; 0 selects the queue's default.
     public var prefetch: UInt32
@@ -52,7 +51,6 @@ extension ConsumerOptions {
         if link != 0 { writer.write(link) }
     }
 
-    /// - Throws: when the bytes end early, a flag is unknown or the tag is too long.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let flags = try reader.read(UInt8.self)
         guard flags & ~(32 | 64) < 8 else { throw .invalid("consumer flags") }

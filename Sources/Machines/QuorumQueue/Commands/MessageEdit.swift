@@ -1,9 +1,9 @@
 import Primitives
 
-/// An operator's change to chosen messages. Requires the feature `single_messages`.
+/// An operator's action on selected messages. Requires the feature `single_messages`.
 public struct MessageEdit: Hashable, Sendable {
-    /// A move is begun, stored in the destination, and ended. Below feature level 13, it has no numbers, and uses
-    /// `reserve`, `release` and `finishMove`.
+    /// A move has three steps: `beginMove` in the source queue, a publish to the destination, and `endMove`. Below
+    /// feature level 13, moves are not numbered and use `reserve`, `release` and `finishMove` instead.
     public enum Action: Hashable, Sendable {
         /// Removes the messages without dead-lettering them.
         case delete
@@ -11,27 +11,27 @@ public struct MessageEdit: Hashable, Sendable {
         case makeReady
         /// Withholds the messages from consumers and from other edits. A repeat with the same destination succeeds.
         case reserve(destination: UInt64)
-        /// Puts reserved messages back.
+        /// Returns reserved messages to the queue.
         case release(destination: UInt64)
         /// Removes messages that another queue has stored, whatever their status, unless a consumer holds them.
         case finishMove
-        /// Reserves one message until `endMove`. The outcome is `moving`, also for a repeat with the same destination.
-        /// It is `getEmpty` if the message no longer waits in the queue.
+        /// Reserves one message until `endMove`. The outcome is `moving`, even if the command is repeated with the same
+        /// destination. It is `getEmpty` if the message no longer waits in the queue.
         case beginMove(MoveOrder)
-        /// Removes or releases the message that has this number, as its destination has answered.
+        /// Ends the move with this number: removes the message if the destination stored it, or else releases it.
         case endMove(number: UInt64, isStored: Bool)
     }
 
-    /// The outcome has one bit for each ID.
+    /// The maximum number of IDs in one edit, because its outcome is a mask with one bit for each.
     public static let idLimit = 64
-    /// A message that is reserved without a number returns after this many milliseconds.
+    /// A reservation without a move number expires after this many milliseconds.
     public static let reservationTime: UInt64 = 60_000
 
     public let action: Action
-    /// Messages with another status are skipped, because they are no longer what the operator chose.
+    /// The status that the operator saw. Messages whose status has changed since are skipped.
     public let status: MessageStatus
     public let ids: [MessageID]
-    /// Whether `makeReady` stops at the first message for which the queue would drop another. Requires the feature
+    /// Whether `makeReady` stops at the first message that would make a full queue drop another. Requires the feature
     /// `fitting_insertions`.
     public let mustFit: Bool
 

@@ -1,15 +1,15 @@
 import Primitives
 
-/// Where and how an operator moves a message. The source keeps it, so that its leader can finish the move.
+/// The destination and options of an operator's move. The source queue stores them, so its leader can finish the move.
 public struct MoveOrder: Hashable, Sendable {
     /// The exchange and routing key that the message has in its destination. The raw value is part of the log format.
     public enum Address: UInt8, Hashable, Sendable {
         /// The default exchange and the destination's name.
         case destination = 0
         case unchanged = 1
-        /// The address that the broker recorded when the message died in the destination.
+        /// The exchange and routing key that the broker recorded when the destination dead-lettered the message.
         case origin = 2
-        /// The same, although a publisher may have written that record.
+        /// Like `origin`, but also accepts such a record if a publisher may have written it.
         case claimedOrigin = 3
     }
 

@@ -3,7 +3,6 @@ public import Primitives
 /// The result of a session command, other than plain success. The session keeps it until the client confirms that it
 /// has received it, so that a retransmitted command gets the same answer.
 public enum Outcome: Hashable, Sendable {
-    /// The queue rejected the message.
     case rejected(RejectReason)
     /// The number of messages that were purged, or of dead letters that were purged or requeued.
     case purged(UInt64)
@@ -11,7 +10,6 @@ public enum Outcome: Hashable, Sendable {
     case getEmpty
     /// A `basic.get` found a message, which follows with this delivery `number`. `remaining` messages are still ready.
     case got(number: UInt64, remaining: UInt64)
-    /// The consumer was not attached.
     case consumerRefused(ConsumerRefusal)
     /// The queue was closed for deletion while it had `ready` ready messages.
     case sealed(ready: UInt64)
@@ -21,14 +19,13 @@ public enum Outcome: Hashable, Sendable {
     case inUse(ready: UInt64, others: UInt64, consumers: UInt64)
     /// An AMQP 1.0 drain has ended the consumer's credit after delivery number `through`. `ready` messages remain.
     case drained(through: UInt64, ready: UInt64)
-    /// An edit has changed the messages whose bits are set, counted from the lowest. A cancellation has one bit.
+    /// An edit changed the messages whose bits are set; bit 0 is the first ID. `cancelJob` uses only bit 0.
     case edited(mask: UInt64)
-    /// A message is reserved for a move under this number. With 0, its destination needs a receipt instead.
+    /// A message was reserved for a move with this number. If it is 0, the destination deduplicates by receipt.
     case moving(number: UInt64)
     case floor(DeadLetterFloor)
 }
 
-/// The reason why a queue rejected a message.
 public enum RejectReason: UInt8, Hashable, Sendable {
     /// The queue is at its length limit.
     case full = 1
@@ -36,7 +33,6 @@ public enum RejectReason: UInt8, Hashable, Sendable {
     case deadLettered = 2
 }
 
-/// Why a consumer was not attached.
 public enum ConsumerRefusal: UInt8, Hashable, Sendable {
     /// Another consumer has exclusive use, or exclusive use was asked for while others are attached.
     case exclusive = 1
@@ -106,7 +102,6 @@ extension Outcome {
         }
     }
 
-    /// - Throws: if the input is truncated, or the tag or reason is unknown.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         switch try reader.read(UInt8.self) {
         case 1:

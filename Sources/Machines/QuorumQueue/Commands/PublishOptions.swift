@@ -10,7 +10,7 @@ public struct PublishingID: Hashable, Sendable {
         self.number = number
     }
 
-    /// The ID under which a queue remembers that it has refused a moved message.
+    /// The ID under which a queue records that it has refused the moved message with this ID.
     var refusal: PublishingID { PublishingID(publisher: ~publisher, number: number) }
 }
 
@@ -18,8 +18,8 @@ public struct PublishingID: Hashable, Sendable {
 public struct PublishOptions: Hashable, Sendable {
     /// Messages of higher priority are delivered first; nil if the publisher set no priority.
     public var priority: UInt8?
-    /// Whether a `drop-head` queue must refuse the message instead of dropping another for it. It is for
-    /// messages with an ID or a job header. Requires the feature `fitting_insertions`.
+    /// Whether a full `drop-head` queue must reject the message instead of dropping an older one. Only for messages
+    /// with a publishing ID or a job header. Requires the feature `fitting_insertions`.
     public var mustFit = false
     /// Whether the message belongs to the session's last ``TransactionPart``.
     public var isInTransaction = false

@@ -1,20 +1,21 @@
 package import Primitives
 
-/// The format of a spool: the unanswered batches of one queue client, each as its length-prefixed headers and bodies.
+/// The format of a spool (hinted handoff): the unconfirmed batches of one queue client, kept while a node-local queue's
+/// node is unreachable. Each batch is stored as its length-prefixed headers and bodies.
 package enum SpooledBatches {
-    /// A shorter message is not worth a piece of its own.
-    private static let smallPiece = 256
-    /// Replaces the sessions, so that the queues which get the same messages get the same bytes.
+    /// Bodies shorter than this many bytes share a chunk with their neighbours.
+    private static let smallBodyLimit = 256
+    /// A placeholder for the real session IDs, so that the same messages encode to the same bytes for every queue.
     private static let session = SessionID(
         gateway: GatewayID(node: NodeID(1), loop: 0), incarnation: Incarnation(1), number: 1)
 
-    /// Encodes the messages of the batches, cut at their bounds into pieces of at most `limit` bytes.
+    /// Encodes the batches' messages in chunks of at most `limit` bytes. Each large body starts a new chunk.
     package static func encode(_ batches: [CommandBatch], pieceLimit limit: Int) -> [Bytes] {
-        var pieces: [Bytes] = []
+        var chunks: [Bytes] = []
         var small = ByteWriter()
-        func addPieces(_ bytes: Bytes) {
+        func addChunks(_ bytes: Bytes) {
             for start in stride(from: 0, to: bytes.count, by: limit) {
-                pieces.append(bytes[start..<min(start + limit, bytes.count)])
+                chunks.append(bytes[start..<min(start + limit, bytes.count)])
             }
         }
         for original in batches {
@@ -29,18 +30,18 @@ package enum SpooledBatches {
             small.writeVarint(UInt64(batch.bodies.count))
             let table = MessageTable(headers: batch.headers, bodiesLength: batch.bodies.count)
             for body in (0..<table.count).compactMap({ table[$0] }).map({ batch.bodies[$0.range] }) {
-                if max(small.count, body.count) >= smallPiece { addPieces(small.take()) }
-                if body.count >= smallPiece { addPieces(body) } else { small.write(body) }
+                if max(small.count, body.count) >= smallBodyLimit { addChunks(small.take()) }
+                if body.count >= smallBodyLimit { addChunks(body) } else { small.write(body) }
             }
         }
-        addPieces(small.take())
-        return pieces
+        addChunks(small.take())
+        return chunks
     }
 
-    /// Returns batches that publish a spool's messages in a new session, whatever the queue's limits. The sessions that
-    /// they were sent in may have been closed, so messages that the queue already has are stored again.
+    /// Returns batches that publish a spool's messages in a new session, ignoring the queue's length limits. The
+    /// original sessions may have been closed, so messages that the queue already has are stored again.
     ///
-    /// An incomplete batch at the end is ignored, because its writer has confirmed none of it.
+    /// An incomplete batch at the end is ignored, because none of its messages was confirmed to a publisher.
     package static func replay(_ spool: Bytes, in session: SessionID) -> [CommandBatch] {
         var encoder = CommandEncoder()
         var batches: [CommandBatch] = []

@@ -1,18 +1,18 @@
 import Primitives
 
-/// Announces the messages of a transaction that follow in the same batch with `PublishOptions.isInTransaction`, so that
-/// the queue admits or refuses them as a whole. Requires state machine version 7.
+/// Announces a transaction's messages for one queue, so that the queue accepts or rejects them as a whole. They follow
+/// in the same batch, marked with `PublishOptions.isInTransaction`. Requires state machine version 7.
 public struct TransactionPart: Hashable, Sendable {
-    /// A large transaction has several batches. The raw value is part of the log format.
+    /// Which batch this is, if a large transaction needs several. The raw value is part of the log format.
     public enum Part: UInt8, Hashable, Sendable {
         case first = 0
-        /// It is refused if the previous part was.
+        /// A later part, which the queue rejects if it rejected the previous one.
         case next = 1
-        /// The sender knows that an earlier part was refused, which the queue may have forgotten.
+        /// A later part whose sender has seen an earlier one rejected. The queue may have discarded that outcome.
         case refused = 2
     }
 
-    /// The result if the messages fit; otherwise it is `rejected`.
+    /// The outcome if the messages fit; otherwise the outcome is `rejected`.
     static let admitted = Outcome.edited(mask: 1)
 
     fileprivate let part: Part
@@ -45,7 +45,7 @@ public struct TransactionPart: Hashable, Sendable {
 }
 
 extension Session {
-    /// Whether the last share was refused. A result that the client has received is older than the current batch.
+    /// Whether the last transaction part was rejected. Outcomes discarded at the low-water mark predate this batch.
     fileprivate var hasRefusedTransaction: Bool {
         for recorded in outcomes.reversed() {
             if case .rejected = recorded.outcome { return true }
@@ -58,22 +58,23 @@ extension Session {
 extension QueueMachine {
     @inline(never)
     mutating func judge(
-        _ share: TransactionPart, from session: Int, _ entry: Entry, into effects: inout [QueueEffect]
+        _ announced: TransactionPart, from session: Int, _ entry: Entry, into effects: inout [QueueEffect]
     ) -> Outcome {
-        guard share.part == .first || share.part == .next && !sessions[session].hasRefusedTransaction else {
+        guard announced.part == .first || announced.part == .next && !sessions[session].hasRefusedTransaction else {
             return .rejected(.full)
         }
-        if demand(of: share, in: entry).fits(in: self, delivering: 0) { return TransactionPart.admitted }
+        if demand(of: announced, in: entry).fits(in: self, delivering: 0) { return TransactionPart.admitted }
         makeRoom(into: &effects)
-        let fits = demand(of: share, in: entry).fits(in: self, delivering: spareCredit)
+        let fits = demand(of: announced, in: entry).fits(in: self, delivering: spareCredit)
         return fits ? TransactionPart.admitted : .rejected(.full)
     }
 
-    private mutating func demand(of share: TransactionPart, in entry: Entry) -> TransactionDemand {
+    private mutating func demand(of announced: TransactionPart, in entry: Entry) -> TransactionDemand {
         var demand = TransactionDemand(
-            count: Int(share.laterMessages), bytes: Int(share.laterBytes), countsPlain: share.part == .first)
+            count: Int(announced.laterMessages), bytes: Int(announced.laterBytes),
+            countsPlain: announced.part == .first)
         entry.headers.withUnsafeBytes { headers in
-            var reader = CommandReader(headers, from: share.next)
+            var reader = CommandReader(headers, from: announced.next)
             while case .enqueue(let run)? = try? reader.next(), run.options.isInTransaction {
                 demand.add(run, headers, &self)
             }
@@ -89,13 +90,13 @@ extension QueueMachine {
             allowance, consumers.reduce(0) { $1.isEligible && !$1.options.takesDeadLetters ? $0 + $1.credit : $0 })
     }
 
-    /// Stores or refuses messages of a share, as was decided for all of it.
+    /// Stores or rejects a transaction's messages, following the decision made for their `TransactionPart`.
     @inline(never)
     mutating func enqueue(
-        shared: EnqueueRun, _ first: Position, count: Int, of entry: Entry, in context: CommandContext, at index: Int,
-        into effects: inout [QueueEffect]
+        transactional: EnqueueRun, _ first: Position, count: Int, of entry: Entry, in context: CommandContext,
+        at index: Int, into effects: inout [QueueEffect]
     ) -> Bool {
-        var run = shared
+        var run = transactional
         run.options.isInTransaction = false
         guard sessions[index].hasRefusedTransaction else {
             run.options.admit()

@@ -19,7 +19,7 @@ struct BacklogPage: Sendable {
         }
     }
 
-    /// Its count is 0 if the page is empty.
+    /// The first run. Its count is 0 if the page is empty.
     private(set) var head = Run()
     /// The position after the last message.
     private(set) var end = Position(rawValue: 0)
@@ -28,11 +28,11 @@ struct BacklogPage: Sendable {
     private var bytes: [UInt8] = []
     private var offset = 0
 
-    /// Removing a message from the middle rewrites its page, so pages are short.
+    /// Pages are kept short, because removing a message from the middle rewrites its page.
     var isFull: Bool { bytes.count - offset >= 448 }
     var isOverfull: Bool { bytes.count - offset >= 800 }
 
-    /// The messages must follow all earlier ones in log order.
+    /// Appends messages, which must follow all earlier ones in log order.
     mutating func append(_ messages: MessageRun) {
         let state = messages.state
         let run = Run(

@@ -2,18 +2,18 @@ import Primitives
 
 /// The never-delivered messages of one group, in log order.
 struct GroupBacklog: Sendable {
-    /// Empty only if the backlog is.
+    /// The first page. It is empty only if the whole backlog is.
     private var front = BacklogPage()
     /// The other pages, from `next` on. None of them is empty.
     private var pages: [BacklogPage] = []
     private var next = 0
 
-    /// Its count is 0 if the backlog is empty.
+    /// The first run. Its count is 0 if the backlog is empty.
     var head: BacklogPage.Run { front.head }
     /// The position after the last message.
     var end: Position { pages.last?.end ?? front.end }
 
-    /// The messages must follow all earlier ones in log order.
+    /// Appends messages, which must follow all earlier ones in log order.
     mutating func append(_ messages: MessageRun) {
         if pages.isEmpty && !front.isFull { return front.append(messages) }
         if pages.isEmpty || pages[pages.count - 1].isFull { pages.append(BacklogPage()) }
@@ -31,12 +31,12 @@ struct GroupBacklog: Sendable {
         }
     }
 
-    /// The index in `pages` of the page that has a message; nil for the front.
+    /// The index in `pages` of the page that contains `position`; nil for `front`.
     private func page(of position: Position) -> Int? {
         position < front.end ? nil : (next..<pages.count).partitioningIndex { pages[$0].end > position }
     }
 
-    /// Returns the run that has a message, which must be present.
+    /// Returns the run that contains `position`, which must be present.
     func run(containing position: Position) -> BacklogPage.Run {
         var found = head
         (page(of: position).map { pages[$0] } ?? front).forEach { if $0.first <= position { found = $0 } }
@@ -48,7 +48,7 @@ struct GroupBacklog: Sendable {
         let index = page(of: position)
         let old = index.map { pages[$0] } ?? front
         var rewritten = GroupBacklog()
-        // Dividing runs lengthens a page, until it is divided in turn.
+        // Splitting runs makes a page grow, so spread an overfull page over several pages.
         func keep(_ run: MessageRun) {
             if old.isOverfull { rewritten.append(run) } else { rewritten.front.append(run) }
         }

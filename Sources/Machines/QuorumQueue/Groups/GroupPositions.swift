@@ -1,10 +1,10 @@
 import Primitives
 
-/// The group of each message in the groups' backlogs, by position.
+/// An index from log position to message group, for all never-delivered messages that have a group.
 struct GroupPositions: Sendable {
     /// Consecutive messages of one entry and group, in 14 bytes, because interleaved groups need one for each message.
     struct Run: Sendable {
-        /// Parts of 16 bits avoid padding.
+        /// Stored in 16-bit parts to avoid alignment padding.
         private let position: (UInt16, UInt16, UInt16, UInt16)
         private let id: (UInt16, UInt16)
         private let length: UInt16
@@ -35,7 +35,7 @@ struct GroupPositions: Sendable {
         }
     }
 
-    /// The messages must follow all others.
+    /// Appends messages, which must follow all others in log order.
     mutating func append(_ run: MessageRun) {
         runs.append(Run(run.first, count: Int(run.count), group: run.state.group))
     }
@@ -64,7 +64,7 @@ struct GroupPositions: Sendable {
         runs.scan(from: runs.search { $0.end > start }) { visit($0.first, $0.count) }
     }
 
-    /// The entries that have messages, ascending.
+    /// The indices of the log entries that hold these messages, as ascending ranges.
     var entries: [ClosedRange<LogIndex>] {
         guard var first = runs.first?.first.index else { return [] }
         var last = first

@@ -1,16 +1,16 @@
-/// A message group that has waiting messages, uses slots, or has spent part of its rate.
+/// The state of a message group. It exists while the group has waiting messages, slots in use or a partly used rate.
 struct GroupRecord: Sendable {
     var backlog = GroupBacklog()
     var bucket = TokenBucket()
     /// The ready messages: those in `backlog`, and those that were requeued or delayed.
     var waiting = 0
-    /// Of two groups that are otherwise equal, the one with the lower turn is served first.
+    /// The round-robin position. Among groups that are otherwise equal, the lowest turn is served first.
     var turn: UInt64 = 0
-    /// 0 marks an unused record.
+    /// The group's ID, or 0 if this record is unused.
     var id: UInt32 = 0
     /// The next record with the same hash, or -1.
     fileprivate var next: Int32 = -1
-    // The slots in use, by what their messages are doing.
+    // The concurrency slots in use: by unsettled messages, by those awaiting a retry, and by parked dead letters.
     var held: Int32 = 0
     var retrying: Int32 = 0
     var parked: Int32 = 0
@@ -22,9 +22,10 @@ struct GroupRecord: Sendable {
     var slots: Int { Int(held) + Int(retrying) + Int(parked) }
 }
 
-/// The groups' records by ID. An ID is a hash already, so a lookup costs far less than in a `Dictionary`.
+/// A hash table of group records by ID. An ID is already a hash, so a lookup is far cheaper than in a `Dictionary`.
 struct GroupTable: Sendable {
-    /// A record keeps its index until it is removed. Indices differ between replicas, so they must decide nothing.
+    /// A record keeps its index until it is removed. Indices differ between replicas, so no behaviour may depend on
+    /// them.
     var records: [GroupRecord] = []
     private var unused: [Int32] = []
     /// The first record of each hash chain, or -1. Its count is a power of two.

@@ -1,5 +1,5 @@
-/// The IDs of message groups, which are hashes of their keys. Keys that share a group share its limits, but never lose
-/// their order.
+/// The IDs of message groups, which are hashes of the messages' group keys. Keys whose hashes collide share one group's
+/// limits, but each key's messages stay in order.
 public enum MessageGroup {
     /// The group of the messages that have no key. It has no concurrency limit.
     @inlinable public static var keyless: UInt32 { (1 << 20) + 1 }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// The ready messages of a queue's groups, and the choice of the group that delivers next. No delivery scans.
+/// The ready messages of a queue's message groups, and the scheduler that picks the next group without scanning.
 ///
 /// A group always delivers its lowest waiting position. A message uses one of its group's slots while a consumer holds
 /// it, while it waits for a retry, and while it is parked. A group is *eligible* if it has a waiting message, a free
@@ -19,7 +19,7 @@ struct MessageGroups: Sendable {
 
     private static let marker: UInt8 = 0x47
     private static let backlogMarker: UInt8 = 0x4F
-    /// The memory of up to this many records is not worth releasing.
+    /// A table with up to this many records is not worth compacting.
     private static let retainedRecords = 16_384
 
     private(set) var table = GroupTable()
@@ -30,13 +30,13 @@ struct MessageGroups: Sendable {
 
     private var limits = DeliveryLimits()
     private var pace: TokenBucket.Pace?
-    /// The entry that last changed where messages have their key. Older messages are delivered first.
+    /// The log entry that last changed the source of the group key. Older messages are delivered first.
     private var regroupedAt = LogIndex.zero
     private var lastTurn: UInt64 = 0
-    /// The turn of the messages from before the queue had groups.
+    /// The round-robin position of the ungrouped messages, which were published before grouping began.
     private var backlogTurn: UInt64 = 0
-    /// Up to this many returns, a message goes ahead of the groups that wait for their turn. 0 before version 7.
-    private var promptReturns: UInt32 = 0
+    /// A message requeued up to this many times is redelivered ahead of other groups' turns. 0 before version 7.
+    private var priorityRetries: UInt32 = 0
     /// The time of the last entry with commands, in milliseconds.
     private var now: UInt64 = 0
 
@@ -44,11 +44,11 @@ struct MessageGroups: Sendable {
     private(set) var order = IndexedHeap()
     /// The groups by the expiry of their next message.
     private var expiring = IndexedHeap()
-    /// The groups that lack only a token, by when they get one.
+    /// The groups that wait only for their rate limit, by the time of their next token.
     private(set) var throttled = IndexedHeap()
-    /// The groups that are kept only for their spent rate, by when that no longer matters.
+    /// The empty groups that are kept only for their token bucket, by the time at which the bucket is full.
     private var idle = IndexedHeap()
-    /// The groups by the position of their next message. It is kept only once a length limit has needed it.
+    /// The groups by the position of their next message. Maintained only after a length limit first drops a message.
     private var oldest = IndexedHeap()
     private var tracksOldest = false
 
@@ -94,18 +94,19 @@ struct MessageGroups: Sendable {
 
     mutating func configure(_ rules: QueueRules, version: UInt32, at index: LogIndex, time: UInt64) {
         now = time
-        let old = (limits, promptReturns)
+        let old = (limits, priorityRetries)
         if rules.limits.grouping != limits.grouping { regroupedAt = index }
         adopt(rules, version: version)
-        if old != (limits, promptReturns) { reviewAll() }
+        if old != (limits, priorityRetries) { reviewAll() }
     }
 
     private mutating func adopt(_ rules: QueueRules, version: UInt32) {
         limits = rules.limits
         pace = limits.groupPace
-        // Retries without a delay could take every turn.
+        // Without a retry delay, only the first retry goes first. Otherwise one failing message could starve all
+        // groups.
         let isDelayed = rules.delayedRetry == .all && rules.delayedRetryMin > 0
-        promptReturns = !QueueBehaviour(version).retriesGroupsInTurn || !isGrouping ? 0 : isDelayed ? .max : 1
+        priorityRetries = !QueueBehaviour(version).retriesGroupsInTurn || !isGrouping ? 0 : isDelayed ? .max : 1
     }
 
     mutating func advance(to time: UInt64) {
@@ -137,18 +138,18 @@ struct MessageGroups: Sendable {
     /// Counts new waiting messages, and returns whether they are the group's only ones.
     private mutating func add(_ run: MessageRun, to index: Int) -> Bool {
         let isFirst = table.records[index].waiting == 0
-        if isFirst { drawTurn(index) }
+        if isFirst { moveToBack(index) }
         adjustWaiting(index, by: Int(run.count))
         return isFirst
     }
 
-    /// Removes the next message and gives it a slot. Unless it is for an operator, a group must be eligible.
+    /// Removes the next message and takes a slot of its group. Unless `toOperator` is set, a group must be eligible.
     mutating func assign(toOperator: Bool) -> MessageRun? {
         guard let index = order.first?.member else { return nil }
         let run = removeHead(of: index, limit: 1)
         table.records[index].held += 1
         if let pace, !toOperator { table.records[index].bucket.spend(1, at: now, pace) }
-        drawTurn(index)
+        moveToBack(index)
         review(index)
         return run
     }
@@ -169,7 +170,7 @@ struct MessageGroups: Sendable {
         return removeHead(of: index, limit: limit)
     }
 
-    /// Removes all waiting messages. Slots and spent rates stay.
+    /// Removes all waiting messages, but keeps the groups' slots in use and their token buckets.
     mutating func purge() {
         for index in table.indices {
             adjustWaiting(index, by: -table.records[index].waiting)
@@ -227,7 +228,7 @@ struct MessageGroups: Sendable {
         unsettled.forEach(in: numbers) { run in
             guard run.messages.state.death == nil, let index = table.index(of: run.messages.state.group) else { return }
             table.records[index].held -= Int32(run.count)
-            drawTurn(index)
+            moveToBack(index)
             review(index)
         }
     }
@@ -237,7 +238,7 @@ struct MessageGroups: Sendable {
         review(countSlots(of: group, retrying: retrying, parked: parked))
     }
 
-    /// Counts slots, and returns the index of the group, which must be reviewed afterwards.
+    /// Adjusts a group's slot counts and returns its index. The caller must call `review` or `reviewAll` afterwards.
     @discardableResult
     mutating func countSlots(of group: UInt32, held: Int = 0, retrying: Int = 0, parked: Int = 0) -> Int {
         let index = table.open(group)
@@ -251,18 +252,18 @@ struct MessageGroups: Sendable {
 
     // MARK: The order of service
 
-    /// Puts a group behind its equals: when it begins to wait, is served, or gets a message back from a consumer.
+    /// Moves a group to the end of the round-robin order: when it becomes nonempty, is served, or has a slot freed.
     @inline(__always)
-    private mutating func drawTurn(_ index: Int) {
+    private mutating func moveToBack(_ index: Int) {
         lastTurn += 1
         table.records[index].turn = lastTurn
     }
 
-    /// Whether the messages without a group are served as one more group. With a concurrency of 1 they go first, so
-    /// that no key's messages are reordered.
-    var competeWithBacklog: Bool { promptReturns > 0 && limits.groupConcurrency != 1 && totals.eligibleGroups > 0 }
+    /// Whether the ungrouped messages take turns with the groups. With a group concurrency of 1 they go first instead,
+    /// so that no key's messages are reordered.
+    var competeWithBacklog: Bool { priorityRetries > 0 && limits.groupConcurrency != 1 && totals.eligibleGroups > 0 }
 
-    /// Returns whether the messages without a group are next, and if so puts them behind the groups.
+    /// Returns whether it is the ungrouped messages' turn, and if so moves them to the end of the round-robin order.
     mutating func takeBacklogTurn() -> Bool {
         guard backlogTurn < order.first?.tieBreak ?? .max else { return false }
         lastTurn += 1
@@ -297,9 +298,10 @@ struct MessageGroups: Sendable {
         let head = next.run
         var rank = UInt64(UInt8.max - head.state.priority) << 32
         rank |= UInt64(UInt32(bitPattern: table.records[index].held) << 1)
-        if head.state.acquiredCount == 0 || head.state.acquiredCount > promptReturns { rank |= 1 }
+        if head.state.acquiredCount == 0 || head.state.acquiredCount > priorityRetries { rank |= 1 }
         if next.place.index >= regroupedAt { rank |= 1 << 40 }
-        // Only a shovel or federation link requeues without counting. Its target remembers duplicates only briefly.
+        // Serve messages requeued by a shovel or federation link first: its target detects duplicates only briefly.
+        // Only such a link requeues without raising `acquiredCount`.
         if !head.state.redelivered || head.state.acquiredCount > 0 { rank |= 1 << 41 }
         if !isEligible { rank |= 1 << 42 }
         order.set(index, key: rank, tieBreak: table.records[index].turn)
@@ -311,7 +313,7 @@ struct MessageGroups: Sendable {
         if tracksOldest { oldest.set(index, key: next.place.rawValue, tieBreak: 0) }
     }
 
-    /// Takes a group without waiting messages out of service, and removes its record once that says nothing.
+    /// Unschedules a group without waiting messages. Removes its record once no slot is in use and its bucket is full.
     private mutating func retire(_ index: Int) {
         order.remove(index)
         expiring.remove(index)
@@ -325,7 +327,7 @@ struct MessageGroups: Sendable {
 
     // MARK: Memory
 
-    /// When a tick should remove the records that are kept only for their rate, if there are many.
+    /// When a tick should remove the records that are kept only for their token bucket; never if there are few.
     var nextCleanUp: UInt64 {
         guard idle.count > MessageGroups.retainedRecords, let first = idle.first else { return MessageState.never }
         return max(first.key, now &+ 1_000)
@@ -337,7 +339,7 @@ struct MessageGroups: Sendable {
         keep(only: table.indices)
     }
 
-    /// Rebuilds the table and the heaps from some records.
+    /// Rebuilds the table and the heaps from the records at `indices`, and drops all other groups.
     mutating func keep(only indices: [Int]) {
         let (records, empty) = (table.records, IndexedHeap())
         (order, expiring, throttled, idle, oldest) = (empty, empty, empty, empty, empty)
@@ -387,7 +389,7 @@ extension MessageGroups {
         writer.writeVarint(backlogTurn)
     }
 
-    /// Returns nil if the snapshot has no groups. The caller then counts the slots, and reviews all groups.
+    /// Returns nil if the snapshot has no groups. The caller must then restore the slot counts and call `reviewAll`.
     init?(
         section reader: inout ByteReader, rules: QueueRules, version: UInt32, places: InheritedPlaces,
         _ decoder: RunDecoder

@@ -1,7 +1,7 @@
 import Primitives
 
-/// The places in the order of delivery that messages have taken over from the jobs that they replaced. A message keeps
-/// its place until it leaves the queue, so a requeue does not send it to the back.
+/// When a message replaces a job (a message with the same key), it inherits that job's *place* in the delivery order.
+/// The message keeps that place until it leaves the queue, so a requeue does not send it to the back.
 struct InheritedPlaces: Sendable {
     struct Heir: Sendable {
         var position: Position
@@ -10,7 +10,7 @@ struct InheritedPlaces: Sendable {
 
     private static let marker: UInt8 = 0x50
 
-    /// By position.
+    /// The replacements, ordered by their own log position.
     private(set) var all = SortedChunks<Heir>()
     private(set) var byPlace = SortedChunks<Heir>()
 
@@ -21,29 +21,29 @@ struct InheritedPlaces: Sendable {
         return all[all.search { $0.position >= run.first }].flatMap { $0.position < run.end ? $0 : nil }
     }
 
-    /// Gives the newest message the place of an older one.
+    /// Gives the newest message, at `position`, the place of the message `old` that it replaces.
     mutating func pass(from old: MessageRun, to position: Position) {
         append(Heir(position: position, place: first(in: old)?.place ?? old.first))
     }
 
-    private mutating func append(_ heir: Heir) {
-        all.append(heir)
-        byPlace.insert(heir, at: placeIndex(of: heir))
+    private mutating func append(_ replacement: Heir) {
+        all.append(replacement)
+        byPlace.insert(replacement, at: placeIndex(of: replacement))
     }
 
-    private func placeIndex(of heir: Heir) -> SortedChunks<Heir>.Index {
-        byPlace.search { $0.place != heir.place ? $0.place > heir.place : $0.position >= heir.position }
+    private func placeIndex(of item: Heir) -> SortedChunks<Heir>.Index {
+        byPlace.search { $0.place != item.place ? $0.place > item.place : $0.position >= item.position }
     }
 
-    /// Divides consecutive messages of an entry into single heirs, with their places, and the ranges between them.
+    /// Splits a range of an entry's messages into single replacements, with their places, and the ranges between them.
     func split(_ ordinals: Range<Int>, of index: LogIndex, _ visit: (Range<Int>, Position?) -> Void) {
         var start = ordinals.lowerBound
         let first = Position(index: index, ordinal: start)
-        all.scan(from: all.search { $0.position >= first }) { heir in
-            let ordinal = Int(heir.position.ordinal)
-            guard heir.position.index == index, ordinal < ordinals.upperBound else { return false }
+        all.scan(from: all.search { $0.position >= first }) { replacement in
+            let ordinal = Int(replacement.position.ordinal)
+            guard replacement.position.index == index, ordinal < ordinals.upperBound else { return false }
             if ordinal > start { visit(start..<ordinal, nil) }
-            visit(ordinal..<ordinal + 1, heir.place)
+            visit(ordinal..<ordinal + 1, replacement.place)
             start = ordinal + 1
             return true
         }
@@ -51,9 +51,9 @@ struct InheritedPlaces: Sendable {
     }
 
     mutating func remove(_ run: MessageRun) {
-        while let heir = first(in: run) {
+        while let replacement = first(in: run) {
             all.remove(at: all.search { $0.position >= run.first })
-            byPlace.remove(at: placeIndex(of: heir))
+            byPlace.remove(at: placeIndex(of: replacement))
         }
     }
 
@@ -62,10 +62,10 @@ struct InheritedPlaces: Sendable {
         writer.write(InheritedPlaces.marker)
         writer.writeVarint(UInt64(all.count))
         var previous: UInt64 = 0
-        all.forEach { heir in
-            writer.writeVarint(heir.position.rawValue - previous)
-            writer.writeVarint(heir.position.rawValue - heir.place.rawValue)
-            previous = heir.position.rawValue
+        all.forEach { replacement in
+            writer.writeVarint(replacement.position.rawValue - previous)
+            writer.writeVarint(replacement.position.rawValue - replacement.place.rawValue)
+            previous = replacement.position.rawValue
         }
     }
 

@@ -21,38 +21,38 @@ public struct JobKey: Hashable, Comparable, Sendable {
     }
 }
 
-/// A published message's key, and what the queue does if it knows that key. The rule travels with the message, so a
-/// cancellation is never stored as a job while a policy changes. Requires the feature `single_messages`.
+/// A published message's job key, and the action to take if the queue already has that key. Each message carries its
+/// action, so that a policy change cannot turn a cancellation into a job. Requires the feature `single_messages`.
 public struct JobHeader: Hashable, Sendable {
     /// The raw value is part of the log format.
     public enum Action: UInt8, Hashable, Sendable {
-        /// Discards the new message if the key is taken or remembered.
+        /// Discards the new message if a waiting message has the key, or the key is still remembered.
         case drop = 0
         /// Supersedes the waiting message.
         case replace = 1
         /// Removes the waiting message, and stores nothing.
         case cancel = 2
-        /// Stores the message in any case and gives it the key, as a restore of a backup must.
+        /// Always stores the message and assigns it the key. Used when restoring a backup.
         case adopt = 3
-        /// The key identifies a message that is being moved without a number. A repeat is not stored again.
+        /// The key is a receipt that deduplicates a move without a number.
         case receipt = 4
-        /// The message is being moved under its `PublishingID`. It takes its key if that is free and not `absent`.
-        /// This action and the next require the feature `queue_rules_7`.
+        /// A moved message, deduplicated by its `PublishingID`. It is assigned its key, unless that is in use or
+        /// `absent`. This action and the next require the feature `queue_rules_7`.
         case move = 5
-        /// Like `drop`, but the message does not take a free key.
+        /// Like `drop`, but a stored message is not assigned the key.
         case dropWithoutTaking = 6
     }
 
-    /// The number of keys that a queue keeps unless it is told otherwise.
+    /// The default for `cacheSize`.
     public static let defaultCacheSize: UInt32 = 1_000_000
-    /// More keys would not fit into a snapshot together with their messages.
+    /// The maximum `cacheSize`. More keys would not fit into a snapshot together with their messages.
     public static let cacheLimit: UInt32 = 4_000_000
 
     public let key: JobKey
     public let action: Action
     /// For how many milliseconds the key is remembered after the message was stored.
     public let cacheTTL: UInt64
-    /// The most keys that the queue keeps.
+    /// The maximum number of keys that the queue keeps.
     public let cacheSize: UInt32
 
     public init(key: JobKey, action: Action, cacheTTL: UInt64 = 0, cacheSize: UInt32 = defaultCacheSize) {

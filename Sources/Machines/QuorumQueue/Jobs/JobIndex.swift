@@ -1,6 +1,6 @@
 import Primitives
 
-/// The keys of messages that wait for their first delivery, and those that are remembered for a time.
+/// The job keys of messages that await their first delivery, and keys that are remembered for deduplication after that.
 struct JobIndex: Sendable {
     struct Record: Sendable {
         var position: Position
@@ -22,12 +22,12 @@ struct JobIndex: Sendable {
         var position: Position
     }
 
-    /// One step forgets no more keys than this, so that it cannot stall the queue. It exceeds what an entry can add.
+    /// The most keys that one `expire` call handles, to avoid stalling the queue. One entry cannot add as many.
     private static let stepLimit = 2 * EntryHeader.commandLimit
 
-    /// By position, and so by age.
+    /// The records in log order, oldest first.
     private var records = SortedChunks<Record>()
-    /// By key. Unlike a dictionary, it is never rehashed or copied as a whole.
+    /// The records' positions, sorted by key. Unlike a dictionary, this index is never rehashed or copied as a whole.
     private var links = SortedChunks<Link>()
     private var deadlines = Deadlines()
     private(set) var waitingCount = 0
@@ -47,7 +47,7 @@ struct JobIndex: Sendable {
     /// Gives a key to the newest message. If the key is new and there are `limit` others, the oldest is forgotten.
     mutating func insert(_ record: Record, limit: Int = .max) {
         if let earlier = self[record.key] { remove(earlier) }
-        // Forgetting two for one brings the index down to a limit that was lowered.
+        // Evict up to two keys for each new one, so that the index shrinks to a limit that was lowered.
         for _ in 0..<2 where count >= limit {
             if let oldest = records.first { remove(oldest) }
         }
@@ -68,7 +68,7 @@ struct JobIndex: Sendable {
     @inline(__always)
     mutating func free(_ run: MessageRun) { if count > 0 { endWait(of: run, remembering: false) } }
 
-    /// Ends the wait of messages. With `remembering`, a key that has a time stays until then.
+    /// Marks messages as no longer waiting. With `remembering`, a key with a cache TTL is kept until that expires.
     @inline(never)
     mutating func endWait(of run: MessageRun, remembering: Bool) {
         var next = run.first
@@ -87,7 +87,7 @@ struct JobIndex: Sendable {
     mutating func freeAll(except stays: (Position) -> Bool) {
         var waiting: [Record] = []
         records.forEach { if $0.isWaiting && !stays($0.position) { waiting.append($0) } }
-        // Removing and inserting cost about the same, so the smaller part is handled.
+        // Removing and inserting cost about the same, so rebuild the index if most keys are to be removed.
         guard waiting.count > count / 2 else {
             for record in waiting { remove(record) }
             return
@@ -107,7 +107,7 @@ struct JobIndex: Sendable {
         return positions
     }
 
-    /// When a tick should release the memory of remembered keys, if there are many. It is at most once a second.
+    /// When a tick should free expired keys: at most once a second, and never if few keys are remembered.
     @inline(__always)
     func nextCleanUp(after time: UInt64) -> UInt64 {
         count &- waitingCount < 1_024 ? MessageState.never : (max(deadlines.next, time) / 1_000 + 1) &* 1_000
@@ -127,7 +127,7 @@ struct JobIndex: Sendable {
         }
     }
 
-    /// Forgets the oldest keys that are only remembered, but at most `QueueMachine.forgottenKeyLimit`.
+    /// Evicts the oldest keys of delivered messages down to `kept`, but at most `QueueMachine.forgottenKeyLimit`.
     mutating func forgetRemembered(keeping kept: Int) {
         let excess = min(count - waitingCount - kept, QueueMachine.forgottenKeyLimit)
         guard excess > 0 else { return }

@@ -1,8 +1,8 @@
 import Primitives
 
-/// The publish of one message that has a key.
+/// The publish of one message that has a job key (``JobHeader``).
 struct JobPublish {
-    /// How many moved messages a queue recognizes, and for how many milliseconds.
+    /// How many receipts a queue keeps to deduplicate moved messages, and for how many milliseconds.
     fileprivate static let receiptLimit = 65_536
     fileprivate static let receiptTime: UInt64 = 24 * 3_600_000
 
@@ -14,7 +14,7 @@ struct JobPublish {
 }
 
 extension QueueMachine {
-    /// - Returns: whether the publisher gets a confirmation.
+    /// Applies the job header's action. Returns true to confirm the publish, and false to reject it.
     @inline(never)
     mutating func apply(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
         switch publish.job.action {
@@ -60,13 +60,14 @@ extension QueueMachine {
         guard record.isWaiting else { return record.until > time.milliseconds }
         // A message that is being moved away will not be delivered here.
         guard backlog.reserved[record.position] == nil else { return false }
-        // An expired message stays until it reaches the head, but can no longer stand in for a new one.
+        // An expired message stays until it reaches the head, but must not cause a new one to be dropped.
         guard backlog.ready.expiringCount > 0, let old = waitingMessage(of: publish)
         else { return true }
         return old.run.state.expiry > time.milliseconds
     }
 
-    /// A refusal is final, because the source releases the message while another node may still be sending it.
+    /// Stores a moved message. A rejection is recorded and final: the source then releases the message, and a late copy
+    /// from another node would duplicate it.
     private mutating func receiveMoved(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
         let refusal = publish.run.options.publishingID?.refusal
         guard let refusal, !publishers.isDuplicate(refusal) else { return refuse(publish, into: &effects) }
@@ -90,7 +91,8 @@ extension QueueMachine {
         return true
     }
 
-    /// Runs before a purge. A receipt that outlived its copy would let a repeated move delete the original.
+    /// Drops the receipts of the messages about to be purged. Otherwise a repeated move would be confirmed without
+    /// storing anything, and the source would delete the only copy.
     @inline(never)
     mutating func forgetPurgedReceipts(ofDeadLetters: Bool) {
         let count =
@@ -108,7 +110,7 @@ extension QueueMachine {
 
     private mutating func replace(_ publish: JobPublish, into effects: inout [QueueEffect]) -> Bool {
         guard let old = waitingMessage(of: publish) else {
-            // Forgetting a key instead would let a later cancellation miss its message.
+            // Reject at the key limit. Evicting a key instead would make a later cancellation miss its message.
             guard backlog.jobs.waitingCount < publish.job.cacheSize || publish.run.options.isAdmitted
             else { return refuse(publish, into: &effects) }
             guard store(publish, into: &effects) else { return false }
@@ -121,8 +123,9 @@ extension QueueMachine {
         let isDelayed = publish.run.options.delay ?? 0 > 0
         let freed = old.status == .ready && backlog.reserved[old.run.first] == nil ? old.run.state : nil
         let isLimited = !isDelayed && !publish.run.options.isAdmitted
-        // Messages that consumers can take now do not count against the limit. The old one is not among them, and
-        // must not expire here.
+        // Deliver first, because messages that consumers can take now do not count against the limit. The old message
+        // is not ready, so it cannot be delivered. Do not expire messages here: the old one must still be present
+        // below.
         if isLimited && freed == nil && freeCapacity(for: new.state) == 0 { serve(into: &effects) }
         guard !isLimited || freeCapacity(for: new.state, replacing: freed) > 0 else {
             traffic.published += 1
@@ -131,7 +134,7 @@ extension QueueMachine {
                 into: &effects)
             return false
         }
-        // The new message arrives before the old one leaves, so that their group keeps its turn.
+        // Insert the new message before deleting the old one, so that their group keeps its round-robin position.
         if isDelayed {
             var admitted = publish.run
             admitted.options.admit()
@@ -166,7 +169,7 @@ extension QueueMachine {
         return .edited(mask: 1)
     }
 
-    /// The number of job keys that are taken or remembered.
+    /// The number of job keys that belong to waiting messages or are remembered for deduplication.
     public var jobKeyCount: Int { backlog.jobs.count }
 
     /// The number of keys that are only remembered, because their messages have been delivered.

@@ -4,12 +4,12 @@ import Primitives
 public struct DeliveryLimits: Hashable, Sendable {
     /// The most deliveries per `interval`.
     public var rate: UInt32 = 0
-    /// In milliseconds.
+    /// The period of `rate` and `groupRate`, in milliseconds.
     public var interval: UInt32 = 1_000
     /// How many deliveries an idle queue may make at once.
     public var burst: UInt32 = 1
     public var maxUnacknowledged: UInt32 = 0
-    /// A hash of where messages have their key, by which the queue notices a change; 0 for a queue without groups.
+    /// A hash of the setting that selects the group key, so that the queue detects a change; 0 without groups.
     public var grouping: UInt32 = 0
     /// How many messages of one group may be in progress.
     public var groupConcurrency: UInt32 = 1
@@ -18,7 +18,6 @@ public struct DeliveryLimits: Hashable, Sendable {
     /// The most deliveries of one group per `interval`.
     public var groupRate: UInt32 = 0
 
-    /// Creates the limits of a queue without arguments or policies.
     public init() {}
 
     var queuePace: TokenBucket.Pace? { TokenBucket.Pace(rate: rate, interval: interval, burst: burst) }

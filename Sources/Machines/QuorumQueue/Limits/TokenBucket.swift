@@ -1,34 +1,34 @@
 import Primitives
 
-/// The spent allowance of a delivery rate. It is computed with integers from the entries' timestamps, so all replicas
-/// agree on it. Parameters and results are wall times in milliseconds.
+/// A token bucket for a delivery rate. It is computed with integers from the entries' timestamps, so all replicas agree
+/// on it. Parameters and results are wall times in milliseconds.
 struct TokenBucket: Hashable, Sendable {
     /// A rate, with its times in nanoseconds.
     struct Pace: Sendable {
-        /// A burst covers at least this time. Otherwise the distance between ticks would limit high rates.
-        private static let leastWindow: UInt64 = 25_000_000
+        /// The bucket holds at least this much time's tokens. Otherwise the tick interval would cap high rates.
+        private static let minimumWindow: UInt64 = 25_000_000
         private static let longestTolerance: UInt64 = 100_000_000
 
-        /// The time that earns one delivery.
+        /// The time in which one token accrues.
         let spacing: UInt64
-        /// The time that earns a whole burst.
+        /// The time in which an empty bucket fills.
         let window: UInt64
 
-        /// Timers are always a little late. Up to this lateness the schedule is kept, so that the rate is reached.
+        /// How late a delivery may be without losing tokens. Timers always fire late, which would lower the rate.
         var tolerance: UInt64 { min(spacing / 2, Pace.longestTolerance) }
 
         init?(rate: UInt32, interval: UInt32, burst: UInt32) {
             guard rate > 0 else { return nil }
             spacing = (UInt64(max(interval, 1)) * 1_000_000 + UInt64(rate) - 1) / UInt64(rate)
-            let tokens = max(UInt64(burst), (Pace.leastWindow + spacing - 1) / spacing)
+            let tokens = max(UInt64(burst), (Pace.minimumWindow + spacing - 1) / spacing)
             window = min(tokens, TokenBucket.epoch / 2 / spacing) * spacing
         }
     }
 
-    /// Times are nanoseconds since this long before 1970, so that a new bucket is full.
+    /// The offset added to all times, in nanoseconds, so that a new bucket with `emptyAt` 0 is full.
     private static let epoch: UInt64 = 1 << 62
 
-    /// The time from which the unspent allowance has accrued.
+    /// The time at which the bucket was empty; tokens have accrued since.
     private var emptyAt: UInt64 = 0
 
     init() {}
@@ -41,7 +41,7 @@ struct TokenBucket: Hashable, Sendable {
         Int(min(max(TokenBucket.nanoseconds(time), emptyAt) - emptyAt, pace.window) / pace.spacing)
     }
 
-    /// `count` must not exceed the tokens at `time`.
+    /// Takes `count` tokens, which must be available at `time`.
     mutating func spend(_ count: Int, at time: UInt64, _ pace: Pace) {
         let earliest = TokenBucket.nanoseconds(time) - pace.window
         if emptyAt + pace.tolerance < earliest { emptyAt = earliest }

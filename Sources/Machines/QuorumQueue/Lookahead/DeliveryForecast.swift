@@ -1,18 +1,19 @@
 package import Primitives
 
-/// The deliveries that the commands after the applied state will cause, for a consumer with a ``Lookahead``.
+/// Predicts the deliveries that uncommitted commands will cause, so that the leader can send them speculatively to a
+/// consumer with a ``Lookahead``.
 ///
-/// It passes over that consumer's settlements and over publishes that go to the end of the queue. It ends at any other
-/// command, so the queue behaves exactly as if the leader had waited. Only messages that are committed are sent.
+/// The forecast covers only that consumer's settlements, and publishes that go to the end of the queue. It ends at any
+/// other command, so the queue behaves exactly as if the leader had waited. Only committed messages are sent.
 package struct DeliveryForecast {
-    /// Bounds the work, which a leader repeats in every tick.
+    /// The maximum number of commands examined, because the leader recomputes the forecast in every tick.
     private static let commandLimit = 1_024
 
     package let consumer: ConsumerID
     private let rules: QueueRules
     private let level: ReadySet.Level
     private let prefetch: Int
-    /// The delivery numbers that may be sent ahead.
+    /// The delivery numbers that may be sent speculatively.
     private let allowed: Range<UInt64>
     private var nextNumber: UInt64
     private var unsettled: [UInt64] = []
@@ -20,7 +21,7 @@ package struct DeliveryForecast {
     private var nextSequence: UInt64
     private var commandCount = 0
 
-    /// Nil if no consumer may be sent ahead. The parameter is `inout` only to avoid a copy.
+    /// Returns nil if no consumer qualifies for speculative delivery. `queue` is `inout` only to avoid a copy.
     package init?(_ queue: inout QueueMachine) {
         guard let slot = queue.lookaheadSlot(), let applied = queue.lastApplied(queue.consumers[slot].id.session)
         else { return nil }
@@ -34,10 +35,10 @@ package struct DeliveryForecast {
         queue.consumers[slot].unsettled.forEach { unsettled += $0.number..<$0.end }
     }
 
-    /// Whether the consumer can go on for a while without a commit.
+    /// Whether less than half of the lookahead is used, so that the consumer can continue without a commit.
     package var hasSlack: Bool { 2 * Int(nextNumber - allowed.lowerBound) < allowed.count }
 
-    /// Takes the next entry or batch into account.
+    /// Extends the forecast with the command headers of the next entry or batch.
     ///
     /// - Returns: false if the forecast has ended, and must be given no further commands.
     package mutating func add(_ headers: Bytes) -> Bool {
@@ -89,7 +90,7 @@ package struct DeliveryForecast {
 }
 
 extension Delivery {
-    /// The part with delivery numbers above `number`; nil if there is none.
+    /// The part of this delivery whose numbers are above `number`; nil if there is none.
     package func after(_ number: UInt64) -> Delivery? {
         guard number >= firstNumber else { return self }
         guard number < lastNumber else { return nil }

@@ -1,20 +1,21 @@
 import Primitives
 
-/// A consumer's permission to be sent its next messages before its acknowledgements are committed.
+/// A consumer's state for speculative delivery: the leader may send its next messages before its acknowledgements are
+/// committed.
 ///
-/// The leader sends what the queue is sure to assign (``DeliveryForecast``), so the messages stay ready. A new leader
-/// cannot know how far its predecessor got. Its first entry therefore *reserves* all that may have been sent.
-/// Like those of a move, reserved messages are listed as ready, and no command can change or remove them.
+/// The leader sends only messages that the queue is certain to assign (``DeliveryForecast``), and they stay ready until
+/// then. A new leader cannot know how many its predecessor sent, so its first entry *reserves* all that may have been
+/// sent. Reserved messages are listed as ready, but no command can change or remove them.
 package struct Lookahead: Sendable, Equatable {
     package static let largestLimit: UInt32 = 256
-    /// A consumer with a higher prefetch count has enough to do during a commit.
+    /// Lookahead is off above this prefetch limit, because such a consumer has enough work during a commit.
     package static let largestPrefetch: UInt32 = 32
 
-    /// How many messages the leader may send ahead.
+    /// The maximum number of messages that the leader may send speculatively.
     var limit: UInt16 = 0
     /// How many of the consumer's last unsettled messages are reserved, and not yet delivered.
     var reserved: UInt16 = 0
-    /// Whether somebody else has got later messages, so that the reserved ones can no longer be first deliveries.
+    /// Whether another consumer has received later messages. If released, the reserved ones are marked redelivered.
     var isOvertaken = false
 }
 
@@ -36,12 +37,12 @@ extension Lookahead {
 }
 
 extension QueueMachine {
-    /// The messages that a `Lookahead` has reserved count as ready.
+    /// The number of messages that a `Lookahead` has reserved. They are reported as ready.
     package var messagesReservedAhead: Int { service.reservingSlot.map { Int(consumers[$0].lookahead.reserved) } ?? 0 }
     var runsReservedAhead: [MessageRun] { service.reservingSlot.map { consumers[$0].reservedRuns } ?? [] }
 
-    /// The consumer to which a leader may send ahead: one that is sure to get the oldest messages of the highest
-    /// priority, however much time passes. The commands that a forecast passes over leave this result unchanged.
+    /// The index of the consumer that qualifies for speculative delivery: it is certain to get the oldest messages of
+    /// the highest priority, however much time passes. The commands that a forecast covers do not change this result.
     mutating func lookaheadSlot() -> Int? {
         guard !backlog.ready.isEmpty,
             let slot = rules.singleActiveConsumer ? activeSlot : soleConsumer,
@@ -61,7 +62,7 @@ extension QueueMachine {
         return consumers.firstIndex { $0.isAttached && !$0.options.takesDeadLetters }
     }
 
-    /// Settles, and delivers at once what that makes room for, because the session's next command may refer to it.
+    /// Settles messages and immediately delivers the next ones, because the session's next command may settle those.
     @inline(never)
     mutating func settleAhead(_ numbers: ClosedRange<UInt64>, of slot: Int, into effects: inout [QueueEffect]) {
         let last = min(numbers.upperBound, consumers[slot].firstReserved - 1)
@@ -82,7 +83,8 @@ extension QueueMachine {
 
     // MARK: A change of leader
 
-    /// Gives the consumer every message that the former leader may have sent it, under the same delivery numbers.
+    /// Reserves for the consumer every message that the former leader may have sent it, under the same delivery
+    /// numbers.
     mutating func reserveAhead() {
         guard let slot = lookaheadSlot(), !planted(.forgetsLookahead) else { return }
         var count = min(Int(consumers[slot].lookahead.limit), backlog.ready.firstLevel.fresh.count)
@@ -97,10 +99,10 @@ extension QueueMachine {
         }
     }
 
-    /// Runs before each command while messages are reserved.
+    /// Releases the reserved messages if `command` ends the forecast. Called before each command during a reservation.
     ///
-    /// A forecast ends at any command but a publish or a settlement. When such a command of the consumer's own session
-    /// arrives, no former leader has sent the rest of the reservation, or ever will.
+    /// A forecast ends at any command except a publish or a settlement. If the consumer's own session sends such a
+    /// command, no former leader has sent the remaining reserved messages, or ever will.
     @inline(never)
     mutating func endReservation(before command: Command, from session: SessionID) {
         guard let slot = service.reservingSlot, session == consumers[slot].id.session else { return }
@@ -112,14 +114,15 @@ extension QueueMachine {
         }
     }
 
-    /// A consumer that is lost may have seen its reserved messages, but they do not count as attempts.
+    /// Releases a lost consumer's reserved messages. It may have seen them, so they are marked redelivered, but their
+    /// delivery counts do not rise.
     mutating func loseReservation(of slot: Int) {
         guard service.reservingSlot == slot else { return }
         consumers[slot].lookahead.isOvertaken = true
         releaseReservation(of: slot)
     }
 
-    /// The delivery numbers are not used again.
+    /// Returns the reserved messages to the ready set. Their delivery numbers are not reused.
     private mutating func releaseReservation(of slot: Int) {
         let numbers = consumers[slot].firstReserved...consumers[slot].nextNumber
         var runs: [MessageRun] = []
@@ -139,7 +142,7 @@ extension QueueMachine {
 }
 
 extension Consumer {
-    /// The next delivery number if nothing is reserved.
+    /// The delivery number of the first reserved message, or the next delivery number if none is reserved.
     var firstReserved: UInt64 { nextNumber - UInt64(lookahead.reserved) }
 
     var reservedRuns: [MessageRun] { unsettled.runs(in: firstReserved...nextNumber) }

@@ -13,7 +13,7 @@ package final class DormantQueue {
     private let gateways: [QueueMachine.GatewayRecord]
     private let nodes: [QueueMachine.NodeRecord]
     private let attachments: UInt64
-    /// Empty if all counters are zero, or else the one value.
+    /// The counters as the only element; empty if all are zero, to save memory.
     private let traffic: [QueueTraffic]
 
     /// Returns nil if the machine has any state that this form cannot hold.
@@ -33,7 +33,7 @@ package final class DormantQueue {
         nodes = machine.nodes
         attachments = machine.attachments
         traffic = machine.traffic == QueueTraffic() ? [] : [machine.traffic]
-        // A snapshot has all replicated state, so this also protects whatever is added to the machine in future.
+        // Compare snapshots, so that replicated state added to the machine later cannot be lost silently here.
         guard DormantQueue.snapshot(of: expanded()) == DormantQueue.snapshot(of: machine) else { return nil }
     }
 

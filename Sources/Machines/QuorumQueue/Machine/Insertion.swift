@@ -1,9 +1,10 @@
-/// Messages that an operator adds, for which a `drop-head` queue must drop no others.
+/// Messages that an operator adds to a queue. A `drop-head` queue must not drop other messages to make room for them.
 struct Insertion {
     let count: Int
-    /// The bytes of each message.
+    /// The size of each message in bytes.
     let length: Int
-    /// Only release 0.4.0 asks this of delayed messages. They share the room with all that are delayed.
+    /// Whether the messages are delayed, so that all delayed messages count against the limits. Only log entries from
+    /// release 0.4.0 set it.
     var isDelayed = false
 
     fileprivate func fits(_ backlog: borrowing Backlog, _ reserved: [MessageRun], _ rules: QueueRules) -> Bool {
@@ -19,14 +20,15 @@ struct Insertion {
 }
 
 extension QueueMachine {
-    /// After one refusal, the session's next messages are refused too, which keeps their order.
+    /// Whether the messages fit. After one rejection, the session's next messages are rejected too, to keep their
+    /// order.
     @inline(never)
     mutating func admits(_ insertion: Insertion, from session: Int, into effects: inout [QueueEffect]) -> Bool {
         guard rules.overflow == .dropHead else { return true }
         return sessions[session].outcomes.last?.outcome != .rejected(.full) && makeRoom(for: insertion, into: &effects)
     }
 
-    /// - Returns: whether the messages fit.
+    /// Delivers and expires messages if that is needed to make room. Returns whether the new messages fit.
     mutating func makeRoom(for insertion: Insertion, into effects: inout [QueueEffect]) -> Bool {
         guard rules.overflow == .dropHead, !insertion.fits(backlog, runsReservedAhead, rules) else { return true }
         makeRoom(into: &effects)

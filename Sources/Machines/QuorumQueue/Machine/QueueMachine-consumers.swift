@@ -53,9 +53,9 @@ extension QueueMachine {
             for run in consumers[slot].unsettled.runs(in: numbers) { backlog.annotations.add(new, to: run) }
         case .credit(let number, let limit, let drains):
             setCredit(limit, drains: drains, of: number, at: index, sequence: sequence, into: &effects)
-        case .blocked(let number, let letters):
+        case .blocked(let number, let blockedDeadLetters):
             guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
-            backlog.deadLetters.blocked = letters.count > 0 ? letters : BlockedDeadLetters()
+            backlog.deadLetters.blocked = blockedDeadLetters.count > 0 ? blockedDeadLetters : BlockedDeadLetters()
         case .reread(let number, let numbers, let first):
             guard let slot = sessions[index].slot(of: number), slot == deadLetterSlot else { break }
             effects += consumers[slot].copies(of: numbers, numberedFrom: first).map { .deliver($0) }
@@ -256,13 +256,13 @@ extension QueueMachine {
         var runs: [MessageRun] = []
         swap(&runs, &scratch.returning)
         var taken = 0
-        let countsLetters = !behaviour.ignoresForwardingAttempts
+        let countsDeadLetters = !behaviour.ignoresForwardingAttempts
         let recordsLoss = isLost && behaviour.isolatesPoisonMessages
         let threshold = isLost ? rules.poisonThreshold : nil
         consumers[slot].unsettled.remove(numbers) { run in
             var messages = run.messages
             messages.state.redelivered = true
-            let counts = countsLetters || messages.state.death == nil
+            let counts = countsDeadLetters || messages.state.death == nil
             if counts, messages.state.acquiredCount < .max { messages.state.acquiredCount += 1 }
             if counts, reason.isFailure, messages.state.deliveryCount < .max { messages.state.deliveryCount += 1 }
             if recordsLoss { messages.state.recordLoss(threshold: threshold) }
@@ -310,11 +310,11 @@ extension QueueMachine {
         } else if let run = backlog.ready.assign(limit: 1, toOperator: true) {
             give(run, to: slot, into: &effects)
         }
-        // The next messages may have expired behind this one.
+        // Expire the messages that are now at the head, so that the remaining count excludes them.
         if behaviour.expiresBeforeCounting { expire() }
         let outcome = Outcome.got(number: number, remaining: UInt64(backlog.ready.count))
         record(outcome, at: index, sequence: sequence, into: &effects)
-        // The result precedes the delivery.
+        // Emit the command's outcome before the delivery, in the order in which the client expects them.
         effects.swapAt(start, effects.count - 1)
     }
 

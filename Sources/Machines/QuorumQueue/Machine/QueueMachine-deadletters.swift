@@ -45,7 +45,7 @@ extension QueueMachine {
         return true
     }
 
-    /// Passes dead letters to the consumer that forwards them. Returns whether that has freed a message group.
+    /// Delivers dead letters to the consumer that forwards them. Returns whether that unblocked a message group.
     mutating func serveDeadLetters(into effects: inout [QueueEffect]) -> Bool {
         guard let slot = deadLetterSlot else { return false }
         var hasFreedGroup = false

@@ -2,7 +2,7 @@ extension QueueMachine {
     /// Whether a new message would be assigned without another settlement.
     package var hasEligibleConsumer: Bool { activeSlot.map { consumers[$0].isEligible } ?? (firstEligible != nil) }
 
-    /// The consumers that would take a message now. Those with a negative priority are left out, because federation
+    /// The number of consumers that could take a message now. Negative priorities are excluded, because federation
     /// links consume with one: two queues that federate each other must not pass messages back and forth.
     package var waitingConsumerCount: Int {
         consumers.indices.count { slot in

@@ -20,7 +20,7 @@ extension QueueMachine {
         }
         guard case .beginMove = edit.action else { return .edited(mask: mask) }
         guard let reservation = backlog.reserved[Position(edit.ids[0])] else {
-            // A message that a lookahead has reserved is not in the backlog, but may return to it.
+            // A message reserved for speculative delivery is not in the backlog, but may return to it.
             let isWaiting =
                 backlog.find(Position(edit.ids[0])) != nil
                 || messagesReservedAhead > 0 && !messages(.ready, among: [edit.ids[0]]).isEmpty
@@ -37,7 +37,7 @@ extension QueueMachine {
             guard earlier.order.destination == order.destination else { return false }
             guard earlier.number == 0 else { return wantsNumber }
         } else if edit.status == .ready && message.run.state.expiry <= now {
-            // An expired message stays until it reaches the head, and a move would start its TTL again.
+            // Do not move a message that has expired but not yet reached the head: a move would restart its TTL.
             return false
         } else if wantsNumber, let number = deadLetterNumbers.take() {
             return backlog.reserve(

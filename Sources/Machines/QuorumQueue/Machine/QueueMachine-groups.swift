@@ -10,7 +10,7 @@ extension QueueMachine {
         into effects: inout [QueueEffect]
     ) -> Bool {
         if run.options.isInTransaction {
-            return enqueue(shared: run, first, count: count, of: entry, in: context, at: index, into: &effects)
+            return enqueue(transactional: run, first, count: count, of: entry, in: context, at: index, into: &effects)
         }
         if run.jobOffset != 0, let job = entry.headers.withUnsafeBytes({ run.job(in: $0) }) {
             let publish = JobPublish(job: job, run: run, position: first, context: context, sessionIndex: index)

@@ -1,13 +1,13 @@
 public import Primitives
 
-// The limits over all consumers: the pause, the delivery rate and the number of unacknowledged messages.
+// The queue-wide delivery limits: the pause, the delivery rate and the number of unacknowledged messages.
 extension QueueMachine {
     /// The end of a pause that lasts until the queue is resumed.
     public static let indefinitely = WallTime(milliseconds: MessageState.never)
-    /// Each tick is a synced entry, so ticks for a rate are this many milliseconds apart at least.
-    private static let tickDistance: UInt64 = 10
+    /// The minimum interval between ticks for a rate limit, in milliseconds, because each tick is a synced log entry.
+    private static let minimumTickInterval: UInt64 = 10
 
-    /// Nil unless the queue is paused.
+    /// The end of the pause; nil unless the queue is paused.
     public var pausedUntil: WallTime? {
         service.throttle.pausedUntil == 0 ? nil : WallTime(milliseconds: service.throttle.pausedUntil)
     }
@@ -42,7 +42,7 @@ extension QueueMachine {
         else { return }
         let due = max(groupDue, rules.limits.queuePace.map { service.throttle.bucket.nextDue($0) } ?? 0)
         guard due > time.milliseconds else { return }
-        let distance = QueueMachine.tickDistance
+        let distance = QueueMachine.minimumTickInterval
         service.throttle.wakeAt = min(service.throttle.wakeAt, (due + distance - 1) / distance * distance)
     }
 }

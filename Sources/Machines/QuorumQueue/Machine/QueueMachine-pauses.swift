@@ -14,7 +14,7 @@ extension QueueMachine {
         }
     }
 
-    /// Whether the queue has a sole consumer, which asks for one message at a time and so sees the queue's order.
+    /// Whether the queue has a single consumer that takes one message at a time, and so relies on strict order.
     var servesOneAtATime: Bool {
         attachedConsumers == 1
             && consumers.contains {
@@ -23,7 +23,7 @@ extension QueueMachine {
             }
     }
 
-    /// Delivers suspected poison messages singly: requeues all but the first, and pauses the receiving consumer.
+    /// Delivers suspected poison messages one at a time: requeues all but the first, and pauses the consumer.
     ///
     /// - Returns: the messages to deliver.
     @inline(never)

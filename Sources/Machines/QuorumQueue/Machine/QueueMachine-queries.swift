@@ -16,7 +16,6 @@ package enum MessageWait: Hashable, Sendable {
 /// A consumer's state, for monitoring.
 public struct ConsumerStatus: Hashable, Sendable {
     public var id: ConsumerID
-    /// The options with which the consumer was attached.
     public var options: ConsumerOptions
     /// The effective prefetch limit.
     public var prefetch: UInt32
@@ -31,7 +30,6 @@ extension QueueMachine {
     public var messagesUnacknowledged: Int { unsettledCount - messagesReservedAhead + backlog.reserved.count }
     /// The number of messages that wait for a publish delay or retry delay to end.
     public var messagesDelayed: Int { backlog.delayed.count }
-    /// Whether the queue has no messages in any state.
     public var isEmpty: Bool { backlog.ready.isEmpty && unsettledCount == 0 && backlog.unreadyCount == 0 }
     /// The number of attached consumers, excluding the internal one that forwards dead letters.
     public var consumerCount: Int { attachedConsumers }

@@ -1,8 +1,8 @@
 import Primitives
 
-// Takes dead letters back from a forwarder that has blocked ones, so that an operator's request includes them.
+// Recalls dead letters from the forwarding consumer while it has blocked ones, so that an operator can act on them.
 extension QueueMachine {
-    /// The forwarder keeps the other letters, because only it knows which targets have them already.
+    /// Recalls one dead letter. The forwarder keeps the others, because only it knows which targets have stored them.
     mutating func recallDeadLetter(at position: Position, into effects: inout [QueueEffect]) {
         guard behaviour.recallsSingleDeadLetters, !planted(.recallsAllLetters) else {
             return recallAllDeadLetters(into: &effects)
@@ -16,7 +16,7 @@ extension QueueMachine {
         effects.append(.recalled(consumers[slot].id.session, number...number))
     }
 
-    /// Detaches the forwarder.
+    /// Recalls all dead letters by detaching the forwarding consumer.
     mutating func recallAllDeadLetters(into effects: inout [QueueEffect]) {
         guard let slot = deadLetterSlot, backlog.deadLetters.blocked.count > 0 else { return }
         requeueAll(from: slot, .unused)

@@ -46,7 +46,8 @@ extension QueueMachine {
         if let delay = options.delay, delay > 0 {
             state.priority = priority
             let delayed = MessageRun(first: first, count: UInt16(count), state: state)
-            // Delayed messages take no room, but a full queue refuses those of a publisher that waits for the answer.
+            // Delayed messages do not count against the limits, but a full queue rejects them, unless their sender
+            // keeps rejected messages (`isKept`) or they must be stored (`isAdmitted`).
             let isChecked = behaviour.limitsDelayedMessages && !options.isKept && !options.isAdmitted
             if isChecked && freeCapacity(for: state, isDeadLetter: options.isDeadLetter) == 0 {
                 makeRoom(into: &effects)
@@ -92,7 +93,7 @@ extension QueueMachine {
         return true
     }
 
-    /// Runs before a refusal. Messages that consumers can take now, or that have expired, do not count against a limit.
+    /// Delivers and expires messages before a publish is rejected, because those must not count against a limit.
     mutating func makeRoom(into effects: inout [QueueEffect]) {
         serve(into: &effects)
         if behaviour.expiresBeforeCounting { expire() }
@@ -130,25 +131,25 @@ extension QueueMachine {
     /// the new message is itself a dead letter. Otherwise two full queues that dead-letter to each other would
     /// deadlock.
     ///
-    /// - Parameter old: a ready message that leaves in exchange. A limit that the exchange does not strain is ignored.
+    /// - Parameter old: The ready message that the new one replaces. Only limits whose usage would grow are checked.
     func freeCapacity(for state: MessageState, isDeadLetter: Bool = false, replacing old: MessageState? = nil) -> Int {
-        // Dead letters arrive in one ordered stream, so refusing one would hold up those of all other groups.
+        // Dead letters ignore a group's limit: they arrive in order, so rejecting one would block all other groups.
         var capacity =
             state.group != 0 && backlog.ready.hasGroups && !isDeadLetter && old?.group != state.group
             ? backlog.ready.groups.capacity(of: state.group) : .max
         guard rules.overflow != .dropHead else { return capacity }
-        let areLeaving =
+        let countsDeadLetters =
             (rules.hasDeadLetterExchange || !behaviour.ignoresParkedForLimit)
             && !(isDeadLetter && behaviour.admitsDeadLettersPastOwn)
         let blocked = backlog.deadLetters.blocked.excess(over: deadLetterSlot.map { Int(consumers[$0].prefetch) } ?? 0)
-        let letters = areLeaving ? backlog.deadLetters.count + blocked.count : 0
-        let letterBytes = areLeaving ? backlog.deadLetters.bytes + blocked.bytes : 0
+        let deadLetterCount = countsDeadLetters ? backlog.deadLetters.count + blocked.count : 0
+        let deadLetterBytes = countsDeadLetters ? backlog.deadLetters.bytes + blocked.bytes : 0
         if let limit = rules.maxLength, old == nil {
-            capacity = min(capacity, max(0, Int(clamping: limit) - backlog.ready.count - letters))
+            capacity = min(capacity, max(0, Int(clamping: limit) - backlog.ready.count - deadLetterCount))
         }
         if let limit = rules.maxLengthBytes, state.length > old?.length ?? 0 {
             let growth = Int(state.length - (old?.length ?? 0))
-            capacity = min(capacity, max(0, Int(clamping: limit) - backlog.ready.bytes - letterBytes) / growth)
+            capacity = min(capacity, max(0, Int(clamping: limit) - backlog.ready.bytes - deadLetterBytes) / growth)
         }
         return capacity
     }
@@ -235,7 +236,7 @@ extension QueueMachine {
         var kept: [MessageRun] = []
         swap(&kept, &scratch.returning)
         var dead: [MessageRun] = []
-        // The consumer that has refused a message gets no other until its retry, which then comes soon.
+        // A sole consumer that nacks a message gets no other message until the retry, so its back-off is capped.
         let waitsForRetry =
             behaviour.backsOffOnlySerialConsumers && !kept.isEmpty
             && (getter == nil ? servesOneAtATime : attachedConsumers == 0)
@@ -249,12 +250,12 @@ extension QueueMachine {
                     deadLetter(run, .deliveryLimit)
                     return true
                 }
-                // The back-off begins again in full length, and later messages pass.
+                // Past the default limit, restart the back-off without the cap, and let later messages be delivered.
                 let failures = run.state.deliveryCount - QueueRules.extraFailures
                 guard let delay = asked ?? rules.retryDelay(after: failures, reason), delay > 0 else { return false }
                 backlog.delayed.insert(run, due: after(delay))
             } else if asked != 0, var delay = asked ?? rules.retryDelay(after: run.state.deliveryCount, reason) {
-                // A group keeps its own order, so its back-off need not hold up the queue.
+                // A message group keeps its own order, so its back-off need not block the whole queue.
                 var isBackOff =
                     behaviour.backsOffInOrder && due == nil && rules.delayedRetry == .refused && run.state.group == 0
                 if isBackOff && behaviour.backsOffOnlySerialConsumers && !rules.singleActiveConsumer {

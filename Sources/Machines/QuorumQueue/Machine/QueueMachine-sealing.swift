@@ -2,10 +2,10 @@
 extension QueueMachine {
     /// Seals the queue if the conditions hold. It then accepts no new session commands, and awaits deletion.
     mutating func seal(_ conditions: SealConditions) -> Outcome {
-        let isFull = conditions.contains(.ifEmpty)
-        let letters = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedLetters : 0
+        let requiresEmpty = conditions.contains(.ifEmpty)
+        let unforwarded = conditions.contains(.ifDeadLettersForwarded) ? unconfirmedLetters : 0
         let unready = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
-        let (waiting, others) = isFull ? (messagesReady, unready) : (0, letters)
+        let (waiting, others) = requiresEmpty ? (messagesReady, unready) : (0, unforwarded)
         let users = conditions.contains(.ifUnused) ? attachedConsumers : 0
         guard waiting + others + users == 0 else {
             return .inUse(ready: UInt64(waiting), others: UInt64(others), consumers: UInt64(users))

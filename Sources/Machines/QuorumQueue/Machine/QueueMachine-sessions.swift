@@ -56,20 +56,21 @@ extension QueueMachine.CommandContext {
             }
             let floor = run.floor(in: entry, version: machine.version)
             guard !machine.publishers.isDuplicate(id, floor: floor) else { break }
-            let isLetter = run.options.isDeadLetter
-            // The source does not repeat a letter that this queue has dead-lettered in turn, except after a failover.
+            let isDeadLetter = run.options.isDeadLetter
+            // Record a dead letter as accepted if this full queue dead-lettered it again: its source resends it only
+            // after a failover, and that copy is a duplicate.
             if machine.enqueue(run, first, count: accepted, of: entry, in: self, at: sessionIndex, into: &effects)
-                || isLetter && machine.behaviour.numbersDeadLetters
+                || isDeadLetter && machine.behaviour.numbersDeadLetters
                     && machine.sessions[sessionIndex].outcomes.last?.outcome == .rejected(.deadLettered)
             {
-                if isLetter && machine.publishers.mayHaveForgotten(id) { machine.traffic.recordUnchecked(1) }
+                if isDeadLetter && machine.publishers.mayHaveForgotten(id) { machine.traffic.recordUnchecked(1) }
                 machine.publishers.recordAccepted(
-                    id, at: machine.appliedIndex, version: machine.version, isDeadLetter: isLetter, floor: floor)
+                    id, at: machine.appliedIndex, version: machine.version, isDeadLetter: isDeadLetter, floor: floor)
             } else {
                 machine.publishers.recordRefused(id, at: machine.appliedIndex, version: machine.version, floor: floor)
             }
-        case .share(let share):
-            let outcome = machine.judge(share, from: sessionIndex, entry, into: &effects)
+        case .share(let part):
+            let outcome = machine.judge(part, from: sessionIndex, entry, into: &effects)
             machine.record(outcome, at: sessionIndex, sequence: sequence - 1, into: &effects)
         case .close:
             machine.close(at: sessionIndex)

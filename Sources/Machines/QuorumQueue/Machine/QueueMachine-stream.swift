@@ -3,7 +3,6 @@ package import StreamLog
 
 // Streams reuse the queue's state machine for client sessions, but store their messages in `stream`.
 extension QueueMachine {
-    /// The byte that starts the stream's section of a snapshot, after the queue's sections.
     static let streamMarker: UInt8 = 0x53
 
     /// Whether this Raft group is a stream. False for a queue, even one that archives its messages in a stream.

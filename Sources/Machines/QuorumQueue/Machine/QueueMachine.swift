@@ -1,7 +1,7 @@
 public import Primitives
 package import StreamLog
 
-/// The state machine of one queue: committed entries in, state and effects out.
+/// The replicated state machine of one queue. It applies committed log entries and returns their effects.
 ///
 /// The same entries produce the same state and effects on every replica: nothing depends on a clock, randomness, hash
 /// order or the host. `apply` never traps on a malformed entry; it ignores and counts the malformed parts.
@@ -22,7 +22,6 @@ public struct QueueMachine: Sendable {
 
     /// Whether the queue ignores new session commands and waits for the metadata group to delete it.
     public internal(set) var isSealed = false
-    /// The rules from the queue's arguments and policies.
     public internal(set) var rules = QueueRules()
     /// The index in the cluster's metadata log at which the queue's arguments and policies were read.
     var rulesIndex = LogIndex.zero
@@ -67,7 +66,7 @@ public struct QueueMachine: Sendable {
         var returning: [MessageRun] = []
         /// The messages of lost consumers that are about to be requeued as failed deliveries; empty between commands.
         var failing: [MessageRun] = []
-        /// The delivery number of the last recalled letter, at which the search for the next one begins.
+        /// The delivery number of the last recalled dead letter, at which the search for the next one begins.
         var lastRecalled: UInt64 = 0
     }
 
@@ -178,7 +177,7 @@ public struct QueueMachine: Sendable {
             } else {
                 let firstOrdinal = ordinal
                 if case .enqueue(let run) = command {
-                    // A command with all of the entry's bodies is its own mean, which saves a pass over the headers.
+                    // If one command has all of the entry's bodies, its length is the mean, so skip the extra pass.
                     if ordinal == 0 && run.bodiesLength < bodiesLength {
                         meanLength = QueueMachine.meanLength(in: headers)
                         context?.meanLength = meanLength

@@ -1,6 +1,6 @@
 import Primitives
 
-/// By how much a transaction's messages would make a queue grow, after its duplicates, replacements and cancellations.
+/// How much a transaction's messages would make a queue grow, net of duplicates, replacements and cancellations.
 struct TransactionDemand {
     private struct Message {
         var isReady: Bool
@@ -10,15 +10,15 @@ struct TransactionDemand {
 
     private var count: Int
     private var bytes: Int
-    /// False if the first part of the share has claimed the queue's room for the plain messages already.
+    /// False for later parts, because the first part has already counted the messages without a delay, ID or job key.
     private let countsPlain: Bool
     private var byGroup: [UInt32: Int] = [:]
-    /// The waiting message of each key that the share has changed.
+    /// For each job key that the transaction changes, the message that would then be waiting under that key.
     private var jobs: [JobKey: Message?] = [:]
     private var keyCount = 0
-    /// How many more keys a queue that replaces messages can take.
+    /// How many more job keys the queue can hold. Only the `replace` action sets a limit.
     private var freeKeys = Int.max
-    /// The groups of new delayed messages, which take no room but are refused if there is none.
+    /// The groups of the new delayed messages. These do not count against a limit, but a full queue rejects them.
     private var delayed: Set<UInt32> = []
 
     init(count: Int, bytes: Int, countsPlain: Bool) {
@@ -54,7 +54,7 @@ struct TransactionDemand {
 
     private static func waiting(_ key: JobKey, in machine: inout QueueMachine) -> Message? {
         guard let id = machine.waitingJob(key) else { return nil }
-        // A message that is being moved is not found, and frees no room.
+        // `find` skips a message that is being moved, so replacing such a message frees no capacity.
         let found = machine.backlog.find(Position(id))
         return Message(
             isReady: found?.status == .ready, length: Int(found?.run.state.length ?? 0),
@@ -69,7 +69,8 @@ struct TransactionDemand {
         bytes += sign * message.length
     }
 
-    /// A limit that is reached admits nothing, so a wrong guess of what consumers take exceeds it only once.
+    /// Whether the transaction fits if consumers take `credit` messages at once. A queue at its limit accepts nothing,
+    /// so overestimating `credit` can exceed the limit only once.
     func fits(in machine: QueueMachine, delivering credit: Int) -> Bool {
         func fits(_ needed: Int, into room: Int, less taken: Int) -> Bool {
             needed <= 0 || room > 0 && needed - taken <= room

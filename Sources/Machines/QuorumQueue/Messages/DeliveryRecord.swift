@@ -6,7 +6,6 @@ public struct DeliveryRecord: Hashable, Sendable {
     public var deliveryCount: UInt32
     /// The number of times that the message was requeued, with or without a failure.
     public var acquiredCount: UInt32
-    /// Whether the message was delivered before.
     public var redelivered: Bool
     /// The dead-letter reason; nil unless the message is a dead letter.
     public var death: DeathReason?
@@ -17,7 +16,6 @@ public struct DeliveryRecord: Hashable, Sendable {
     /// consumer disappears, only some of its messages count as failed, although it may have processed any of them.
     public var unsuccessfulCount: UInt32 { max(deliveryCount, UInt32(losses)) }
 
-    /// The defaults describe a message that was never delivered.
     @inlinable public init(
         deliveryCount: UInt32 = 0, acquiredCount: UInt32 = 0, redelivered: Bool = false, death: DeathReason? = nil
     ) {
@@ -41,7 +39,6 @@ extension DeliveryRecord {
         writer.writeVarint(UInt64(acquiredCount))
     }
 
-    /// - Throws: when the bytes end early or hold what `encode(into:)` does not write.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         var flags = try reader.read(UInt8.self)
         self.init(redelivered: flags & 1 != 0)

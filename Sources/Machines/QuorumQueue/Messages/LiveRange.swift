@@ -10,7 +10,7 @@ public struct LiveRange: Hashable, Sendable {
     public let count: UInt16
     /// The earliest time at which the messages may be delivered; zero if they are not delayed.
     public let due: WallTime
-    /// The place that a single message has inherited from the job that it replaced.
+    /// The position in the delivery order that this message has inherited from the job that it replaced, if any.
     public var place: MessageID?
 
     public var firstID: MessageID { MessageID(index: index, ordinal: firstOrdinal) }
@@ -20,8 +20,8 @@ public struct LiveRange: Hashable, Sendable {
 }
 
 extension QueueMachine {
-    /// All messages that are still in the queue, including unsettled ones, by their places. Takes time and memory in
-    /// proportion to the number of log entries that contain them.
+    /// All messages that are still in the queue, including unsettled ones, ordered by `place` or else by ID. Takes time
+    /// and memory in proportion to the number of log entries that contain them.
     public var liveRanges: [LiveRange] {
         var dues: [MessageID: UInt64] = [:]
         backlog.delayed.runs.forEachItem { dues[$0.run.first.messageID] = $0.rank }
@@ -29,7 +29,7 @@ extension QueueMachine {
             if $0.message.status == .delayed { dues[$0.position.messageID] = $0.message.due }
         }
         var found: [LiveRange] = []
-        // Interleaved groups have a range for each message. Joining them by entry first keeps the result small.
+        // Interleaved groups yield one range per message. Merge the ranges of each entry to keep the result small.
         var bitmaps: [LogIndex: [UInt64]] = [:]
         forEachLive { index, ordinals in
             let first = UInt16(truncatingIfNeeded: ordinals.lowerBound)

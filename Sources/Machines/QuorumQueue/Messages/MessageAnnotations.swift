@@ -51,7 +51,6 @@ extension [Annotation] {
 package struct MessageAnnotations: Sendable {
     /// The maximum total size of one queue's annotations, in bytes. New annotations beyond it are ignored.
     static let sizeLimit = 64 << 20
-    /// The first byte of the annotations section of a snapshot.
     private static let marker: UInt8 = 0x41
 
     /// Iterate only in sorted order, because dictionary order differs between replicas.

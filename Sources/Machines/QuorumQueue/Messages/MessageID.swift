@@ -12,10 +12,10 @@ public struct MessageID: Hashable, Comparable, Sendable {
         self.ordinal = ordinal
     }
 
-    /// Every number is an ID, though not necessarily of a message.
+    /// Every number converts to a valid ID, although the queue may have no such message.
     public init(rawValue: UInt64) { self = Position(rawValue: rawValue).messageID }
 
-    /// The ID as operators see it. The order of the numbers is that of the IDs.
+    /// The ID as the single number that operators see. Numbers and IDs sort in the same order.
     public var rawValue: UInt64 { Position(self).rawValue }
 
     @inlinable public static func < (a: MessageID, b: MessageID) -> Bool {

@@ -4,7 +4,6 @@ import Primitives
 public enum DeathReason: UInt8, Hashable, Sendable, CaseIterable {
     /// A consumer rejected the message without requeueing.
     case rejected = 1
-    /// The message's time to live has elapsed.
     case expired = 2
     /// The queue was over its length limit.
     case maxlen = 3
@@ -38,12 +37,12 @@ struct MessageState: Hashable, Sendable {
         get { groupBits >> 1 }
         set { groupBits = newValue << 1 }
     }
-    /// Whether the message is parked and uses a slot of its group.
+    /// Whether the message is a parked dead letter that uses a concurrency slot of its group.
     var holdsGroup: Bool {
         get { groupBits & 1 != 0 }
         set { groupBits = groupBits & ~1 | (newValue ? 1 : 0) }
     }
-    /// Whether the message uses a slot of its group while it is delayed. One that was published with a delay does not.
+    /// Whether the message uses a slot of its group while delayed: true for a retry, false for a publish delay.
     var isGroupRetry: Bool { groupBits != 0 && redelivered }
 
     /// The difference between a dead letter's number and its position; 0 if it has no number. A dead letter does not

@@ -7,12 +7,10 @@ public struct MessageTable: Sendable {
         /// The body's byte offset from the start of the log entry's bodies.
         public var offset: Int
         public var length: Int
-        /// CRC32C of the body.
+        /// The CRC32C of the body.
         public var checksum: UInt32
-        /// The options with which the message was published.
         public var options: PublishOptions
 
-        /// The body's byte range within the log entry's bodies.
         @inlinable public var range: Range<Int> { offset..<offset + length }
     }
 
@@ -25,7 +23,6 @@ public struct MessageTable: Sendable {
     /// The log entry's enqueue commands, in order. Together they cover all of its messages.
     private var runs: [Run] = []
     private let headers: Bytes
-    /// The number of messages in the log entry.
     public private(set) var count = 0
 
     /// Parses an entry's headers. Like the state machine, it stops at the first header that is malformed or whose

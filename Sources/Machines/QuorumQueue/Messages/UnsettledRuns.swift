@@ -151,7 +151,6 @@ struct UnsettledRuns: Sendable {
         return max(found - 1, head)
     }
 
-    /// Visits the unsettled messages in order of delivery number.
     func forEach(_ visit: (UnsettledRun) -> Void) {
         for at in head..<runs.count where runs[at].count > 0 { visit(runs[at]) }
     }

@@ -36,7 +36,6 @@ struct Consumer: Sendable {
         return min(available, Int(creditLimit + 1 - min(creditLimit + 1, nextNumber)))
     }
 
-    /// Whether the consumer can receive a message now.
     var isEligible: Bool { isAttached && !isSuspended && credit > 0 }
 
     /// Unpauses the consumer once it no longer holds the suspected poison message.

@@ -14,7 +14,8 @@ struct Publishers: Sendable {
         var missing: [ClosedRange<UInt64>] = []
         /// The log index of the publisher's last message that was not a duplicate.
         var used: LogIndex
-        /// The newest floor, if the publisher is a queue that sends its own. `first` then stays above forgotten gaps.
+        /// The newest `DeadLetterFloor`, if the publisher is a queue that sends one. `first` then stays above all gaps
+        /// that were discarded.
         var floor: DeadLetterFloor?
 
         func isMissing(_ number: UInt64) -> Bool {
@@ -75,7 +76,7 @@ struct Publishers: Sendable {
             if number > range.lowerBound { missing.insert(range.lowerBound...number - 1, at: at) }
         }
 
-        /// Tracks the numbers from a newer floor on, and forgets the gaps below it.
+        /// Adopts a floor if it is newer: tracks the numbers from the floor on, and discards the gaps below it.
         mutating func follow(_ new: DeadLetterFloor) {
             guard floor.map(new.isNewer) ?? true else { return }
             if new.number < min(floor?.number ?? .max, first) {
@@ -93,11 +94,11 @@ struct Publishers: Sendable {
             missing.removeFirst(count)
         }
 
-        /// Stops tracking the numbers of dead letters that are far behind the newest, for a source that sends no floor.
-        /// It has only a few hundred letters under way, but leaves gaps in each of several targets.
+        /// Stops tracking dead letter numbers far behind the newest, for a source queue that sends no floor. A source
+        /// has only a few hundred dead letters in flight, but leaves gaps in each of several targets.
         mutating func forgetDistant() {
             var distance: UInt64 = 0
-            // The gap at a source's change of leader is huge, but holds no letters.
+            // Cap each gap's size: the gap at a source's change of leader is huge, but contains no dead letters.
             let distant = missing.lastIndex {
                 distance += 8 + min($0.upperBound - $0.lowerBound, 1_024)
                 return distance > 16_384
@@ -127,16 +128,17 @@ struct Publishers: Sendable {
     /// The maximum number of gaps tracked in a publisher's sequence numbers. Beyond it, the lowest are discarded. A
     /// publisher that spreads its messages over several queues leaves gaps in each.
     static let missingLimit = 4_096
-    /// The gaps of all publishers at which those with a floor lose their oldest. A floor stops at a blocked letter.
+    /// The limit on all publishers' gaps, above which publishers with a floor lose their oldest gaps. Gaps accumulate
+    /// while a blocked dead letter keeps the floor from rising.
     static let gapLimit = 262_144
-    /// The gaps by which a record grows before they are counted again.
+    /// The total is checked against `gapLimit` each time one record has grown by this many gaps.
     private static let gapStep = 1_024
     /// The maximum number of rejected sequence numbers (state machine version 1) or ranges (version 2) per publisher.
     static let refusedLimit = 256
 
     /// The state of shovels and federation links, which are deduplicated by fingerprint instead of sequence number.
     var links = IncomingLinks()
-    /// The messages that operators have moved here lately.
+    /// The receipts of messages that operators have recently moved to this queue without a move number.
     var receipts = JobIndex()
     /// The deduplication state of each publisher, sorted by the hash of its name.
     private(set) var records: [Record] = []
@@ -156,21 +158,21 @@ struct Publishers: Sendable {
             && !records[position].isMissing(message.number)
     }
 
-    /// As `isDuplicate`, but also true for a number that its source has settled.
+    /// Like `isDuplicate`, but first adopts `floor`. A number below the floor is a duplicate: its source settled it.
     mutating func isDuplicate(_ message: PublishingID, floor: DeadLetterFloor?) -> Bool {
         guard let floor, let position = find(message.publisher) else { return isDuplicate(message) }
         records[position].follow(floor)
         guard let newest = records[position].floor, newest.epoch == floor.epoch, message.number < newest.number
         else { return isDuplicate(message) }
-        // A refused move has to be refused again.
+        // A move that was rejected must be rejected again, not confirmed as a duplicate.
         return !isDuplicate(message.refusal)
     }
 
-    /// Whether the record of a dead letter or a moved message may have been dropped at one of the bounds.
+    /// Whether a size limit may have evicted the deduplication state for this dead letter or moved message.
     func mayHaveForgotten(_ message: PublishingID) -> Bool {
         guard let position = find(message.publisher) else { return records.count == Publishers.limit }
         guard records[position].floor == nil else { return message.number < records[position].first }
-        // `forgetDistant` leaves this many gaps, and a repeat of a forgotten number opens one before them.
+        // `forgetDistant` leaves at least 15 gaps, and a resent number that it evicted opens a new first gap.
         return records[position].missing.count >= 15 && message.number <= records[position].missing[0].upperBound
     }
 

@@ -15,7 +15,7 @@ struct ServiceQueue: Sendable {
     /// A lower bound on the time at which delivery to a paused consumer resumes. Derived, and not in snapshots.
     var nextResume = MessageState.never
     var throttle = Throttle()
-    /// The one consumer that has messages reserved by its `Lookahead`. Derived, and not in snapshots.
+    /// The consumer that has messages reserved for speculative delivery (`Lookahead`). Derived, and not in snapshots.
     var reservingSlot: Int?
 
     /// Records that a consumer is paused until `time`; 0 means that it is not paused.

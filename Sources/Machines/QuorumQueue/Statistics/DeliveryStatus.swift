@@ -1,9 +1,9 @@
 public import Primitives
 
-/// What keeps a queue's ready messages from its consumers, as of its last entry.
+/// The limits and pauses that keep a queue's ready messages from its consumers, as of its last log entry.
 public struct DeliveryStatus: Hashable, Sendable {
     public var limits = DeliveryLimits()
-    /// Nil unless the queue is paused.
+    /// The end of the pause; nil unless the queue is paused.
     public var pausedUntil: WallTime?
     /// Whether the queue's delivery rate is used up.
     public var isRateLimited = false
@@ -22,7 +22,7 @@ public struct DeliveryStatus: Hashable, Sendable {
     public init() {}
 }
 
-/// The state of one message group, for a diagnosis.
+/// The state of one message group, for diagnostics.
 public struct GroupSummary: Hashable, Sendable {
     public var id: UInt32
     public var waiting: Int
@@ -30,22 +30,22 @@ public struct GroupSummary: Hashable, Sendable {
     public var retrying: Int
     public var parked: Int
     public var isRateLimited: Bool
-    /// A parked message of the group, or else its next one. The queue keeps no keys, so the key must be read from it.
+    /// A parked message of the group, or else its next one. The queue stores only hashes, so read the key from it.
     public var sample: MessageID
 }
 
-/// The groups that an operator asks about. Each list begins with the group that has the most waiting messages.
+/// The longest, parked and blocked message groups, for operators. Each list is sorted by waiting messages, descending.
 public struct NotableGroups: Hashable, Sendable {
     public var longest: [GroupSummary] = []
     public var parked: [GroupSummary] = []
-    /// Groups with waiting messages that are not eligible, for another reason than a parked message.
+    /// Groups whose waiting messages are blocked by a concurrency or rate limit, not by a parked message.
     public var blocked: [GroupSummary] = []
 
     public init() {}
 }
 
 extension QueueMachine {
-    /// The state of the pause, the limits and the groups. It visits no group.
+    /// The state of the pause, the limits and the groups. The cost does not depend on the number of groups.
     public var deliveryStatus: DeliveryStatus {
         var status = DeliveryStatus()
         status.limits = rules.limits

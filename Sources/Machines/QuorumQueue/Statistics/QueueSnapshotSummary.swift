@@ -7,7 +7,6 @@ public struct QueueSnapshotSummary: Hashable, Sendable {
     public var appliedIndex: LogIndex
     /// The highest timestamp of any applied log entry.
     public var time: WallTime
-    /// The number of messages that are ready for delivery.
     public var messagesReady: Int
     /// The number of messages that consumers hold unsettled.
     public var messagesUnacknowledged: Int

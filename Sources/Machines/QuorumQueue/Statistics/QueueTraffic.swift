@@ -14,7 +14,6 @@ public struct QueueTraffic: Hashable, Sendable {
     public var gets: UInt64 = 0
     /// Messages fetched by `basic.get` with automatic acknowledgement.
     public var autoAckGets: UInt64 = 0
-    /// Requests of `basic.get` that found no message.
     public var emptyGets: UInt64 = 0
     /// Messages acknowledged, by a client or automatically.
     public var acknowledged: UInt64 = 0

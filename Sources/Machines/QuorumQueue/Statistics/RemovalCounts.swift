@@ -6,7 +6,6 @@ public struct RemovalCounts: Hashable, Sendable {
         private var maxlen: UInt64 = 0
         private var deliveryLimit: UInt64 = 0
 
-        /// The number of messages removed for this reason.
         public subscript(reason: DeathReason) -> UInt64 {
             get {
                 switch reason {
@@ -31,15 +30,13 @@ public struct RemovalCounts: Hashable, Sendable {
     public var dropped = Deaths()
     /// Messages that became dead letters, including those kept without a dead-letter exchange.
     public var deadLettered = Deaths()
-    /// Messages removed by a purge.
     public var purged: UInt64 = 0
-    /// Messages deleted with their queue.
     public var deleted: UInt64 = 0
-    /// Publishes discarded because their key was taken or remembered.
+    /// Publishes discarded as duplicates of a job key.
     public var duplicates: UInt64 = 0
-    /// Messages superseded by a later one with their key.
+    /// Messages replaced by a later message with the same job key.
     public var replaced: UInt64 = 0
-    /// Messages cancelled by their key.
+    /// Messages cancelled by their job key.
     public var cancelled: UInt64 = 0
     /// Publishes that asked for a cancellation, which are not stored.
     public var cancellations: UInt64 = 0
@@ -47,7 +44,8 @@ public struct RemovalCounts: Hashable, Sendable {
     public var removed: UInt64 = 0
     /// Messages that an operator moved to another queue.
     public var moved: UInt64 = 0
-    /// Dead letters and moved messages that may be duplicates, at a bound of deduplication or after a forced recovery.
+    /// Dead letters and moved messages that may be duplicates, after deduplication hit a size limit or a forced
+    /// recovery.
     public var unchecked: UInt64 = 0
 
     public init() {}
