@@ -47,7 +47,7 @@ struct Attachment: Sendable {
     /// The deliveries withheld from each paused consumer, in order. They are older than that consumer's deliveries in
     /// `waiting`. The leader confirms a session's commands without waiting for withheld deliveries.
     var paused: [ConsumerID: [Delivery]] = [:]
-    /// The last delivery that was sent before the state machine produced it.
+    /// The last delivery that was sent speculatively (`Lookahead`), before the state machine produced it.
     var sentAhead: (consumer: ConsumerID, number: UInt64)?
 
     init(_ request: ResumeRequest) {

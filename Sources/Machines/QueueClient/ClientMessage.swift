@@ -3,18 +3,17 @@ public import QuorumQueue
 
 /// A message from a `QueueClient`, on the node that an application is connected to, to the queue's leader.
 public enum ClientMessage: Sendable {
-    /// A batch of commands for the leader to append to the queue's log.
     case commands(CommandMessage)
     /// The handshake that a client sends to a leader before commands or flow control. Each has a new number, its epoch.
     case resume(ResumeRequest)
     /// Asks for the queue's message and consumer counts. It needs no prior handshake with the leader.
     case status(gateway: GatewayID, requestID: UInt64)
     /// Asks for the queue's message counts and the number of consumers that wait for a message. Unlike `status`, it
-    /// does not count as a use of the queue. Requires the feature `links` on all nodes.
+    /// does not reset the queue's expiry. Requires the feature `links` on all nodes.
     case demand(gateway: GatewayID, requestID: UInt64)
-    /// Pauses or continues deliveries. It is sent only when all nodes know the feature `pausedDeliveries`.
+    /// Pauses or resumes deliveries. Requires the feature `pausedDeliveries` on all nodes.
     case flow(FlowMessage)
-    /// Reads a stream, at its leader or another replica. It is sent only when all nodes know the feature `streams`.
+    /// Reads a stream from any of its replicas. Requires the feature `streams` on all nodes.
     case stream(StreamReplicaRequest)
 
     /// The event loop that sent the message and gets the answer. Decoding checks that it is on the authenticated node.
@@ -72,7 +71,7 @@ public struct ResumeRequest: Sendable, Equatable {
 /// One session's progress, which a client reports in its handshake with the queue's leader.
 public struct ResumedSession: Sendable, Equatable {
     public var number: UInt64
-    /// The session's low-water mark: every answer up to this sequence number was received.
+    /// The session's low-water mark: the client has received the results of all commands up to this sequence number.
     public var answered: UInt64
     /// The highest sequence number given to a command so far, sent or not.
     public var lastSequence: UInt64
@@ -89,7 +88,6 @@ public struct ResumedSession: Sendable, Equatable {
 
 /// The last delivery that a queue client received for a consumer, so that the leader can resend later ones.
 public struct ResumedConsumer: Sendable, Equatable {
-    /// The consumer's number in its session.
     public var number: UInt32
     /// All deliveries up to this number were received.
     public var received: UInt64

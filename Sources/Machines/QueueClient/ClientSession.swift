@@ -12,9 +12,9 @@ struct ClientSession: Sendable {
     var knownApplied: UInt64 = 0
     /// The sequence number of the last command result received. Results are ordered, so lower ones are duplicates.
     var lastOutcome: UInt64 = 0
-    /// The sequence number of the newest publish; 0 without any.
+    /// The sequence number of the newest publish; 0 if there is none.
     var lastPublish: UInt64 = 0
-    /// The same for settlements.
+    /// The sequence number of the newest `settle` command; 0 if there is none.
     var lastSettlement: UInt64 = 0
     /// The sequence number of the session's `close` command; 0 while the session is open.
     var closeSequence: UInt64 = 0
@@ -69,7 +69,7 @@ struct ClientConsumer: Sendable {
     var detachSequence: UInt64 = 0
     /// All deliveries up to this number were received, or were requeued without being sent.
     var received: UInt64 = 0
-    /// How many messages the leader may send before the consumer's settlements are committed.
+    /// How many messages the leader may deliver speculatively, before the consumer's settlements are committed.
     var lookahead: UInt32 = 0
     /// Whether the leader has been asked to withhold this consumer's deliveries.
     var isPaused = false

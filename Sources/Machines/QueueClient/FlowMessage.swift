@@ -29,9 +29,7 @@ public struct FlowChange: Sendable, Equatable {
         case ended = 2
     }
 
-    /// The number of the consumer's session.
     public var session: UInt64
-    /// The consumer's number in its session.
     public var consumer: UInt32
     public var state: State
     /// When deliveries resume, the leader skips those up to this number: the client has received or requeued them.

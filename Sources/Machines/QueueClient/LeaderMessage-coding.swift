@@ -44,7 +44,6 @@ extension LeaderMessage {
     }
 
     /// Decodes a message that occupies all of `bytes`. Delivered bodies refer to that memory instead of copying it.
-    /// - Throws: on anything malformed.
     public init(decoding bytes: Bytes) throws(DecodingFailure) {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)

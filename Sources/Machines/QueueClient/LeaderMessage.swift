@@ -10,13 +10,12 @@ public enum LeaderMessage: Sendable {
     case resumeNeeded(epoch: UInt64)
     /// The answer to a queue client's handshake; the events that follow bring the client up to date.
     case resumed(ResumeReply)
-    /// The next events for the client, in order.
     case events(LeaderEvents)
     /// The queue's counts: messages ready, delivered and unacknowledged, and consumers.
     case status(requestID: UInt64, ready: UInt64, unacknowledged: UInt64, consumers: UInt64)
     /// A committed metadata command deleted the queue. This is never sent for a group that is merely unknown.
     case groupGone
-    /// The answer of any replica to a request about a stream.
+    /// A stream replica's answer to a `StreamReplicaRequest`.
     case stream(StreamAnswer)
 }
 
@@ -44,7 +43,6 @@ public struct ResumeReply: Sendable, Equatable {
     }
 }
 
-/// How far a session's commands were applied.
 public struct SessionProgress: Sendable, Equatable {
     public var number: UInt64
     /// The last sequence number applied; nil for an unknown session.
@@ -97,7 +95,7 @@ public enum LeaderEvent: Sendable {
         session: UInt64, consumer: UInt32, firstNumber: UInt64, DeliveryRecord, bodies: MessageBodies)
     /// The queue removed the consumer and requeued its messages, for example because another consumer replaced it.
     case consumerGone(session: UInt64, consumer: UInt32)
-    /// The session's forwarder no longer holds these dead letters, which it may not have received yet.
+    /// The queue has taken these dead letters back from the forwarding consumer, which may not have received them yet.
     case recalled(session: UInt64, ClosedRange<UInt64>)
     /// The leader holds back the deliveries up to this number, because the consumer is paused.
     case held(session: UInt64, consumer: UInt32, through: UInt64)

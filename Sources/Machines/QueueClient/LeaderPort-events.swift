@@ -52,7 +52,7 @@ extension LeaderPort {
         }
     }
 
-    /// Buffers the deliveries of a forecast that have not been sent yet. `perform` then skips them.
+    /// Buffers the forecast's unsent deliveries for speculative sending. `perform` skips them when they are committed.
     package mutating func sendAhead(_ forecast: DeliveryForecast) {
         guard isCaughtUp, let index = streaming(forecast.consumer.session) else { return }
         let (count, sent) = (gateways[index].deliveries.count, gateways[index].lastSentAhead(to: forecast.consumer))
@@ -71,7 +71,7 @@ extension LeaderPort {
 
     /// Appends the messages for clients to `out`. Call it after each event loop iteration and each read of bodies.
     /// - Parameters:
-    ///   - isBackedUp: whether the way to a gateway is congested. Deliveries then wait, but answers are sent.
+    /// - isBackedUp: whether the connection to a gateway is congested. Deliveries then wait, but results are sent.
     ///   - byteLimit: the budget for bodies per client. The rest waits for another flush; see `isPostponed`.
     public mutating func flush(
         from source: inout some MessageBodySource, isBackedUp: (GatewayID) -> Bool, byteLimit: Int = .max,
@@ -102,7 +102,7 @@ extension Attachment {
         deliverFresh(from: &source, isBackedUp: isBackedUp, &budget, into: &out)
         if !waiting.isEmpty && !isBackedUp && !budget.isFull { source.prefetch(waiting, for: id) }
         isPostponed = budget.isFull && !waiting.isEmpty
-        report()
+        reportApplied()
         reportReplaced()
         send(into: &out)
     }
@@ -166,7 +166,7 @@ extension Attachment {
     }
 
     /// Confirms the applied commands of each session whose deliveries have all been sent.
-    private mutating func report() {
+    private mutating func reportApplied() {
         precondition(waiting.isEmpty == waitingSessions.isEmpty, "waiting deliveries are miscounted")
         if waiting.isEmpty {
             for (session, through) in applied { events.append(.applied(session: session, through: through)) }

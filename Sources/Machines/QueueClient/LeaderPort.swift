@@ -19,7 +19,6 @@ public struct LeaderPort: Sendable {
     /// The nodes that have reconnected, and whose sessions a `gatewayUp` command must reactivate.
     var pendingUps: [(node: NodeID, incarnation: Incarnation)] = []
 
-    /// Creates the state of a replica that is not the leader.
     public init() {}
 
     /// Starts leading in `term`, and discards all earlier state.
@@ -52,7 +51,6 @@ public struct LeaderPort: Sendable {
     }
 
     /// Handles a client's message and appends any immediate answers.
-    /// - Parameter machine: this replica's state machine.
     public mutating func receive(
         _ message: ClientMessage, machine: borrowing QueueMachine, into out: inout [(GatewayID, LeaderMessage)]
     ) -> Action {
@@ -98,7 +96,7 @@ public struct LeaderPort: Sendable {
 
     /// Sends `notLeader` to every attached client. Call it on losing leadership or failing to append a batch.
     /// - Parameters:
-    ///   - term: the newest term the node knows.
+    /// - term: the newest term that this node knows.
     ///   - hint: the leader, if the node knows one.
     public mutating func stepDown(term: Term, hint: NodeID?, into out: inout [(GatewayID, LeaderMessage)]) {
         for gateway in gateways where gateway.phase != .gone {
@@ -226,11 +224,12 @@ extension LeaderMessage {
             unacknowledged: UInt64(machine.messagesUnacknowledged), consumers: UInt64(machine.consumerCount))
     }
 
-    /// Builds a status reply that counts only the consumers that are waiting for a message, and only the messages
-    /// that do not wait for their groups. One busy group must not keep a federation link from fetching the others.
+    /// Builds the status reply for a federation link. It counts only consumers that are waiting for a message, and
+    /// omits messages that their group blocks, so that one busy group does not keep the link from fetching other
+    /// groups.
     package static func demand(requestID: UInt64, of machine: borrowing QueueMachine) -> LeaderMessage {
         let status = machine.deliveryStatus
-        // Without a bound, a link would fetch the whole upstream backlog of a key that is held here.
+        // Omit at most 1,000 blocked messages, or the link would fetch a blocked group's whole upstream backlog.
         let hasLimit = machine.rules.maxLength != nil || machine.rules.maxLengthBytes != nil
         let blocked = hasLimit ? 0 : min(status.blockedMessages, 1_000)
         let canDeliver = status.pausedUntil == nil && !status.isAtUnacknowledgedLimit

@@ -3,7 +3,6 @@ public import Primitives
 /// The bodies of consecutive messages in one contiguous buffer. Several bodies need one small array of offsets, and a
 /// single body needs no allocation.
 public struct MessageBodies: RandomAccessCollection, Sendable {
-    /// All bodies, one after the other.
     public let bytes: Bytes
     /// Where each body ends in `bytes`, ascending; empty when there is one body.
     private let ends: [UInt32]
@@ -51,7 +50,6 @@ public struct MessageBodies: RandomAccessCollection, Sendable {
         return bytes[start..<Int(ends[index])]
     }
 
-    /// The length of one body, in bytes.
     public func length(of index: Int) -> Int {
         ends.isEmpty ? bytes.count : Int(ends[index]) - (index == 0 ? 0 : Int(ends[index - 1]))
     }

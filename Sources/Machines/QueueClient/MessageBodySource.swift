@@ -14,7 +14,7 @@ public protocol MessageBodySource {
 }
 
 extension MessageBodySource {
-    /// Does nothing, which suits a source without a disk.
+    /// The default does nothing, for sources that keep all bodies in memory.
     public func prefetch(_ waiting: Ring<Delivery>, for gateway: GatewayID) {}
 }
 

@@ -52,7 +52,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Enqueues a message that has a key, or its source's floor, or both.
+    /// Enqueues a message with a job key, its source queue's `DeadLetterFloor`, or both.
     /// - Returns: the sequence number; 0 when the session is gone.
     public mutating func publish(
         _ session: SessionID, _ options: PublishOptions, job: JobHeader?, floor: DeadLetterFloor? = nil, length: Int,
@@ -87,8 +87,8 @@ extension QueueClient {
 
     /// Cancels a consumer. Deliveries may arrive until the command with the returned sequence number is confirmed. The
     /// consumer's messages can still be acknowledged or requeued after that.
-    /// - Parameter isInTurn: whether the queue delivers the session's earlier publishes before it cancels the consumer.
-    ///   Requires the feature `orderedQueueCommands`.
+    /// - Parameter isInTurn: whether the queue first delivers the messages that the session has published, so that the
+    ///   consumer can still receive them. Requires the feature `orderedQueueCommands`.
     @discardableResult
     public mutating func detach(_ session: SessionID, consumer: UInt32, isInTurn: Bool = false) -> UInt64 {
         guard let index = open(session), let slot = sessions[index].consumer(consumer), consumer != 0,
@@ -116,7 +116,8 @@ extension QueueClient {
         return sequence
     }
 
-    /// Lets the leader send a consumer up to `limit` messages before its settlements are committed; see `Lookahead`.
+    /// Lets the leader deliver up to `limit` messages speculatively, before earlier settlements commit; see
+    /// `Lookahead`.
     public mutating func lookAhead(_ session: SessionID, consumer: UInt32, _ limit: UInt32) {
         guard let index = open(session), let slot = sessions[index].consumer(consumer) else { return }
         settleNow(index)
@@ -190,11 +191,11 @@ extension QueueClient {
     }
 
     /// Tells the queue which dead letters its forwarding consumer cannot publish at present.
-    public mutating func report(_ letters: BlockedDeadLetters, of session: SessionID, consumer: UInt32) {
+    public mutating func report(_ deadLetters: BlockedDeadLetters, of session: SessionID, consumer: UInt32) {
         guard let index = open(session) else { return }
         settleNow(index)
         _ = begin(index, size: 2 * CommandLimits.tag)
-        encoder.blocked(consumer: consumer, letters)
+        encoder.blocked(consumer: consumer, deadLetters)
     }
 
     /// Asks the queue to resend unsettled dead letters to the consumer that forwards them. The copies arrive like
@@ -250,7 +251,7 @@ extension QueueClient {
         return sequence
     }
 
-    /// Changes chosen messages. The result is `edited`.
+    /// Deletes, moves or releases selected messages. The result is `edited`.
     @discardableResult
     public mutating func edit(_ session: SessionID, _ edit: MessageEdit) -> UInt64 {
         guard let index = open(session) else { return 0 }
@@ -358,7 +359,7 @@ extension QueueClient {
     /// Numbers the next command of a session and makes the encoder ready for it.
     /// - Parameter size: the size of the command's payload in bytes, excluding its small fixed header.
     mutating func begin(_ index: Int, size: Int) -> UInt64 {
-        // A large message stays in the batch of its announcement.
+        // Do not start a new batch right after a `TransactionPart`: its first message must follow in the same batch.
         let maySeal = encoder.commandCount > encoder.countThroughShare
         if encoder.isFull || (encoder.byteCount + size > EntryHeader.sizeLimit && maySeal) { seal() }
         let number = sessions[index].number

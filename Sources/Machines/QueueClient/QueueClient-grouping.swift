@@ -17,11 +17,11 @@ extension QueueClient {
         if !fits { seal() }
     }
 
-    /// Announces the messages of a transaction that follow.
-    public mutating func announce(_ share: TransactionPart, in session: SessionID) {
+    /// Announces a transaction's messages for this queue, which the caller must publish next.
+    public mutating func announce(_ part: TransactionPart, in session: SessionID) {
         guard let index = open(session) else { return }
         _ = begin(index, size: 0)
-        encoder.share(share)
+        encoder.share(part)
     }
 
     /// Ends a series of commands that are stored atomically, and adds its buffered acknowledgements to their batch.
@@ -38,8 +38,8 @@ extension QueueClient {
         return sessions[index].unanswered > 0 ? sessions[index].lastSequence : nil
     }
 
-    /// Keeps the leader from deferring the session's unanswered settlements, because somebody waits for their commit.
-    /// Requires the feature `orderedQueueCommands`.
+    /// Makes the leader commit the session's unanswered settlements now, because a client waits for them. The leader
+    /// may defer a batch of only settlements, so this appends a `serve` command. Requires `orderedQueueCommands`.
     public mutating func expedite(_ session: SessionID) {
         guard let index = open(session) else { return }
         settleNow(index)

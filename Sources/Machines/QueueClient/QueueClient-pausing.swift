@@ -12,8 +12,8 @@ struct EpochNotices: Sendable {
 }
 
 extension QueueClient {
-    /// Asks the leader to hold a consumer's deliveries back, or to send them again. The messages stay assigned to the
-    /// consumer, and those that are already on their way still arrive. Requires the feature `pausedDeliveries`.
+    /// Asks the leader to withhold or resume a consumer's deliveries. The messages stay assigned to the consumer, and
+    /// those already in flight still arrive. Requires the feature `pausedDeliveries`.
     ///
     /// A pause is not replicated. If the consumer is detached, the messages that it was never sent are requeued.
     public mutating func setPaused(_ session: SessionID, consumer: UInt32, _ isPaused: Bool) {
@@ -39,7 +39,7 @@ extension QueueClient {
         guard state.isPaused, state.heldThrough > state.received else { return nil }
         sessions[index].consumers[slot].received = state.heldThrough
         `return`(session, consumer: consumer, state.received + 1...state.heldThrough, .unused)
-        // The leader can now forget these deliveries. A long pause may return many.
+        // Tell the leader to drop the requeued deliveries, which would otherwise accumulate during a long pause.
         notices.flows.append(
             FlowChange(session: session.number, consumer: consumer, .paused, received: state.heldThrough))
         return state.heldThrough

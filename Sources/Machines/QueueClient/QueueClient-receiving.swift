@@ -63,18 +63,19 @@ extension QueueClient {
             hintFollowed = false
         }
         acceptedThrough = reply.acceptedThrough
-        let taken = reply.sessions.contains { $0.lastApplied == nil } ? acceptedSessions : []
+        let accepted = reply.sessions.contains { $0.lastApplied == nil } ? acceptedSessions : []
         for session in reply.sessions {
             guard let index = find(session.number) else { continue }
             if let applied = session.lastApplied {
                 sessions[index].knownApplied = min(
                     max(sessions[index].knownApplied, applied), sessions[index].lastSequence)
-            } else if sessions[index].knownApplied >= 1 || taken.contains(session.number) {
+            } else if sessions[index].knownApplied >= 1 || accepted.contains(session.number) {
                 reopen(index)
             }
         }
-        for session in reply.unlisted { forget(session) }
-        // A new leader has reserved messages for these consumers, until it knows that all settlements have been resent.
+        for session in reply.unlisted { closeUnlisted(session) }
+        // Repeat each `lookAhead`. A new leader reserves the messages that may have been delivered speculatively, and
+        // this command, which follows all retransmitted settlements, releases the reservation.
         for session in sessions {
             for consumer in session.consumers where consumer.lookahead > 0 {
                 lookAhead(id(session.number), consumer: consumer.number, consumer.lookahead)
@@ -84,11 +85,11 @@ extension QueueClient {
 
     /// The sessions with unanswered commands that are already in the leader's log, and so are not retransmitted.
     private var acceptedSessions: Set<UInt64> {
-        var taken: Set<UInt64> = []
+        var accepted: Set<UInt64> = []
         for index in 0..<retained.count where retained[index].id <= acceptedThrough {
-            for span in retained[index].spans { taken.insert(span.session) }
+            for span in retained[index].spans { accepted.insert(span.session) }
         }
-        return taken
+        return accepted
     }
 
     /// Resends the `open` command of a session that the leader does not know, to find out whether it still exists. The
@@ -101,7 +102,7 @@ extension QueueClient {
     }
 
     /// Closes a session that the state machine has but this client does not know, using its next sequence number.
-    private mutating func forget(_ session: SessionProgress) {
+    private mutating func closeUnlisted(_ session: SessionProgress) {
         guard let applied = session.lastApplied, applied >= 1, applied < CommandLimits.number,
             sessionIndex(of: session.number) == nil
         else { return }
@@ -137,28 +138,28 @@ extension QueueClient {
         case .outcome(let number, let sequence, let outcome):
             self.outcome(number, sequence, outcome, into: &events)
         case .refused(let number, let reason):
-            lost(number, .refused(reason), into: &events)
+            sessionLost(number, .refused(reason), into: &events)
         case .sessionClosed(let number):
-            lost(number, .expired, into: &events)
+            sessionLost(number, .expired, into: &events)
         case .outOfSequence(let number, let expected):
             // The queue missed a command. Unless it has been answered since, repeat the handshake and retransmit.
             guard let index = find(number), expected > sessions[index].answered else { return }
             startNewEpoch()
         case .deliver(let number, let consumer, let first, let history, let bodies):
             deliver(number, consumer, first, history, bodies, into: &events)
-        case .consumerGone(let number, let consumer): gone(consumer, of: number, into: &events)
+        case .consumerGone(let number, let consumer): consumerGone(consumer, of: number, into: &events)
         case .positions(let number, let consumer, let offset):
             events.append(.positions(id(number), consumer: consumer, offset: offset))
         case .creditStatus(let number, let consumer, let through, let isActive):
             events.append(.creditStatus(id(number), consumer: consumer, skippedThrough: through, isActive: isActive))
-        case .recalled(let number, let letters): events.append(.recalled(id(number), letters))
+        case .recalled(let number, let numbers): events.append(.recalled(id(number), numbers))
         case .held(let number, let consumer, let through): recordHeld(consumer, of: number, through: through)
         }
     }
 
-    private mutating func gone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
+    private mutating func consumerGone(_ consumer: UInt32, of number: UInt64, into events: inout [QueueClientEvent]) {
         guard let index = find(number), let slot = sessions[index].consumer(consumer) else { return }
-        // A consumer that is not registered yet, or that this client cancelled, is rightly missing from the queue.
+        // Ignore the report if the `attach` is not applied yet or the `detach` is: the consumer's absence is expected.
         let known = sessions[index].consumers[slot]
         let applied = sessions[index].knownApplied
         guard known.attachSequence <= applied, known.detachSequence == 0 || known.detachSequence > applied else {
@@ -195,7 +196,7 @@ extension QueueClient {
         events.append(.outcome(id(number), sequence: sequence, outcome))
     }
 
-    private mutating func lost(_ number: UInt64, _ reason: SessionLoss, into events: inout [QueueClientEvent]) {
+    private mutating func sessionLost(_ number: UInt64, _ reason: SessionLoss, into events: inout [QueueClientEvent]) {
         guard let index = find(number) else { return }
         let isClosing = sessions[index].isClosing
         remove(index)
@@ -219,7 +220,7 @@ extension QueueClient {
         let received = sessions[index].consumers[slot].received
         let last = first + UInt64(bodies.count) - 1
         guard last > received else { return }
-        // A gap in delivery numbers is no loss: those messages were requeued while this node was unreachable.
+        // A gap in delivery numbers is not a loss: those messages were requeued while this node was unreachable.
         let next = max(first, received + 1)
         // A delivery proves that the consumer was registered, so confirm the session's commands up to that `attach`.
         applied(number, sessions[index].consumers[slot].attachSequence, into: &events)

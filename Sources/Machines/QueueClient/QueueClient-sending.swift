@@ -26,8 +26,8 @@ extension QueueClient {
         follow(member)
     }
 
-    /// Whether the client must look for the leader on another replica. That is so if the known leader is unreachable,
-    /// or if requests are pending and the client knows no node to ask.
+    /// Whether the client must look for the leader on another replica: the known leader is unreachable, or requests are
+    /// pending and the client knows no node to ask.
     public func needsRedirect(isUp: (NodeID) -> Bool) -> Bool {
         guard let leader else { return refusingNode == nil && needsTick }
         return !isUp(leader)
@@ -75,8 +75,8 @@ extension QueueClient {
 
     /// Checks for a stall. After `answerTimeout` without progress on unanswered requests, the next flush reattaches to
     /// the leader and retransmits. Call it every 100 ms or so while `needsTick`, and `flush` afterwards.
-    /// - Parameter nextMember: chooses the node to ask after one that has answered `notLeader` without a usable hint.
-    ///   That node may be cut off from the leader for good.
+    /// - Parameter nextMember: chooses the next node to ask after one has answered `notLeader` without a usable hint.
+    ///   Asking the same node again could fail for ever, if it is partitioned from the leader.
     public mutating func tick(now: Instant, nextMember: (_ after: NodeID) -> NodeID = { $0 }) {
         guard needsTick else {
             watch = nil

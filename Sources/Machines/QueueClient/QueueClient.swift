@@ -26,7 +26,6 @@ public struct QueueClient: ~Copyable, Sendable {
     /// The number of buffered acknowledgement ranges at which a session encodes them without waiting for a flush.
     static let settlementLimit = 1_024
 
-    /// The queue's Raft group.
     public let group: GroupID
     /// The event loop that owns this client.
     public let gateway: GatewayID
@@ -76,11 +75,10 @@ public struct QueueClient: ~Copyable, Sendable {
     var notices = EpochNotices()
 
     var statuses: [PendingStatus] = []
-    /// The node that answered `notLeader` without a usable hint. The next is asked after `leaderRetry`.
+    /// The node that answered `notLeader` without a usable hint. The client asks the next member after `leaderRetry`.
     var refusingNode: NodeID?
     /// Whether a leader hint was followed in this term. Prevents a redirect loop between two nodes.
     var hintFollowed = false
-    /// Whether the queue was deleted.
     public internal(set) var isGone = false
 
     /// Counts the accepted answers from the leader, so that `tick` can detect a stall.
@@ -88,7 +86,6 @@ public struct QueueClient: ~Copyable, Sendable {
     /// When the stall timeout started, and how many answers had arrived by then; nil while nothing is outstanding.
     var watch: Watch?
 
-    /// The state of the client's handshake with the leader.
     enum Phase: Hashable {
         /// The client must send a `ResumeRequest` to the leader before any commands.
         case detached
@@ -188,10 +185,9 @@ extension QueueClient {
     /// The id of the batch with the newest command.
     public var lastBatch: UInt64 { encoder.isEmpty ? nextBatchID - 1 : nextBatchID }
 
-    /// Whether the leader has answered the latest handshake.
     public var isAttached: Bool { phase == .attached }
 
-    /// Whether the client has sessions or commands, and no leader has accepted them.
+    /// Whether the client has sessions or commands, but no leader has answered its handshake.
     public var awaitsLeader: Bool { !isAttached && hasReasonToResume }
 
     /// Whether the batch was sent since the last handshake with a leader, or did not need retransmission.

@@ -17,17 +17,15 @@ public enum QueueClientEvent: Sendable {
     case creditStatus(SessionID, consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// The queue removed the consumer and requeued its messages, for example because another consumer replaced it.
     case consumerGone(SessionID, consumer: UInt32)
-    /// See `LeaderEvent.recalled`.
+    /// The queue has taken these dead letters back from the forwarding consumer.
     case recalled(SessionID, ClosedRange<UInt64>)
     /// The queue no longer has the session, and will not answer its outstanding commands. The channel must be closed.
     case sessionLost(SessionID, SessionLoss)
-    /// The answer to a status request.
     case status(requestID: UInt64, ready: UInt64, unacknowledged: UInt64, consumers: UInt64)
     /// The queue was deleted; all sessions are gone without further events.
     case queueGone
 }
 
-/// The reason why a session ended although the client did not close it.
 public enum SessionLoss: Hashable, Sendable {
     /// The state machine refused one of the session's commands.
     case refused(SessionRefusal)

@@ -29,7 +29,6 @@ public struct StreamReplicaRequest: Sendable {
     }
 }
 
-/// The answer to a `StreamReplicaRequest`.
 public struct StreamAnswer: Sendable {
     package let id: UInt64
     package let reply: StreamReply
