@@ -21,14 +21,14 @@ struct BlockCompressor {
         return compressed.isEmpty ? nil : compressed
     }
 
-    /// Tests a small part of a large block, so that a pause ends as soon as the data changes.
+    /// Tests a sample of a large block, so that compression resumes as soon as the data becomes compressible.
     private static func hasCompressibleSample(_ plain: UnsafeRawBufferPointer) -> Bool {
         guard plain.count >= 16 * sampleSize else { return false }
         return !shrink(UnsafeRawBufferPointer(rebasing: plain.suffix(sampleSize))).isEmpty
     }
 
-    /// Returns no bytes unless a third is saved. The headers of small random messages alone save up to a quarter, and
-    /// compressing those takes almost as much CPU time as replicating and storing them.
+    /// Compresses data, or returns no bytes if that saves less than a third. The headers of small random messages alone
+    /// save up to a quarter, and compressing them costs almost as much CPU time as replicating and storing them.
     private static func shrink(_ plain: UnsafeRawBufferPointer) -> Bytes {
         transform(plain, capacity: plain.count - plain.count / 3) { LZ4_compress_default($0, $1, $2, $3) }
     }

@@ -1,11 +1,11 @@
 package import Primitives
 
-/// A chunk with its offsets and its time as an enqueued body: `00 00`, the `Origin`, and the encoded chunk.
+/// Wraps a chunk from a backup or another stream as an enqueued body: `00 00`, the `Origin`, and the encoded chunk.
 package enum RestoredChunk {
-    /// The raw values are formats of stored messages.
+    /// Where the chunk comes from. The raw values share their range with the format bytes of stored messages.
     package enum Origin: UInt8, Sendable {
         case backup = 2
-        /// The source of a `StreamCopy`.
+        /// The chunk comes from the source stream of a `StreamCopy`.
         case copy = 5
     }
 
@@ -17,7 +17,7 @@ package enum RestoredChunk {
         return writer.take()
     }
 
-    /// Returns nil for any other body.
+    /// Returns nil if the body is not a wrapped chunk.
     package static func origin(of body: UnsafeRawBufferPointer) -> Origin? {
         body.count >= 3 && body[0] == 0 && body[1] == 0 ? Origin(rawValue: body[2]) : nil
     }

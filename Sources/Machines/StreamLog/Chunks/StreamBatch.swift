@@ -2,7 +2,7 @@ package import Primitives
 
 /// Collects the entries of one stream protocol publisher. A batch is enqueued as one body and becomes one chunk.
 ///
-/// The body starts with the format escape of stored messages, so it cannot be mistaken for an envelope:
+/// The body starts with `00 00`, the escape for special formats, so it cannot be mistaken for an ordinary message:
 ///
 ///     00 00 01, u8 length and reference, u8 length and filter, u16 entries, u32 records, u32 CRC-32 of the data,
 ///     u64 publishing ID of each entry if there is a reference, data
@@ -13,12 +13,12 @@ package struct StreamBatch: ~Copyable {
     package static let targetSize = 256 << 10
     fileprivate static let plainFormat: UInt8 = 1
     fileprivate static let compressedFormat: UInt8 = 3
-    /// The sizes of data that are compressed. The upper bound also limits what a replica has to expand at once.
+    /// The range of batch sizes that are compressed. The upper bound limits how much a replica must decompress at once.
     fileprivate static let compressedSizes = (1 << 10)...(4 << 20)
 
     /// The name under which the stream deduplicates, at most 255 bytes; empty for none.
     package let reference: Bytes
-    /// See `StreamChunk.filter`. It is reset with the batch.
+    /// The batch's Bloom filter; see `StreamChunk.filter`. `removeAll` resets it.
     package var filter = Bytes()
     package private(set) var entryCount = 0
     package private(set) var recordCount = 0
@@ -51,9 +51,7 @@ package struct StreamBatch: ~Copyable {
         recordCount += records
     }
 
-    /// Empties the batch.
-    ///
-    /// - Parameter keepingCapacity: false for a publisher that may stay idle.
+    /// - Parameter keepingCapacity: Pass false for a publisher that may stay idle, to free its buffers.
     package mutating func removeAll(keepingCapacity: Bool) {
         if !keepingCapacity {
             ids = ByteWriter()
@@ -67,7 +65,7 @@ package struct StreamBatch: ~Copyable {
         compressed = nil
     }
 
-    /// Compresses a complete batch if that pays, because every replica has to sync the batch to its log.
+    /// Compresses a complete batch if that saves enough, because every replica must sync the batch to its log.
     package mutating func compress() {
         guard StreamBatch.compressedSizes.contains(data.count) else { return }
         var compressor = compressor
@@ -78,7 +76,6 @@ package struct StreamBatch: ~Copyable {
     private var headLength: Int { (compressed == nil ? 15 : 19) + reference.count + filter.count + ids.count }
     package var encodedLength: Int { headLength + (compressed?.count ?? data.count) }
 
-    /// Fills a buffer of `encodedLength` bytes.
     package func encode(into body: UnsafeMutableRawBufferPointer) {
         var head = ByteWriter(capacity: headLength)
         head.write(UInt16(0))
@@ -107,9 +104,9 @@ package struct StreamBatch: ~Copyable {
 /// An encoded `StreamBatch`, read in place.
 struct DecodedBatch {
     let reference: Bytes
-    /// Without offset, time and epoch. Its data is as the body has it.
+    /// The batch as a chunk, without offset, time and epoch. Its data is still compressed if the body's is.
     let chunk: StreamChunk
-    /// The size of the data if that is compressed.
+    /// The uncompressed size of the data; nil if it is not compressed.
     let expandedSize: Int?
     private let ids: Bytes
 

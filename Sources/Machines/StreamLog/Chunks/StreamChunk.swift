@@ -5,7 +5,7 @@ import StreamProtocol
 package struct StreamChunk: Hashable, Sendable {
     /// How `data` holds the records. Messages are stored in the format in which they were published.
     package enum Format: UInt8, Sendable {
-        /// Envelopes side by side, as a queue stores them. `lengths` separates them.
+        /// Concatenated envelopes (messages in a queue's stored format). `lengths` separates them.
         case envelopes = 0
         /// The data section of a stream protocol chunk; see `StreamEntry`.
         case amqp10 = 1
@@ -22,7 +22,7 @@ package struct StreamChunk: Hashable, Sendable {
     package var time = WallTime.zero
     /// The term of the log entry.
     package var epoch: UInt64 = 0
-    /// The number of offsets, each of which has a message unless the chunk is a gap; at least 1.
+    /// The number of offsets; at least 1. Each has a message, unless the chunk is a gap.
     package var recordCount: Int
     /// The number of entries in `data`; at most 65,535. A sub-batch is one entry with many records.
     package var entryCount: Int
@@ -44,7 +44,6 @@ package struct StreamChunk: Hashable, Sendable {
         (recordCount, entryCount) = (lengths.count, lengths.count)
     }
 
-    /// Creates a chunk of stream protocol entries.
     package init(entries data: Bytes, entryCount: Int, recordCount: Int, checksum: UInt32) {
         format = .amqp10
         self.data = data
@@ -64,7 +63,7 @@ package struct StreamChunk: Hashable, Sendable {
 
     package var endOffset: UInt64 { firstOffset + UInt64(recordCount) }
 
-    /// About how much memory the chunk takes. It is at least the encoded size.
+    /// The chunk's approximate memory use in bytes. It is at least the encoded size.
     package var footprint: Int { data.count + 5 * lengths.count + filter.count + 128 }
 
     /// Calls `body` with each envelope of a chunk in the format `envelopes`.

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// The filter values that a reader wants. It is tested against the Bloom filter of each chunk.
+/// The filter values that a reader has asked for, which are tested against each chunk's Bloom filter.
 ///
 /// In a chunk's filter, bit 0 says that some entry has no value, and each value sets two of the other bits. A chunk in
 /// which no entry has a value has no filter. Filters are stored, so the hash function must not change.
@@ -26,7 +26,6 @@ package struct StreamFilter: Sendable {
             bits[second >> 3] |= 1 << (second & 7)
         }
 
-        /// Records an entry without a filter value.
         package mutating func addUnfiltered() { hasUnfiltered = true }
 
         /// Returns the chunk's filter, and starts the next one.
@@ -49,7 +48,7 @@ package struct StreamFilter: Sendable {
     private let hashes: [UInt64]
 
     package init(values: [Bytes], matchesUnfiltered: Bool) {
-        // Stored filters have the bits of an empty value like those of any other.
+        // Add the empty value explicitly, because a chunk's filter hashes it like any other value.
         self.values = matchesUnfiltered ? values + [Bytes()] : values
         self.matchesUnfiltered = matchesUnfiltered
         hashes = self.values.map { $0.withUnsafeBytes(StreamFilter.hash) }
@@ -74,7 +73,8 @@ package struct StreamFilter: Sendable {
         return values.contains { $0.count == value.count && $0.withUnsafeBytes { $0.elementsEqual(value) } }
     }
 
-    /// A CRC is linear, so similar values would set related bits without the final mixing.
+    /// Hashes a filter value. The final mixing is needed because a CRC is linear: similar values would set related
+    /// bits.
     private static func hash(_ value: UnsafeRawBufferPointer) -> UInt64 {
         var hash = UInt64(CRC32C.checksum(value)) &* 0x9E37_79B9_7F4A_7C15
         hash = (hash ^ hash >> 32) &* 0xBF58_476D_1CE4_E5B9

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Where the node log durably holds a chunk's data.
+/// The position of a chunk's data in the node's write-ahead log, where it is already durable.
 package struct LogPlace: Hashable, Sendable {
     let segment: UInt32
     let position: Int
@@ -11,29 +11,30 @@ package struct LogPlace: Hashable, Sendable {
     }
 }
 
-/// When a stream refers to data in a log segment instead of copying it, and for how long.
+/// The thresholds for log sharing, in which a stream hard-links a segment of the node log instead of copying its data.
 package struct SharingPolicy: Sendable {
     /// Smaller chunks are copied, because each reference costs a read.
     package var smallestChunk = 2 << 10
-    /// The bytes that a stream copies first after a start, so that a small stream keeps no log segment.
+    /// A stream copies this many bytes after a start before it links, so that a small stream pins no log segment.
     package var initialBytes = 4 << 20
-    /// The bytes that a stream must have in a log segment, because each link costs three files and a sync.
+    /// The minimum bytes that a stream must have in a log segment, because each link costs three files and a sync.
     package var bytesPerLink = 1 << 20
-    /// The part of the recent log that the stream must fill alone, so that the file goes when the stream does.
+    /// The percentage of the recent log that one stream must fill, so that trimming that stream frees the linked file.
     package var percentToShare = 90
-    /// The part of a log segment that streams must use. Otherwise they copy their data and release the file.
+    /// The percentage of a linked log segment that must be in use. Below it, streams copy their data and unlink the
+    /// file.
     package var percentToKeep = 50
-    /// The same during a disk alarm.
+    /// The value of `percentToKeep` during a disk alarm.
     package var percentToKeepInAlarm = 80
-    /// The number of scrub steps for which a sparse file stays, because retention may be about to release it.
+    /// For how many scrub steps a mostly unused file is left alone, because retention may be about to free it.
     package var graceSteps = 5
-    /// Whether data that compresses is copied, which saves space.
+    /// Whether compressible data is copied instead of linked, because the compressed copy takes less space.
     package var prefersCompression = true
 
     package init() {}
 }
 
-/// What `LogSharing` remembers about one stream.
+/// One stream's state for `LogSharing`.
 struct SharingState {
     fileprivate var offeredBytes = 0
     fileprivate var blocksUntilProbe = 0
@@ -42,13 +43,13 @@ struct SharingState {
     var refusedSegment: UInt32?
 }
 
-/// Decides which blocks refer to the node log.
+/// Decides which blocks of a stream refer to their data in the node log, instead of holding a copy.
 struct LogSharing {
-    /// One of this many blocks is compressed to find out whether that pays.
+    /// One in this many blocks is compressed as a test of whether the stream's data is compressible.
     private static let probeInterval = 32
     private static let usageLimit = 4
 
-    /// What streams have offered from one log segment.
+    /// How many bytes each stream has in one log segment.
     private struct Usage {
         let segment: UInt32
         var positions: Range<Int>
@@ -56,7 +57,7 @@ struct LogSharing {
     }
 
     let policy: SharingPolicy
-    /// The log segments that were seen last.
+    /// The usage of the most recent log segments.
     private var usages: [Usage] = []
 
     init(_ policy: SharingPolicy) { self.policy = policy }

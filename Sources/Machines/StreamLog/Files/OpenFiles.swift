@@ -1,11 +1,11 @@
 import Primitives
 
-/// Keeps the most recently used files open. A file is valid until the next call that opens another one.
+/// An LRU cache of open files. A returned file is valid until the next call that opens another one.
 final class OpenFiles<D: ReadableDisk> {
     private static var limit: Int { 32 }
 
     let disk: D
-    /// Least recently used first.
+    /// The open files, least recently used first.
     private var files: [(name: StreamFileName, isLink: Bool, file: D.File)] = []
 
     init(disk: D) { self.disk = disk }
@@ -14,7 +14,7 @@ final class OpenFiles<D: ReadableDisk> {
 
     func file(_ name: StreamFileName) throws(DiskFailure) -> D.File { try file(name, link: nil) }
 
-    /// Returns the log segment to which a segment refers, if any. The segment's own file stays valid.
+    /// Opens the log segment that a stream segment links to, if any. The stream segment's own file stays valid.
     func logFile(of name: StreamFileName) throws(DiskFailure) -> D.File? {
         guard let link = name.link else { return nil }
         return try file(name, link: link)
@@ -48,7 +48,7 @@ final class OpenFiles<D: ReadableDisk> {
         return writer.take()
     }
 
-    /// A read is tried three times, because its failure counts as damage.
+    /// Reads with up to three attempts, because the caller treats a failure as damage.
     func read(_ file: D.File, at position: Int, count: Int, into writer: inout ByteWriter) throws(DiskFailure) {
         for _ in 0..<2 {
             guard (try? readOnce(file, at: position, count: count, into: &writer)) == nil else { return }

@@ -3,7 +3,7 @@ import Primitives
 /// The first bytes of a segment file. Blocks have their own checksums, so a damaged header loses nothing.
 enum SegmentFileHeader {
     static let size = 12
-    /// The version of a segment that may have shared blocks. All others have version 1.
+    /// The format version of a segment that may refer to the node log (`SharedBlock`). All others have version 1.
     static let sharedVersion: UInt32 = 2
     static let versions = 1...sharedVersion
     private static let magic: UInt32 = 0x4753_5357  // "WSSG"
@@ -23,10 +23,10 @@ enum SegmentFileHeader {
     }
 }
 
-/// Precedes the payload of a block, which is one or more encoded chunks.
+/// The header of a block. The block's payload is one or more encoded chunks.
 struct BlockHeader {
     static let size = 32
-    /// Exceeds the largest message.
+    /// The maximum payload size, which exceeds the largest message.
     static let payloadLimit = 1 << 30
     /// The `expandedSize` that marks a `SharedBlock`.
     static let sharedMark = Int(UInt32.max)

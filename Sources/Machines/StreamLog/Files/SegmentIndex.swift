@@ -15,7 +15,7 @@ struct BlockSpan: Hashable {
 
     var endPosition: Int { position + size }
 
-    /// About how many bytes a read of the span takes from the disk.
+    /// The approximate number of bytes that reading the span fetches from disk, including data in a linked log segment.
     func readSize(in name: StreamFileName) -> Int { name.logSegment == nil ? size : max(size, Int(dataBytes)) }
 
     func isFollowed(by next: BlockSpan) -> Bool { endOffset == next.firstOffset && endPosition == next.position }
@@ -49,7 +49,7 @@ extension [BlockSpan] {
     }
 }
 
-/// The contents of an index file. It describes only bytes that were synced, and a scan of the segment can replace it.
+/// The contents of a segment's index file. It covers only synced bytes, and can be rebuilt by scanning the segment.
 struct SegmentIndex {
     static let sizeLimit = 16 << 20
     private static let magic: UInt32 = 0x5849_5357  // "WSIX"
@@ -61,7 +61,7 @@ struct SegmentIndex {
     /// No block in those bytes ends after this offset.
     var endOffset: UInt64
     var spans: [BlockSpan]
-    /// Whether the index was read from the file of a segment that has lost its link to a log segment.
+    /// Whether the index says that the segment refers to a log segment, but the hard link to that is missing.
     var lacksLink = false
 
     func encoded(for name: StreamFileName) -> Bytes {

@@ -7,7 +7,7 @@ final class SegmentReader<D: ReadableDisk> {
     private static var scanWindow: Int { 1 << 20 }
 
     let files: OpenFiles<D>
-    /// The segments whose index is in memory although the index file is current, oldest first.
+    /// The segments whose index is cached in memory and could be read again from its file, oldest first.
     private var cached: [(segment: StoredSegment, cost: Int)] = []
     private var cachedCost = 0
 
@@ -86,7 +86,7 @@ final class SegmentReader<D: ReadableDisk> {
             throw .system(errno: 95, operation: "read the newer format of", file: segment.name.segment)
         }
         var position = max(index.length, SegmentFileHeader.size)
-        // The index's own spans stay as they are, because only the spans after them are written again.
+        // Do not merge new spans into the indexed ones, because only the unindexed spans are rewritten before a sync.
         var found: [BlockSpan] = []
         defer { index.spans += found }
         while position + BlockHeader.size <= segment.fileSize {
@@ -107,7 +107,7 @@ final class SegmentReader<D: ReadableDisk> {
         }
     }
 
-    /// Works out which chunks are left by the limit in the segment's name.
+    /// Applies the truncation limit from the segment's file name, and computes which chunks remain readable.
     func applyLimit(to segment: StoredSegment) throws(DiskFailure) {
         let spans = try spans(of: segment)
         segment.remainder = nil
@@ -135,7 +135,7 @@ final class SegmentReader<D: ReadableDisk> {
         return try recover(segment)
     }
 
-    /// Lets the index of a closed segment be dropped from memory later.
+    /// Adds a closed segment's index to the cache, from which it may later be evicted.
     func cache(_ segment: StoredSegment) {
         guard !segment.isCached, let count = segment.spans?.count else { return }
         while cachedCost > Self.cacheLimit {
@@ -228,8 +228,7 @@ final class SegmentReader<D: ReadableDisk> {
             .compactMap(extent.segment.readablePart)
     }
 
-    /// Returns the part of a run from `offset` on, or nil if damage was found. A chunk that holds `offset` counts
-    /// in full.
+    /// Returns the part of a run of spans from `offset` on, or nil on damage. The chunk at `offset` counts in full.
     func part(of run: StoredStream.Extent, from offset: UInt64) throws(DiskFailure) -> BlockSpan? {
         guard offset > run.span.firstOffset else { return run.span }
         let spans = try spans(of: run, from: offset)
@@ -241,7 +240,7 @@ final class SegmentReader<D: ReadableDisk> {
         return part
     }
 
-    /// Notices a deleted file, which an open descriptor would hide.
+    /// Checks that a segment's files still exist, because an open descriptor would hide their deletion.
     func checkPresence(of segment: StoredSegment) throws(DiskFailure) {
         guard !segment.isMissing else { return }
         do {

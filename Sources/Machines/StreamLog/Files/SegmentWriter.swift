@@ -4,12 +4,12 @@ import Primitives
 final class SegmentWriter<D: Disk> {
     /// A sync updates the index file of an open segment after this many bytes, which bounds the scan after a restart.
     private static var checkpointInterval: Int { 1 << 20 }
-    /// A segment with a link is closed at this length, which bounds what has to be copied to release the link.
+    /// A segment that links to the log is closed at this length, to bound the copying needed to release the link.
     private static var linkedLengthLimit: Int { 8 << 20 }
 
     private let disk: D
     private let reader: SegmentReader<D>
-    /// An earlier process may have left changes that are not durable.
+    /// Whether the directory needs a sync. Initially true, because an earlier process may have left unsynced changes.
     private var isDirectoryDirty = true
     private var sharing: LogSharing
     private(set) var newestLinkedSegment: UInt32 = 0
@@ -29,7 +29,7 @@ final class SegmentWriter<D: Disk> {
     ///
     /// - Parameters:
     ///   - places: see `StreamStorage.append`.
-    ///   - tail: the segment to continue if the chunks follow it and fit.
+    /// - tail: the open segment to extend if the chunks follow it and fit.
     func write(
         _ chunks: [StreamChunk], at places: [LogPlace?] = [], to stream: StoredStream,
         tail: ReferenceWritableKeyPath<StoredStream, StoredSegment?>, limits: SegmentLimits
@@ -109,7 +109,7 @@ final class SegmentWriter<D: Disk> {
         return segment
     }
 
-    /// Returns a tail that has room for the block and links to its log segment; nil if no link can be made.
+    /// Returns an open segment that has room for the block and links to its log segment; nil if linking fails.
     private func linkedTail(
         of stream: StoredStream, for block: SharedBlock, at offset: UInt64, limits: SegmentLimits
     ) throws(DiskFailure) -> StoredSegment? {
@@ -135,10 +135,10 @@ final class SegmentWriter<D: Disk> {
         return segment
     }
 
-    /// Links to a log segment and returns its size; nil if the log has moved the entry and begun to recycle the file.
+    /// Hard-links a log segment and returns its size; nil if log compaction has begun to recycle the file.
     ///
-    /// The log renames such a file, then counts its links, and then overwrites it from the start. It restores the name
-    /// if the disk is full.
+    /// To recycle a file, the log renames it, checks its link count and then overwrites it from the start. It restores
+    /// the name if the disk is full, so the data is compared too.
     private func link(_ name: StreamFileName, expecting data: Bytes, at place: LogPlace) throws(DiskFailure) -> Int? {
         guard let link = name.link else { return nil }
         let logName = LogSegmentName.name(of: place.segment)
@@ -158,7 +158,7 @@ final class SegmentWriter<D: Disk> {
         guard let span = BlockSpan(chunks, position: position, size: BlockHeader.size + payload.count) else { return }
         var parts = [header.encoded(seed: segment.name.seed(at: position)), payload]
         if segment.length == 0 { parts.insert(SegmentFileHeader.encoded(version: segment.name.version), at: 0) }
-        // A write that fails may have reached the file nevertheless, so a later truncation has to cover it.
+        // Raise the bounds first: a failed write may still reach the file, and a later truncation must cover it.
         segment.endOffset = span.endOffset
         stream.upperBound = max(stream.upperBound, span.endOffset)
         do {
@@ -179,7 +179,7 @@ final class SegmentWriter<D: Disk> {
 
     // MARK: Syncing
 
-    /// Closes a segment, and syncs it so that its index can be written. At most one segment per tail is unindexed.
+    /// Closes a segment, and syncs it so that its index can be written. Only open segments then lack an index.
     private func seal(_ segment: StoredSegment) throws(DiskFailure) {
         segment.stream.close(segment)
         try sync(segment)
@@ -196,7 +196,7 @@ final class SegmentWriter<D: Disk> {
         isDirectoryDirty = false
     }
 
-    /// - Throws: also if chunks turn out to be lost. They have left the inventory then.
+    /// - Throws: If the sync fails or chunks turn out to be lost. Lost chunks are removed from the inventory.
     private func sync(_ segment: StoredSegment) throws(DiskFailure) {
         guard !segment.isMissing else { return }
         if planted(.acknowledgesBeforeSync) && segment.name.logSegment != nil { return }
@@ -214,13 +214,14 @@ final class SegmentWriter<D: Disk> {
             segment.needsRewrite = false
         }
         let isOpen = segment.stream.isOpen(segment)
-        // A few bytes of shared blocks can stand for a long scan.
+        // Index a linked segment at every sync: its blocks are tiny, but a recovery scan reads all their data.
         let interval = isOpen && segment.name.logSegment == nil ? Self.checkpointInterval : 1
         if segment.length - segment.indexedLength >= interval, !segment.isIncomplete {
             do {
                 try writeIndex(of: segment)
             } catch {
-                // A scan can replace the index, unless it would stop at damage.
+                // Ignore the failure if a scan can rebuild the index. A scan would stop at damage and lose later
+                // blocks.
                 guard segment.damaged.isEmpty else { throw error }
             }
         }
@@ -272,8 +273,8 @@ final class SegmentWriter<D: Disk> {
 
     /// Durably records that the records before `offset` were trimmed.
     ///
-    /// A full disk is no error, because it needs the trim. Without the mark, a replica that restarts only takes those
-    /// records for lost until it has applied the trim again.
+    /// A full disk is not an error, because the trim is needed to free space. Without the mark, a restarted replica
+    /// merely treats those records as lost until it has applied the trim again.
     func markTrim(of stream: StoredStream, before offset: UInt64) throws(DiskFailure) {
         guard offset != stream.storedTrimOffset else { return }
         let name = StreamFileName(trimMarkOf: stream.group, at: offset)
@@ -284,7 +285,7 @@ final class SegmentWriter<D: Disk> {
             stream.isStale = true
             try syncDirectory()
         } catch {
-            // A mark that stays too high would hide the loss of records that are written next.
+            // Lowering the mark must succeed: one that stays too high would hide the loss of the next records.
             guard error.isOutOfSpace, offset >= stream.storedTrimOffset else { throw error }
         }
     }
@@ -305,7 +306,7 @@ final class SegmentWriter<D: Disk> {
         for segment in stream.segments where segment.upperBound > offset {
             var name = segment.name
             name.limit = offset
-            // If the index cannot be read, the segment must still be as it was.
+            // Load the index before the rename, so that a read failure leaves the segment unchanged.
             _ = try reader.spans(of: segment)
             reader.files.close(segment.name)
             isDirectoryDirty = true
@@ -333,7 +334,7 @@ final class SegmentWriter<D: Disk> {
         }
     }
 
-    /// The index goes first, so that an index without its segment always means that a file was lost.
+    /// Deletes a segment's files. The index goes first, so that an index without its segment always means data loss.
     func delete(_ name: StreamFileName) throws(DiskFailure) {
         reader.files.close(name)
         isDirectoryDirty = true

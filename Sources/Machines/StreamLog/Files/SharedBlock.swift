@@ -3,7 +3,7 @@ import Primitives
 /// A block whose payload refers to a log segment for the data of its chunks. <doc:Files> describes the format.
 struct SharedBlock {
     let chunks: ArraySlice<StreamChunk>
-    /// One for each chunk, all in the same log segment; nil if the block holds the chunk's data itself.
+    /// The log position of each chunk's data, all in one log segment; nil if the block holds the data itself.
     private let places: ArraySlice<LogPlace?>
     /// The data that comes first in the log segment.
     let first: (place: LogPlace, data: Bytes)
@@ -11,7 +11,7 @@ struct SharedBlock {
     /// The part of `dataBytes` that is in the log segment.
     let sharedBytes: Int
 
-    /// Returns nil if no chunk has a place.
+    /// Returns nil if none of the chunks is in the node log.
     init?(_ chunks: ArraySlice<StreamChunk>, at places: ArraySlice<LogPlace?>) {
         var first: (place: LogPlace, data: Bytes)?
         var sharedBytes = 0
@@ -46,55 +46,55 @@ struct SharedBlock {
 
 /// The decoded payload of a `SharedBlock`.
 struct SharedPayload {
-    private struct Piece {
+    private struct Part {
         let literal: Bytes
         var range = 0..<0
         var checksum: UInt32 = 0
     }
 
-    private let pieces: [Piece]
+    private let parts: [Part]
     private let expandedSize: Int
 
     init(_ stored: Bytes) throws(DecodingFailure) {
-        (pieces, expandedSize) = try stored.withUnsafeBytes { buffer throws(DecodingFailure) in
+        (parts, expandedSize) = try stored.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
-            var pieces: [Piece] = []
+            var parts: [Part] = []
             var size = 0
             while !reader.isAtEnd {
-                var piece = Piece(literal: try reader.readSlice(of: stored))
+                var part = Part(literal: try reader.readSlice(of: stored))
                 guard let count = UInt32(exactly: try reader.readVarint()) else { throw .invalid("shared length") }
                 if count > 0 {
                     let position = Int(try reader.read(UInt32.self))
-                    piece.range = position..<position + Int(count)
-                    piece.checksum = try reader.read(UInt32.self)
+                    part.range = position..<position + Int(count)
+                    part.checksum = try reader.read(UInt32.self)
                 }
-                size += piece.literal.count + piece.range.count
+                size += part.literal.count + part.range.count
                 guard size <= BlockHeader.payloadLimit else { throw .invalid("shared block size") }
-                pieces.append(piece)
+                parts.append(part)
             }
-            return (pieces, size)
+            return (parts, size)
         }
     }
 
     /// Returns the encoded chunks, or nil if their data in the log segment is damaged.
     func expanded<D: ReadableDisk>(from log: D.File, using files: OpenFiles<D>) throws(DiskFailure) -> Bytes? {
         var writer = ByteWriter(capacity: expandedSize)
-        for piece in pieces {
-            writer.write(piece.literal)
-            guard !piece.range.isEmpty else { continue }
+        for part in parts {
+            writer.write(part.literal)
+            guard !part.range.isEmpty else { continue }
             let start = writer.count
-            try files.read(log, at: piece.range.lowerBound, count: piece.range.count, into: &writer)
+            try files.read(log, at: part.range.lowerBound, count: part.range.count, into: &writer)
             let checksum = writer.withUnsafeBytes { CRC32C.checksum(UnsafeRawBufferPointer(rebasing: $0[start...])) }
-            guard writer.count - start == piece.range.count, checksum == piece.checksum else { return nil }
+            guard writer.count - start == part.range.count, checksum == part.checksum else { return nil }
         }
         return writer.take()
     }
 
     /// Drops the data from the page cache. The kernel drops only whole pages, so the ranges are widened to those.
     func evict<D: ReadableDisk>(from log: D.File, on disk: D) {
-        for piece in pieces where !piece.range.isEmpty {
-            let start = piece.range.lowerBound & ~4_095
-            disk.evict(log, at: start, count: (piece.range.upperBound - start + 4_095) & ~4_095)
+        for part in parts where !part.range.isEmpty {
+            let start = part.range.lowerBound & ~4_095
+            disk.evict(log, at: start, count: (part.range.upperBound - start + 4_095) & ~4_095)
         }
     }
 }

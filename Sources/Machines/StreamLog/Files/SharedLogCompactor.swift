@@ -1,21 +1,22 @@
 import Primitives
 
-/// How far the streams have got with freeing space during a disk alarm.
+/// The progress of freeing disk space in stream files during a disk alarm.
 package enum SpaceRecovery: Sendable {
     case finished
     case unfinished
-    /// A file can be freed only after a copy for which the disk has no room.
+    /// Freeing a file requires a copy for which the disk has no room.
     case lacksRoom
 }
 
-/// Frees retired log segments of which streams use too little, by copying that data to ordinary segments.
+/// Frees *sparse* log segments: files that the node log has retired and that streams still link to, but hardly use. It
+/// copies the data in use to ordinary stream segments.
 final class SharedLogCompactor<D: Disk> {
-    /// Sparse files beyond this number get no grace period.
+    /// The number of sparse files that may wait for their grace period. Any more are freed at once.
     private static var toleratedCount: Int { 4 }
 
     private struct FileID: Hashable {
         let number: UInt32
-        /// The file's only name, if a copy of the directory has turned each link into a file of its own.
+        /// The link's name, if copying the data directory has turned each hard link into a separate file.
         var name: String?
     }
 
@@ -50,7 +51,7 @@ final class SharedLogCompactor<D: Disk> {
     /// - Parameters:
     ///   - unopened: the files of streams whose use of log segments is not known yet.
     ///   - isStep: whether the call counts towards `SharingPolicy.graceSteps`.
-    ///   - isUrgent: frees files with less waste too, and without a grace period.
+    /// - isUrgent: also frees files with less waste, and skips the grace period.
     @discardableResult
     func run(
         _ streams: [GroupID: StoredStream], unopened: [GroupID: [StreamFileName]], isStep: Bool, isUrgent: Bool = false
@@ -82,7 +83,7 @@ final class SharedLogCompactor<D: Disk> {
         return lacksRoom ? .lacksRoom : copiedSegments > copied ? .unfinished : .finished
     }
 
-    /// A log segment grows beyond its size at the time of the link if the log lacks a prepared successor.
+    /// Refreshes the sizes of linked log segments, which can grow after linking if the log has no prepared segment.
     private func measureLogFiles(of streams: [GroupID: StoredStream]) {
         for segment in streams.sorted(by: { $0.key < $1.key }).flatMap(\.value.segments) {
             guard let log = try? reader.files.logFile(of: segment.name) else { continue }
@@ -123,8 +124,9 @@ final class SharedLogCompactor<D: Disk> {
         }
     }
 
-    /// A damaged segment stays until it is repaired, because a read error may pass and it may be the last copy.
-    /// The upper bound of one that could not be read to its end covers all that it may hold.
+    /// Whether all of a segment's records are readable. A damaged segment is kept until it is repaired, because the
+    /// read error may be transient and this may be the last copy. `upperBound` also covers any part that could not be
+    /// read.
     private func isReplaceable(_ segment: StoredSegment) -> Bool {
         let stream = segment.stream
         guard (try? stream.refresh(using: reader)) != nil else { return false }
@@ -160,14 +162,14 @@ final class SharedLogCompactor<D: Disk> {
             else { continue }
             try writer.write(chunks, to: stream, tail: \.copyTail, limits: SegmentLimits(bytes: .max))
         }
-        // Only a closed segment is sure to get its index from the sync.
+        // Close the copy first, because a sync writes the index only for a closed segment.
         stream.copyTail = nil
         try writer.sync(stream)
     }
 }
 
 extension ReadableDisk {
-    /// Whether a log segment's file has the name that the log gave it.
+    /// Whether the node log still has this segment under its own name.
     fileprivate func hasLogSegment(_ number: UInt32) -> Bool {
         guard let file = try? open(LogSegmentName.name(of: number)) else { return false }
         close(file)

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What is known about one segment file.
+/// The in-memory state of one segment file of a stream.
 final class StoredSegment {
     unowned let stream: StoredStream
     var name: StreamFileName
@@ -8,9 +8,9 @@ final class StoredSegment {
     var spans: [BlockSpan]? = []
     /// The readable spans, merged as far as possible.
     var runs: [BlockSpan] = []
-    /// The positions of damaged spans. They are not stored, so a restart forgives a transient read error.
+    /// The positions of damaged spans. They are not persisted, so a transient read error is forgotten at a restart.
     var damaged: Set<Int> = []
-    /// What remains of the span that the name's limit divides.
+    /// The readable part of the span that a truncation (`StreamFileName.limit`) has cut.
     var remainder: BlockSpan?
     /// No block in the file ends after this offset.
     var endOffset: UInt64
@@ -23,11 +23,12 @@ final class StoredSegment {
     var indexFileSize = 0
     /// The size of the linked log segment.
     var logFileSize = 0
-    /// The position at which the linked log segment was found intact. New blocks refer to nothing before it.
+    /// The position from which the linked log segment was verified. New blocks must not refer to earlier data.
     var logStart = 0
-    /// The bytes after `syncedLength` may be in the page cache only and yet count as clean, as after a failed sync.
+    /// Whether the bytes after `syncedLength` must be written again: after a failed sync, the kernel treats them as
+    /// clean.
     var needsRewrite = false
-    /// A read error cut the recovery short, so the file may hold more than `spans` lists.
+    /// Whether a read error ended the recovery early, so that the file may hold more than `spans` lists.
     var isIncomplete = false
     var isMissing = false
     var isCached = false
@@ -46,7 +47,7 @@ final class StoredSegment {
         name.logSegment == nil ? 0 : max(0, runs.reduce(0) { $0 + Int($1.dataBytes) } - length)
     }
 
-    /// Whether the index file can replace `spans`.
+    /// Whether the index file is complete, so that `spans` can be dropped from memory.
     var isIndexed: Bool { indexedLength == length && !isIncomplete }
 
     /// Returns the part of a span that can be read.
@@ -56,7 +57,6 @@ final class StoredSegment {
         return remainder?.position == span.position ? remainder : nil
     }
 
-    /// Recomputes `runs` from the index.
     func summarize(_ spans: [BlockSpan]) {
         runs = []
         for span in spans {
@@ -79,18 +79,18 @@ final class StoredStream {
     var segments: [StoredSegment] = []
     var nextSequence: UInt64 = 1
     var trimOffset: UInt64 = 0
-    /// The file that tells the next process which records were trimmed rather than lost.
+    /// The marker file that tells the next process which records were trimmed rather than lost.
     var trimMark: StreamFileName?
     /// At least the `upperBound` of every segment.
     var upperBound: UInt64 = 0
-    /// The segments that `append` and `insert` continue. A file of an earlier process is never continued.
+    /// The open segments that `append` and `insert` write to. A file of an earlier process is never extended.
     var tail: StoredSegment?
     var repairTail: StoredSegment?
-    /// Set only while `SharedLogCompactor` copies a segment.
+    /// The open segment that `SharedLogCompactor` is copying into, if any.
     var copyTail: StoredSegment?
     var sharing = SharingState()
     var encoder = BlockEncoder()
-    /// Ascending and disjoint.
+    /// The extents, ascending and disjoint.
     private(set) var extents: [Extent] = []
     private(set) var inventory = StreamInventory()
     /// Whether `extents` and `inventory` have to be rebuilt.
@@ -145,7 +145,7 @@ final class StoredStream {
         inventory.firstTime = inventory.firstTime ?? span.firstTime
     }
 
-    /// Rebuilds the extents and the inventory if they are stale. Finding damage on the way makes them stale again.
+    /// Rebuilds the extents and the inventory if they are stale. Starts over if it finds damage meanwhile.
     func refresh<D: ReadableDisk>(using reader: SegmentReader<D>) throws(DiskFailure) {
         while isStale {
             isStale = false

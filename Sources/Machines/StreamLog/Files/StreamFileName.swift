@@ -1,7 +1,8 @@
 package import Primitives
 
-/// The name of a segment file or of its index: `stream-GROUP-SEQUENCE-FIRST[-LIMIT].seg` or `.idx`, in decimal.
-/// A segment that refers to a log segment also has a hard link to that, `stream-GROUP-SEQUENCE-FIRST-LOG.shared`.
+/// The name of a segment file or of its index: `stream-GROUP-SEQUENCE-FIRST[-LIMIT].seg` or `.idx`, in decimal. A
+/// segment that refers to the node log also has a hard link to that log segment,
+/// `stream-GROUP-SEQUENCE-FIRST-LOG.shared`.
 package struct StreamFileName: Hashable, Sendable {
     private static let prefix = "stream-"
 
@@ -20,7 +21,7 @@ package struct StreamFileName: Hashable, Sendable {
         self.firstOffset = firstOffset
     }
 
-    /// The name of an empty segment that records a trim. No segment with records has its sequence.
+    /// The name of the empty marker file that records a trim. It has sequence 0, which no real segment uses.
     init(trimMarkOf group: GroupID, at offset: UInt64) { self.init(group: group, sequence: 0, firstOffset: offset) }
 
     var isTrimMark: Bool { sequence == 0 && limit == nil }
@@ -42,7 +43,7 @@ package struct StreamFileName: Hashable, Sendable {
     package var segment: String { limit.map { "\(stem)-\($0).seg" } ?? "\(stem).seg" }
     var index: String { "\(stem).idx" }
     var link: String? { logSegment.map { "\(stem)-\($0).shared" } }
-    /// The format of the segment and of its index.
+    /// The format version of the segment and of its index.
     var version: UInt32 { logSegment == nil ? 1 : SegmentFileHeader.sharedVersion }
 
     /// Returns a checksum seed that makes bytes invalid in any other file and at any other position.

@@ -1,9 +1,9 @@
 package import Primitives
 
-/// What the files of one stream hold, for tools that inspect a data directory without changing it.
+/// The contents of one stream's files, for tools that inspect a data directory without changing it.
 package struct StreamFileReport: Sendable {
     package let group: GroupID
-    /// It includes records that retention has removed, as long as their segment exists.
+    /// The records in the files, including trimmed ones whose segment still exists.
     package let inventory: StreamInventory
     /// Damage and missing offsets, one line each.
     package let problems: [String]

@@ -1,8 +1,8 @@
 package import Primitives
 
-/// What one node's files hold of a stream, from the offset of the last `trim` on.
+/// The records that one node's files hold of a stream, from the offset of the last `trim` on.
 package struct StreamInventory: Hashable, Sendable {
-    /// The offsets that can be read as far as is known: ascending, disjoint and not adjacent.
+    /// The offsets that are not known to be missing or damaged, as ascending, disjoint, non-adjacent ranges.
     package var ranges: [Range<UInt64>] = []
     /// The sum of the chunks' `data.count`.
     package var dataBytes: UInt64 = 0
@@ -26,11 +26,11 @@ package struct StreamInventory: Hashable, Sendable {
     }
 }
 
-/// When a segment file is closed and the next one begun. Disk space is freed by whole segments.
+/// The limits at which a segment file is closed and the next one begun. Disk space is freed by whole segments.
 package struct SegmentLimits: Hashable, Sendable {
-    /// The most bytes of a file, unless one block is larger.
+    /// The maximum file size, unless one block is larger.
     package var bytes: Int
-    /// The most milliseconds between the first and the last chunk of a file.
+    /// The maximum time between the first and the last chunk of a file, in milliseconds.
     package var duration: UInt64?
 
     package init(bytes: Int, duration: UInt64? = nil) {
@@ -49,9 +49,8 @@ package struct SegmentLimits: Hashable, Sendable {
 /// was written before the last `sync`, and never a chunk that was not written. Damage is never returned as data: the
 /// damaged offsets leave the inventory instead, and `insert` puts them back.
 package protocol StreamStorage: AnyObject {
-    /// The streams that have files, ascending.
     func groups() throws(DiskFailure) -> [GroupID]
-    /// Cheap enough to be called after every other call.
+    /// Returns the records that the files hold. Cheap enough to be called after every other call.
     func inventory(of group: GroupID) throws(DiskFailure) -> StreamInventory
 
     /// Writes consecutive chunks as the stream's new end: whatever the files hold from the first chunk's offset on is
@@ -63,7 +62,7 @@ package protocol StreamStorage: AnyObject {
         throws(DiskFailure)
     /// Writes consecutive chunks from another replica, and discards nothing. They may overlap what the files hold.
     func insert(_ chunks: [StreamChunk], into group: GroupID, limits: SegmentLimits) throws(DiskFailure)
-    /// Makes everything durable that the inventory lists, including what an earlier process wrote without a sync.
+    /// Makes all records in the inventory durable, including those that an earlier process wrote without a sync.
     func sync(_ group: GroupID) throws(DiskFailure)
 
     /// Returns consecutive chunks of about `byteLimit` bytes, the first of which holds `offset`. The result is empty if
@@ -72,25 +71,24 @@ package protocol StreamStorage: AnyObject {
     /// Returns the first offset of the oldest chunk whose time is not before `time`; nil if there is none. If offsets
     /// are missing directly before that chunk, the first of them is returned, because they may qualify too.
     func offset(in group: GroupID, atOrAfter time: WallTime) throws(DiskFailure) -> UInt64?
-    /// Returns the lowest first offset of a chunk from which on `dataBytes` is at most `limit`, but never one beyond
-    /// the newest chunk; nil if there are no chunks.
+    /// Returns the lowest chunk offset that leaves at most `limit` bytes of data after a trim. The newest chunk is
+    /// always kept. Returns nil if there are no chunks.
     func offset(in group: GroupID, keepingBytes limit: UInt64) throws(DiskFailure) -> UInt64?
 
     /// Forgets the records before `offset`, and deletes the files that hold nothing else. The offset is stored only
     /// when files are deleted, so the caller repeats it after a start. It may be lower than that of the previous call.
     func trim(_ group: GroupID, before offset: UInt64) throws(DiskFailure)
-    /// Deletes all files of a stream.
     func remove(_ group: GroupID) throws(DiskFailure)
     /// Verifies about `byteLimit` bytes of one stream from the device, starting at `offset`.
     ///
     /// - Returns: the offset at which to continue; nil at the end of the files.
     func verify(_ group: GroupID, from offset: UInt64, byteLimit: Int) throws(DiskFailure) -> UInt64?
-    /// Verifies about `byteLimit` more bytes from the device, going round all streams. It also frees log segments that
-    /// streams hardly use.
+    /// Verifies about `byteLimit` more bytes from the device, cycling through all streams. Also frees linked log
+    /// segments that streams hardly use.
     ///
     /// - Returns: the streams whose inventory has lost offsets.
     func scrub(byteLimit: Int) throws(DiskFailure) -> [GroupID]
 
-    /// Frees some of the log segments that streams keep although they need only a part.
+    /// Frees some of the linked log segments of which streams use only a part.
     func freeSpace() -> SpaceRecovery
 }

@@ -27,7 +27,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
         compactor = SharedLogCompactor(disk: disk, reader: reader, writer: writer, policy: policy)
     }
 
-    /// How many blocks this store has written that refer to the log, and how many such segments it has copied later.
+    /// The number of blocks written that refer to the node log, and of linked segments that were copied later.
     package var sharingTotals: (blocks: UInt64, copiedSegments: UInt64) {
         (writer.sharedBlocks, compactor.copiedSegments)
     }
@@ -69,13 +69,13 @@ package final class StreamStore<D: Disk>: StreamStorage {
     ) throws(DiskFailure) {
         guard let first = chunks.first else { return }
         let stream = try open(group)
-        // After the loss of a majority, a stream can continue below a trim of its lost history.
+        // Lower the trim mark if needed: after a forced recovery, the stream can continue below an earlier trim.
         let start = max(first.firstOffset, stream.trimOffset)
         if start < stream.storedTrimOffset { try writer.markTrim(of: stream, before: start) }
         try writer.truncate(stream, at: first.firstOffset)
         let linked = writer.newestLinkedSegment
         try writer.write(chunks, at: places, to: stream, tail: \.tail, limits: limits)
-        // This frees sparse files at least as fast as new ones can arise.
+        // Compact after each new link, so that mostly unused log segments are freed as fast as they can arise.
         if writer.newestLinkedSegment > linked { compactor.run(streams, unopened: unopened, isStep: false) }
     }
 
@@ -85,7 +85,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
 
     package func sync(_ group: GroupID) throws(DiskFailure) {
         let stream = try open(group)
-        // A replica that has fetched the stream from a trim on has deleted no file, and so has no mark yet.
+        // Write the trim mark for a replica that fetched an already trimmed stream, and so never deleted a file.
         let marked = stream.storedTrimOffset
         if stream.trimOffset > marked, stream.segments.allSatisfy({ $0.name.firstOffset > marked }) {
             try writer.markTrim(of: stream, before: stream.trimOffset)
@@ -104,7 +104,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
         let marked = max(offset, stream.storedTrimOffset)
         try writer.markTrim(of: stream, before: marked)
         try writer.delete(from: stream) { $0.upperBound <= offset }
-        // A full disk may have room for the mark only now.
+        // Try again: a full disk may have room for the mark now that files were deleted.
         try writer.markTrim(of: stream, before: marked)
     }
 
@@ -115,7 +115,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
         for name in unopened[group] ?? [] { try writer.delete(name) }
         streams[group] = nil
         unopened[group] = nil
-        // The names are used again if the node gets another replica of the stream.
+        // Make the deletions durable, because the names are reused if the node gets another replica of the stream.
         try writer.syncDirectory()
     }
 
@@ -130,7 +130,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
             guard let span = try reader.spans(of: extent, from: next, limit: 1).first, span.firstOffset <= next,
                 span.endOffset > next, let chunks = try reader.chunks(in: span, of: extent.segment, from: next)
             else {
-                // Another segment may hold the same offsets.
+                // If the read found damage, retry: another segment may hold the same offsets.
                 guard stream.isStale else { break }
                 try stream.refresh(using: reader)
                 continue
@@ -212,13 +212,13 @@ package final class StreamStore<D: Disk>: StreamStorage {
             let span = try reader.spans(of: extent, from: next, limit: 1).first
             if let span, !stream.isStale { try verify(span, of: extent.segment) }
             budget -= span?.readSize(in: extent.segment.name) ?? 0
-            // After damage, another segment may hold the same offsets.
+            // After damage, do not advance: another segment may hold the same offsets, and must be verified too.
             if !stream.isStale { next = max(next + 1, span?.endOffset ?? 0) }
         }
         return next
     }
 
-    /// The first eviction makes the read reach the device, and the second one spares the page cache.
+    /// Verifies a span. Evicting before the read makes it reach the device; evicting after keeps the page cache free.
     private func verify(_ span: BlockSpan, of segment: StoredSegment) throws(DiskFailure) {
         let file = try reader.files.file(segment.name)
         disk.evict(file, at: span.position, count: span.size)
@@ -238,7 +238,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
         var damaged = compactor.damaged
         compactor.damaged = []
         while budget > 0, let group = scrubQueue.popLast() {
-            // A stream that fails stays out of the queue, so that it cannot keep the others from being scrubbed.
+            // A stream whose scrub fails is not requeued in this round, so that it cannot block the other streams.
             var progress = scrubbed
             scrubbed = ScrubProgress()
             guard streams[group] != nil || unopened[group] != nil else { continue }
@@ -268,7 +268,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
             }
             guard budget > 0 else { return false }
             try reader.checkPresence(of: segment)
-            // The index in memory would hide a damaged index file until the next start.
+            // Drop the cached index, so that a damaged index file is detected now instead of at the next start.
             if progress.position == 0 && segment.isIndexed && !stream.isOpen(segment) { segment.spans = nil }
             for whole in try reader.spans(of: segment) where whole.position >= progress.position {
                 guard let span = segment.readablePart(of: whole), span.endOffset > stream.trimOffset else { continue }

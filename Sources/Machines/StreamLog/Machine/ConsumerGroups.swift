@@ -18,7 +18,7 @@ package struct StreamSessionID: Hashable, Sendable {
 /// A member of a single active consumer group.
 package struct StreamMember: Hashable, Sendable {
     package let session: StreamSessionID
-    /// Chosen by the gateway, and unique within the session.
+    /// The consumer's number, which the gateway chooses and which is unique within the session.
     package let consumer: UInt64
 
     package init(session: StreamSessionID, consumer: UInt64) {
@@ -42,12 +42,12 @@ package struct StreamMember: Hashable, Sendable {
     }
 }
 
-/// Which member of a group may read.
+/// The active member of a single active consumer group.
 package struct StreamGroupStatus: Hashable, Sendable {
     /// Increases with every change of the status, across all groups of the stream. It is never 0.
     package var version: UInt64
     package var active: StreamMember
-    /// Another member is to take over. The active one has to stop reading and then send `StreamCommand.release`.
+    /// Whether another member is to take over. The active one must stop reading and send `StreamCommand.release`.
     package var isHandingOver = false
 
     func encode(into writer: inout ByteWriter) {
@@ -67,14 +67,14 @@ extension StreamGroupStatus {
 
 /// The single active consumer groups of a stream.
 ///
-/// In a plain stream, the oldest member is active. In partition `p` of a super stream, member `p` modulo the number of
-/// members is, so that the partitions spread over the consumers.
+/// In a plain stream, the oldest member is active. In partition `p` of a super stream, the active member is number `p`
+/// modulo the member count, so that the partitions are spread over the consumers.
 package struct ConsumerGroups: Sendable {
-    /// The most members of all groups of a stream.
+    /// The maximum number of members over all groups of a stream.
     package static let memberLimit = 16_384
 
     private struct Group {
-        /// In the order in which they joined; never empty.
+        /// The members in the order in which they joined; never empty.
         var members: [StreamMember]
         var partition: UInt32?
         var status: StreamGroupStatus
@@ -127,7 +127,8 @@ package struct ConsumerGroups: Sendable {
         publish(group.preferred, isHandingOver: false, in: name)
     }
 
-    /// A handover that has begun is never withdrawn, because the active member may have stopped already.
+    /// Activates the preferred member or starts a handover. A handover is never cancelled, because the active member
+    /// may have stopped already.
     private mutating func rebalance(_ name: Bytes) {
         guard let group = groups[name] else { return }
         if !group.members.contains(group.status.active) {

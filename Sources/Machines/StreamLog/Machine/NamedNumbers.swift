@@ -11,14 +11,14 @@ package struct NamedNumber: Hashable, Sendable {
     }
 }
 
-/// A bounded table of numbers by name. When it is full, up to a quarter is forgotten: the obsolete numbers first, and
-/// otherwise those that were written longest ago.
+/// A bounded table of numbers by name. When it is full, up to a quarter is evicted: obsolete numbers first, and
+/// otherwise the least recently written.
 package struct NamedNumbers: Sendable {
     private let limit: Int
-    /// By bytes, because different strings can compare equal.
+    /// Keyed by bytes, because `String` equates different Unicode normalizations.
     private var items: [Bytes: (value: UInt64, written: UInt64)] = [:]
     private var writeCount: UInt64 = 0
-    /// How many numbers that were not obsolete this process has forgotten. It is not part of the replicated state.
+    /// How many numbers this process has evicted although they were not obsolete. Not replicated.
     package private(set) var evictedCount = 0
 
     init(limit: Int) { self.limit = limit }
@@ -42,7 +42,7 @@ package struct NamedNumbers: Sendable {
             return
         }
         if items.count >= limit { evict(obsoleteBelow: floor) }
-        // The name may be a slice of a log entry, which must not stay in memory.
+        // Copy the name, because a slice would keep its whole log entry in memory.
         items[name.compacted()] = (value, writeCount)
     }
 
@@ -51,7 +51,7 @@ package struct NamedNumbers: Sendable {
             (item.value < floor ? 0 : 1, item.written)
         }
         let obsolete = items.values.count { $0.value < floor }
-        // Making room for only a few names would sort the table again and again.
+        // Evict many names at once, so that the table is not sorted again after every few insertions.
         let count = obsolete > limit / 64 ? min(obsolete, limit / 4) : limit / 4
         let firstKept = items.values.map(rank).sorted { $0 < $1 }[count]
         items = items.filter { rank($0.value) >= firstKept }
@@ -60,7 +60,7 @@ package struct NamedNumbers: Sendable {
 
     mutating func remove(_ name: Bytes) { items[name] = nil }
 
-    /// Writes the numbers in the order in which they were last set, which is all that forgetting depends on.
+    /// Writes the numbers in the order in which they were last set, which preserves the eviction order.
     func encode(into writer: inout ByteWriter) {
         precondition(items.count <= limit, "too many names for a snapshot")
         writer.writeVarint(UInt64(items.count))

@@ -1,10 +1,9 @@
 package import Primitives
 
-/// How much of a stream is kept.
 package struct StreamRetention: Hashable, Sendable {
     /// The age in milliseconds at which a chunk is removed.
     package var maxAge: UInt64?
-    /// The most bytes of messages, before compression. The newest chunk is kept even if it is larger.
+    /// The maximum size of the messages before compression. The newest chunk is kept even if it is larger.
     package var maxBytes: UInt64?
 
     package init(maxAge: UInt64? = nil, maxBytes: UInt64? = nil) {
@@ -17,10 +16,10 @@ package struct StreamRetention: Hashable, Sendable {
 
 /// A replicated change of a stream other than a publish.
 package enum StreamCommand: Hashable, Sendable {
-    /// Makes a new queue group a stream, and has no effect afterwards. Every session starts with it, so no message can
-    /// arrive before it.
+    /// Turns a new queue's Raft group into a stream, and has no effect afterwards. Every session sends it first, so no
+    /// message can arrive before it.
     case create(initialOffset: UInt64)
-    /// Starts or stops appending a queue's acknowledged messages to its history.
+    /// Starts or stops appending a queue's acknowledged messages to its archive (message history).
     case keepHistory(Bool)
     /// Removes the records before an offset.
     case trim(before: UInt64)
@@ -37,11 +36,11 @@ package enum StreamCommand: Hashable, Sendable {
     case restore(offset: UInt64)
     /// Raises the highest publishing ID of a reference to the one in a backup.
     case restoreSequence(reference: String, id: UInt64)
-    /// Lets readers continue behind records that no replica has. Needs the feature `lostStreamRanges`.
+    /// Lets readers skip records that no replica has. Requires the feature `lostStreamRanges`.
     case giveUp(Range<UInt64>)
     case copy(StreamCopyCommand)
 
-    /// The most bytes in the name of a consumer, a group or a publisher.
+    /// The maximum length in bytes of the name of a consumer, a group or a publisher.
     package static let nameLimit = 255
 }
 

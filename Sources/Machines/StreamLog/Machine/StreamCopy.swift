@@ -1,27 +1,27 @@
 import Primitives
 
-/// How far a stream has been filled from another one: a stream of RabbitMQ, or a history in a backup.
+/// The progress of copying records into a stream from a *source*: a RabbitMQ stream, or an archive in a backup.
 ///
-/// Copied records keep their offsets until a client publishes. The source may use the following offsets too, and its
-/// consumers may bring one of them along. The stream therefore leaves `reserve` offsets unused at that point, so that
-/// such a consumer continues with the client's first message instead of skipping it. Later copies get new offsets.
+/// Copied records keep their source offsets until a client publishes to this stream. The source may go on to use the
+/// following offsets, and a consumer may arrive here with one of them. The stream therefore skips `reserve` offsets at
+/// that point, so that such a consumer resumes at the client's first message. Later copies get new offsets.
 package struct StreamCopy: Sendable {
-    /// More offsets than a source will use during a migration. Offsets stay exact in JavaScript's numbers.
+    /// More offsets than a source will use during a migration, yet few enough to be exact as JavaScript numbers.
     package static let reserve: UInt64 = 1_000_000_000_000
 
     /// The source's offset of the next record to copy.
     package internal(set) var nextOffset: UInt64 = 0
     /// Whether the stream has records that are not copies.
     var isMixed = false
-    /// Whether the source may still get records.
+    /// Whether the source may still receive new records.
     var isOpen = false
     var hasReserved = false
-    /// False once a publisher may have read its sequence. It numbers its new messages from there, and they would be
-    /// dropped as duplicates if the copy raised the sequence afterwards.
+    /// Whether the copy may still raise publishers' sequences. False once a publisher may have read its sequence,
+    /// because the messages that it numbers from there would then be dropped as duplicates.
     package internal(set) var takesSequences = true
     /// The newest time that the source has given to a copied chunk.
     var time = WallTime.zero
-    /// The stored offsets as they were last copied. One that differs from the stream's has been changed by a client.
+    /// The consumers' stored offsets as last copied. If the stream's own value differs, a client has changed it.
     var storedOffsets = NamedNumbers(limit: StreamState.storedOffsetLimit)
 
     init() {}
@@ -54,11 +54,11 @@ package struct StreamCopy: Sendable {
 package enum StreamCopyCommand: Hashable, Sendable {
     /// Starts a copy if the stream is empty and has none, and says whether the source may still get records.
     case begin(isOpen: Bool)
-    /// Is refused unless the copy has reached this offset of the source.
+    /// Fails unless the copy has reached this offset of the source.
     case check(offset: UInt64)
     /// Stores a consumer's offset, unless a client has stored another one here.
     case storeOffset(name: String, offset: UInt64)
-    /// Is ignored unless the copy has reached `at`, so that no sequence covers a message that the stream lacks.
+    /// Raises a publisher's sequence. Ignored until the copy has reached `at`, so that it covers no missing message.
     case raiseSequence(reference: String, id: UInt64, at: UInt64)
     /// Makes the copy ignore `raiseSequence` from now on.
     case freezeSequences

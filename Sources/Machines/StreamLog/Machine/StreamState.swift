@@ -6,14 +6,14 @@ package struct StreamAppend: Sendable {
     package enum Source: Sendable {
         /// A range of the entry's bodies. `chunk` lacks only its data.
         case bodies(Range<Int>)
-        /// The same for an LZ4 block of `size` bytes, whose last `kept` bytes are the data.
+        /// A range of the entry's bodies that holds an LZ4 block. It expands to `size` bytes, of which the last `kept`
+        /// are the data.
         case compressed(Range<Int>, size: Int, kept: Int)
-        /// Ordinals of a queue's messages. `chunk` lacks its data and lengths.
+        /// The numbers of a queue's messages within the entry. `chunk` lacks its data and lengths.
         case messages(Range<Int>)
     }
 
     package var chunk: StreamChunk
-    /// The entry that holds the messages.
     package let index: LogIndex
     package var source: Source
 
@@ -28,7 +28,7 @@ package struct StreamAppend: Sendable {
     }
 }
 
-/// The deliberate bugs that the simulator can plant in streams.
+/// The bugs that the simulator can plant in streams, to test that its checks detect them.
 package enum StreamBug: Sendable {
     /// A snapshot forgets the publishers' highest IDs.
     case forgetsSequences
@@ -40,7 +40,7 @@ package enum StreamBug: Sendable {
     case installsWithoutRecords
     /// Retention by size removes more than the limit requires.
     case trimsTooMuch
-    /// A replica serves the chunks that follow damaged ones in their place.
+    /// A replica skips damaged chunks and serves the following ones instead.
     case readsPastGaps
     /// A leaving member deletes its files before the leader has verified its own.
     case releasesUnverified
@@ -48,24 +48,26 @@ package enum StreamBug: Sendable {
     case keepsReadersWaiting
 }
 
-/// The replicated state of a stream, or of a queue's history. It holds no messages, so its size does not depend on the
-/// stream's length. Each replica copies the messages from the log to its `StreamStorage`.
+/// The replicated state of a stream, or of a queue's archive (message history). It holds no messages, so its size does
+/// not depend on the stream's length. Each replica copies the messages from the log to its `StreamStorage`.
 package struct StreamState: Sendable {
     package enum Role: UInt8, Sendable {
         /// Published messages are appended.
         case stream = 0
         /// The acknowledged messages of a queue are appended.
         case history = 1
-        /// A queue keeps no history now. Its records stay until the leader trims them, and the offsets continue if it
-        /// keeps one again.
+        /// The queue no longer archives messages. The records stay until the leader trims them, and the offsets
+        /// continue if archiving is turned on again.
         case formerHistory = 2
     }
 
+    /// From this state machine version on, a full table of stored offsets evicts those of trimmed records first.
+    private static let obsoleteOffsetEvictionVersion: UInt32 = 6
     private static let givenUpLimit = 65_536
-    /// In a snapshot's role, announces that `givenUp` follows.
+    /// A bit in a snapshot's role byte, which says that `givenUp` follows.
     private static let givenUpFlag: UInt8 = 0x80
     static let storedOffsetLimit = 65_536
-    /// Starts the part of a snapshot that only a stream with a copy or a gap has.
+    /// The first byte of the snapshot section that only a stream with a copy or a gap has.
     private static let copyMarker: UInt8 = 0x43
 
     package private(set) var role: Role
@@ -74,19 +76,19 @@ package struct StreamState: Sendable {
     package private(set) var nextOffset: UInt64
     /// The first offset of the newest chunk.
     private var lastChunkOffset: UInt64
-    /// How far a restore has got. It cannot continue once a client has published after this offset.
+    /// The offset that a restore from a backup has reached. The restore cannot continue once a client has published.
     private var restoredOffset: UInt64?
     package private(set) var storedOffsets = NamedNumbers(limit: StreamState.storedOffsetLimit)
     /// The highest publishing ID of each reference.
     package private(set) var sequences = NamedNumbers(limit: 4_096)
     package private(set) var groups = ConsumerGroups()
-    /// The retained offsets whose records an operator has given up. Readers skip them, and no replica fetches them.
+    /// The offsets whose records an operator has given up as lost. Readers skip them, and no replica fetches them.
     package private(set) var givenUp = OffsetRanges()
     package private(set) var copying: StreamCopy?
-    /// Only the widest gap is left out of `messageCount`, so that the state does not grow with the number of gaps.
+    /// The widest range of offsets without messages. Only this one is tracked, to keep the state's size bounded.
     private var widestGap: Range<UInt64> = 0..<0
 
-    /// What the current entry has appended, in order. This and the next five are not part of the replicated state.
+    /// The current entry's appends, in order. This and the next five properties are not replicated.
     package private(set) var appended: [StreamAppend] = []
     /// Messages that were dropped as duplicates since this process started.
     package private(set) var duplicateCount: UInt64 = 0
@@ -108,7 +110,8 @@ package struct StreamState: Sendable {
             firstOffset: firstOffset, nextOffset: nextOffset, lastChunkOffset: max(firstOffset, lastChunkOffset))
     }
 
-    /// Further gaps count as messages and can be of any width, so the result is capped to keep sums from overflowing.
+    /// The number of messages. Gaps other than the widest count too, so the result is capped to prevent overflow in
+    /// sums.
     package var messageCount: UInt64 {
         min(nextOffset - firstOffset - UInt64(widestGap.clamped(to: firstOffset..<nextOffset).count), 1 << 40)
     }
@@ -124,7 +127,7 @@ package struct StreamState: Sendable {
     /// - Parameter version: the machine version of the queue.
     package mutating func begin(time: WallTime, term: Term, version: UInt32 = 1) {
         precondition(firstOffset <= nextOffset, "the stream starts after its end")
-        evictsObsoleteOffsetsFirst = version >= 6
+        evictsObsoleteOffsetsFirst = version >= StreamState.obsoleteOffsetEvictionVersion
         appended.removeAll(keepingCapacity: appended.capacity <= 16)
         self.time = time
         epoch = term.rawValue
@@ -145,7 +148,7 @@ package struct StreamState: Sendable {
                 } else if let origin = RestoredChunk.origin(of: UnsafeRawBufferPointer(rebasing: buffer[range])) {
                     guard var chunk = RestoredChunk.chunk(in: bodies[range]) else { continue }
                     let source = StreamAppend.Source.bodies(range.upperBound - chunk.data.count..<range.upperBound)
-                    // A time in the future would be later than that of the next published message.
+                    // Clamp a future time, so that it is not later than that of the next published message.
                     chunk.data = Bytes()
                     chunk.filter = chunk.filter.compacted()
                     chunk.time = min(chunk.time, time)
@@ -208,7 +211,7 @@ package struct StreamState: Sendable {
         restoredOffset = nextOffset
     }
 
-    /// Appends acknowledged messages of a queue to its history.
+    /// Appends a queue's acknowledged messages to its archive.
     package mutating func archive(_ ordinals: Range<Int>, of index: LogIndex) {
         var chunk = StreamChunk(envelopes: Bytes(), lengths: [])
         (chunk.entryCount, chunk.recordCount) = (ordinals.count, ordinals.count)
@@ -223,7 +226,6 @@ package struct StreamState: Sendable {
         appendChunk(chunk, at: time, index, source)
     }
 
-    /// Gives a chunk the next offsets.
     private mutating func appendChunk(
         _ chunk: StreamChunk, at time: WallTime, _ index: LogIndex, _ source: StreamAppend.Source
     ) {
@@ -257,7 +259,7 @@ package struct StreamState: Sendable {
             guard givenUp.ranges.count < StreamState.givenUpLimit else { return false }
             givenUp.insert(offsets.clamped(to: firstOffset..<nextOffset))
         case (.storeOffset(let name, let offset), _):
-            // A stored offset is that of the last message processed, so the one before the first is still of use.
+            // A stored offset names the last message processed, so `firstOffset - 1` is not obsolete yet.
             let floor = evictsObsoleteOffsetsFirst ? max(firstOffset, 1) - 1 : 0
             storedOffsets.set(Bytes(name), to: offset, obsoleteBelow: floor)
         case (.deleteOffset(let name), _): storedOffsets.remove(Bytes(name))
@@ -284,7 +286,6 @@ package struct StreamState: Sendable {
         return true
     }
 
-    /// Removes the consumers of a session that has ended from their groups.
     package mutating func endSession(_ session: StreamSessionID) { groups.endSession(session) }
 
     // MARK: Copies
@@ -294,7 +295,7 @@ package struct StreamState: Sendable {
         guard let expected = copying?.nextOffset, let isMixed = copying?.isMixed, expected < chunk.endOffset,
             chunk.format == .gap ? chunk.firstOffset <= expected : chunk.firstOffset == expected
         else { return }
-        // The files are searched by time, so it must not decrease.
+        // Never let the time decrease, because the files are searched by time.
         let sourceTime = max(chunk.time, copying?.time ?? .zero)
         let chunkTime = isMixed ? time : sourceTime
         copying?.nextOffset = chunk.endOffset
@@ -307,7 +308,7 @@ package struct StreamState: Sendable {
         appendChunk(chunk, at: chunkTime, index, source)
     }
 
-    /// Leaves the offsets unused that the source of an open copy may still give to its records.
+    /// Skips the offsets that the source of an open copy may still assign to its own records.
     private mutating func reserveOffsets(at time: WallTime, _ index: LogIndex) {
         guard copying?.isOpen == true, copying?.hasReserved == false else { return }
         copying?.hasReserved = true
@@ -318,7 +319,8 @@ package struct StreamState: Sendable {
 
     private mutating func skip(to offset: UInt64, at time: WallTime, _ index: LogIndex) {
         guard offset > nextOffset else { return }
-        // A replica can move its start only before the first chunk of an entry.
+        // Append a gap chunk, unless the stream is empty and this entry has added nothing: only then can its start
+        // move.
         guard firstOffset == nextOffset, appended.isEmpty else {
             return appendChunk(StreamChunk(gap: nextOffset..<offset, time: time), at: time, index, .bodies(0..<0))
         }
@@ -339,7 +341,8 @@ package struct StreamState: Sendable {
         case .check(let offset): return copying.map { $0.nextOffset >= offset } ?? false
         case .storeOffset(let text, let offset):
             let name = Bytes(text)
-            // Without the reserve, an offset of the source could lie behind messages that only this stream has.
+            // Ignore the offset if a client has changed it here, or if it could skip messages that only this stream
+            // has.
             guard
                 copying.map({ ($0.hasReserved || !$0.isMixed) && $0.storedOffsets[name] == storedOffsets[name] })
                     == true
@@ -355,7 +358,7 @@ package struct StreamState: Sendable {
     }
 
     #if TEST_HOOKS
-        /// The planted bug `forgetsSequences`.
+        /// Implements the planted bug `forgetsSequences`.
         package mutating func forgetSequences() { sequences = StreamState(role: role).sequences }
     #endif
 

@@ -2,7 +2,7 @@ import Primitives
 
 /// A set of offsets that form few ranges.
 package struct OffsetRanges: Hashable, Sendable {
-    /// Ascending, not empty, disjoint and not adjacent.
+    /// The ranges: ascending, nonempty, disjoint and not adjacent.
     package private(set) var ranges: [Range<UInt64>] = []
 
     package init(_ ranges: [Range<UInt64>] = []) { for range in ranges { insert(range) } }

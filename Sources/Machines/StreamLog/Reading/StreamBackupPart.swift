@@ -1,17 +1,17 @@
 package import Primitives
 import StreamProtocol
 
-/// A piece of a stream in a backup: in the management API's answers and requests, and in the backup file.
+/// One page of a stream's backup, as used in the management API and in the backup file.
 ///
 ///     u64 first offset, u64 end offset, varint count and chunks,
 ///     varint count and stored offsets, varint count and publisher sequences (each a name and a varint),
 ///     [u8 `Loss`]
 package struct StreamBackupPart: Sendable {
-    /// Why a part is a gap although the stream had messages at its offsets.
+    /// The reason why a part is a gap, although the stream once had messages at its offsets.
     package enum Loss: UInt8, Sendable {
         /// No running replica has the messages.
         case missing = 1
-        /// An operator has given them up.
+        /// An operator has given the messages up as lost.
         case givenUp = 2
     }
 
@@ -49,7 +49,7 @@ package struct StreamBackupPart: Sendable {
         writer.writeVarint(UInt64(chunks.count))
         for chunk in chunks { chunk.encode(into: &writer) }
         for list in [storedOffsets, sequences] {
-            // Only a name that was not valid UTF-8 can have grown beyond the limit, and no client can ask for it.
+            // Skip names that grew beyond the limit when invalid UTF-8 was replaced. No client can ask for them.
             let valid = list.filter { $0.name.utf8.count <= StreamCommand.nameLimit }
             writer.writeVarint(UInt64(valid.count))
             for item in valid {

@@ -1,11 +1,11 @@
 package import Primitives
 
-/// The state of a stream after one log entry, so that its sequences cover exactly the records before its end.
+/// A consistent view of a stream after one log entry: the publishers' sequences cover exactly the records in `offsets`.
 package struct StreamCheckpoint: Sendable {
     package let offsets: Range<UInt64>
-    /// See `StreamCopy.nextOffset`; nil if the stream is no copy.
+    /// The source's offset of the next record to copy; nil if the stream is not a copy.
     package let copiedOffset: UInt64?
-    /// See `StreamCopy.time`.
+    /// The newest source timestamp of a copied chunk.
     package let copiedTime: WallTime
     package let storedOffsets: [NamedNumber]
     package let sequences: [NamedNumber]

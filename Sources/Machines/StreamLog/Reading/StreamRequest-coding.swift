@@ -50,7 +50,6 @@ extension StreamRequest {
 }
 
 extension StreamReply {
-    /// About how many bytes `encode` writes.
     package var sizeHint: Int {
         if case .chunks(let chunks, _) = self { chunks.reduce(64) { $0 + $1.footprint } } else { 64 }
     }

@@ -7,7 +7,7 @@ package enum StreamPosition: Hashable, Sendable {
     case last
     /// The next record that is published.
     case next
-    /// This offset, or the first one that is kept. Beyond the end, nothing is read until the stream gets there.
+    /// This offset, or the first retained one. A reader waits if the offset is beyond the end.
     case offset(UInt64)
     /// Like `offset`, but an offset beyond the end means `next`.
     case offsetOrNext(UInt64)
@@ -15,7 +15,6 @@ package enum StreamPosition: Hashable, Sendable {
     case time(WallTime)
 }
 
-/// The extent of a stream.
 package struct StreamStatus: Hashable, Sendable {
     package let firstOffset: UInt64
     package let nextOffset: UInt64
@@ -33,16 +32,16 @@ package struct StreamStatus: Hashable, Sendable {
 
 /// A request to a replica of a stream. Any request can be repeated, at the same replica or another.
 package enum StreamRequest: Hashable, Sendable {
-    /// About `byteLimit` bytes of chunks from an offset on. Any replica answers, as soon as it has a chunk, or after
-    /// `pollTime` without any. With a limit of 0, it answers at once with the status alone.
+    /// Reads about `byteLimit` bytes of chunks from an offset. Any replica answers, as soon as it has a chunk, or with
+    /// none after `pollTime`. With a limit of 0, it answers at once with only the status.
     case read(from: UInt64, byteLimit: Int)
-    /// The status of a consumer group. Any replica answers, as soon as its version exceeds `after`, or after `pollTime`
-    /// without a status.
+    /// Waits for a change of a consumer group. Any replica answers, as soon as the group's version exceeds `after`, or
+    /// with no status after `pollTime`.
     case watch(group: String, after: UInt64)
-    /// Like `read`, for a replica that lacks a range. It is answered at once.
+    /// Like `read`, but for a replica that is repairing a gap. It is answered at once.
     case fetch(from: UInt64)
 
-    // The leader answers these, and its answer includes everything that was committed before the request.
+    // Only the leader answers this and the following requests. Its answers are linearizable.
     case resolve(StreamPosition)
     case storedOffset(name: String)
     case sequence(reference: String)
@@ -50,7 +49,7 @@ package enum StreamRequest: Hashable, Sendable {
     /// Needs the feature `streamCopies`.
     case checkpoint(withNames: Bool)
 
-    /// How long a replica keeps a request that it cannot answer yet. This bounds what abandoned requests cost.
+    /// How long a replica holds a request that it cannot answer yet. This bounds the cost of abandoned requests.
     package static let pollTime = Interval.seconds(20)
     /// The highest `byteLimit`.
     package static let readLimit = 1 << 20
