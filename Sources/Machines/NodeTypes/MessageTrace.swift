@@ -56,7 +56,7 @@ package struct TraceRecord: Hashable, Sendable {
     }
 }
 
-/// A bounded history of an event loop's trace records. When it is full, the oldest record is dropped.
+/// A bounded buffer of an event loop's trace records. When it is full, the oldest record is dropped.
 package struct TraceJournal: Sendable {
     /// The maximum number of records. Memory is allocated on demand.
     package static let capacity = 4_096
@@ -70,6 +70,5 @@ package struct TraceJournal: Sendable {
         ring.append(record)
     }
 
-    /// The trace records, oldest first.
     package var records: [TraceRecord] { (0..<ring.count).map { ring[$0] } }
 }

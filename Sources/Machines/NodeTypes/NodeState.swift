@@ -1,11 +1,11 @@
-/// Whether a node works, as one node sees it. Status, placement, leases and membership changes all go by this.
+/// A node's health as seen from this node. Status reports, placement, leases and membership changes all use it.
 package enum NodeState: String, Sendable {
-    /// It is connected, and the metadata has its present start. Only such a node is a working replica.
+    /// The node is connected, and the metadata has recorded its current incarnation. Only then do its replicas count.
     case serving
-    /// It is connected, but is replaying its logs, or waits until its data directory is trusted.
+    /// The node is connected, but is replaying its logs or waiting for peers to confirm that its data is current.
     case starting
-    /// It runs, but this node has no working connection to it.
+    /// The node is running, but this node has no working connection to it.
     case cutOff = "cut_off"
-    /// Neither this node nor any that it reaches gets its heartbeats.
+    /// Neither this node nor any peer that it can reach receives the node's heartbeats.
     case down
 }

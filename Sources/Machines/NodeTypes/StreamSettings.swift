@@ -1,17 +1,17 @@
 package import StreamLog
 package import Topology
 
-/// What the arguments and policies of a stream, or the history policy of a queue, require.
+/// The retention and segment size from a stream's arguments and policies, or from a queue's archive (history) policy.
 package struct StreamSettings: Sendable {
-    /// Larger segments would only delay the freeing of space, whatever `stream-max-segment-size-bytes` allows.
+    /// The cap on `stream-max-segment-size-bytes`. Larger segments would only delay the freeing of space.
     private static let largestSegment: UInt64 = 64 << 20
 
-    /// `formerHistory` for a queue that is to keep no history.
+    /// The stream's role; `formerHistory` for a queue that does not archive its messages.
     package private(set) var role = StreamState.Role.formerHistory
     package private(set) var retention = StreamRetention()
     private var requestedSegment = StreamSettings.largestSegment
 
-    /// The settings while the metadata does not have the stream's record.
+    /// The default settings, used while the metadata has no record of the stream.
     package init() {}
 
     package init(of record: QueueRecord, in topology: Topology) {
@@ -29,9 +29,9 @@ package struct StreamSettings: Sendable {
         requestedSegment = number("stream-max-segment-size-bytes") ?? requestedSegment
     }
 
-    /// Files are deleted whole, so each holds at most an eighth of what is retained, unless that is below `least`.
+    /// The limits for one segment file. Files are deleted whole, so each holds at most an eighth of the retained data.
     ///
-    /// - Parameter least: the smallest size, because every file costs memory and a sync.
+    /// - Parameter least: The minimum size in bytes, because every file costs memory and a sync.
     package func segmentLimits(least: Int) -> SegmentLimits {
         let wanted = min(requestedSegment, (retention.maxBytes ?? .max) / 8)
         return SegmentLimits(
