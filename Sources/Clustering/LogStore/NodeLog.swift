@@ -111,6 +111,7 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 
     mutating func stage(_ submission: Submission) {
+        invariant(syncMarker != .cleanStop, "no records are staged after the clean-shutdown marker")
         stagedBytes += submission.byteCount
         stagedCount += 1
         if submission.hasVote { elections.stagedVote(submission: stagedCount) }
@@ -172,6 +173,7 @@ package struct NodeLog<D: Disk>: Sendable {
             return []
         }
         precondition(header.number == chain.number + 1, "gap in the frame numbers")
+        invariant(header.offset == active.position, "the write position does not move during a write")
         chain = FrameChain(number: header.number, checksum: done.checksum, directory: draft.directory)
         active.append(
             FrameSummary(
@@ -213,6 +215,7 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 
     private mutating func makeDraft() -> FrameDraft? {
+        invariant(stagedCount == durableCount + UInt64(staged.count), "each submission is durable or still staged")
         var flags: FrameHeader.Flags = [.attestsPrevious]
         var batch: [Submission] = []
         var bytes = 0
@@ -246,6 +249,10 @@ package struct NodeLog<D: Disk>: Sendable {
             incarnation: incarnation)
         precondition(header.offset % SegmentHeader.alignment == 0, "unaligned frame")
         precondition(header.end <= active.fileLength, "frame ends beyond the segment file")
+        invariant(
+            active.lengthNeeded(for: header.end - header.offset, directoryLength: header.directoryLength)
+                <= active.fileLength,
+            "a frame leaves room for the footer, so that a full disk cannot prevent sealing")
         var writer = ByteWriter(capacity: header.headLength)
         let checksum = header.encode(into: &writer, seed: active.header.seed)
         writer.write(chain.directory)
@@ -277,6 +284,7 @@ package struct NodeLog<D: Disk>: Sendable {
     // MARK: Segments
 
     private mutating func seal(next: UInt32) -> FrameWrite<D.File> {
+        invariant(next > active.header.segment, "the log continues in a segment with a higher number")
         let footer = SegmentFooter(
             segment: active.header.segment, generation: active.header.generation, lastChecksum: chain.checksum,
             next: next, index: active.index)
@@ -301,6 +309,7 @@ package struct NodeLog<D: Disk>: Sendable {
     }
 
     private mutating func startPreparation() -> SegmentPreparation<D> {
+        invariant(!isPreparing, "only one segment is prepared at a time")
         isPreparing = true
         let spare = spares.popLast()
         let header = SegmentHeader(
@@ -313,6 +322,9 @@ package struct NodeLog<D: Disk>: Sendable {
     package mutating func prepared(_ segment: PreparedSegment<D.File>) {
         precondition(isPreparing && segment.header.segment == nextSegment - 1, "not the segment being prepared")
         isPreparing = false
+        invariant(
+            segment.header.segment > (ready.last?.header.segment ?? activeSegment),
+            "prepared segments follow the active one in order")
         ready.append(segment)
     }
 

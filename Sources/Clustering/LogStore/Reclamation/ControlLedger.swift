@@ -65,6 +65,7 @@ struct ControlLedger: Sendable {
     /// - Parameter bound: For a truncation or group removal, the last segment that may hold the deleted records.
     ///   The default is the segment of `record`.
     mutating func add(_ record: ControlRecord, bound: UInt32? = nil, accounts: inout SegmentAccounts) {
+        invariant(record.segment != 0, "a control record is counted only once it is durable")
         switch record.kind {
         case .entries: return
         case .hardState:
@@ -83,6 +84,9 @@ struct ControlLedger: Sendable {
         case .truncate, .groupRemoved:
             let isRemoval = record.kind == .groupRemoved
             if isRemoval { removeGroup(record.group, &accounts) }
+            invariant(
+                (tombstones.last?.record.sequence ?? 0) <= record.sequence,
+                "tombstones are in sequence order, for binary search")
             groupsWithTombstones.insert(record.group)
             tombstones.append(
                 Tombstone(record: record, bound: bound ?? record.segment, isReplayed: isRemoval))

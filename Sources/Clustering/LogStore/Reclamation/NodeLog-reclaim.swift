@@ -207,6 +207,7 @@ extension NodeLog {
 
     /// Adds the records of a synced write to their segment's live data, and records the moves made by compaction.
     mutating func account(for draft: FrameDraft, in segment: UInt32, recordsOffset: Int) {
+        invariant(accounts.accounts.last?.segment == segment, "a frame is counted in the active segment")
         var bytes = 0
         var count = 0
         for completion in draft.completions {
@@ -226,6 +227,7 @@ extension NodeLog {
                 ledger.relocated(record, to: segment, accounts: &accounts)
                 continue
             }
+            invariant(record.segment < segment, "compaction copies an entry to a later segment")
             accounts.add(segment, bytes: Int(record.length))
             var copy = record.location
             copy.segment = segment

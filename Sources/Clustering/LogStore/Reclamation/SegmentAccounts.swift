@@ -76,6 +76,7 @@ struct SegmentAccounts: Sendable {
     }
 
     mutating func seal(_ segment: UInt32, size: Int, lastFrame: UInt64) {
+        invariant(accounts.last?.segment == segment, "only the newest segment is sealed")
         change(segment) {
             $0.isSealed = true
             $0.size = size
@@ -119,6 +120,7 @@ struct SegmentAccounts: Sendable {
     mutating func remove(_ segment: UInt32) {
         guard let position = position(of: segment) else { return }
         count(accounts[position], -1)
+        invariant(accounts[position].isSealed, "compaction never removes the active segment")
         accounts.remove(at: position)
     }
 

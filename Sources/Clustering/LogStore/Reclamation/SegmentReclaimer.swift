@@ -65,6 +65,7 @@ struct SegmentReclaimer: Sendable {
 
     /// Starts reclaiming a segment. Returns false if its footer must be read first.
     mutating func begin(_ segment: UInt32) -> Bool {
+        invariant(isIdle && victim == nil, "one segment is compacted at a time")
         phase = .surveying(segment)
         guard let contents = known.first(where: { $0.segment == segment }) else { return false }
         return surveyed(contents)
@@ -102,11 +103,13 @@ struct SegmentReclaimer: Sendable {
     }
 
     mutating func ask(_ group: [LocatedRecord], active: UInt32) {
+        invariant(victim.map { $0.segment < active } ?? false, "the segment being compacted precedes the active one")
         checkSegment = active
         phase = .asking(group)
     }
 
     mutating func copy(_ records: [LocatedRecord]) {
+        invariant(copied >= live.count, "all live records of the previous batch were passed on for copying")
         live = records
         copied = 0
         phase = .copying
@@ -130,6 +133,7 @@ struct SegmentReclaimer: Sendable {
     mutating func loaded() { phase = .copying }
 
     mutating func confirm() {
+        invariant(item == items.count && copied >= live.count, "the second pass begins after all records were examined")
         rewind()
         phase = .confirming
     }

@@ -39,6 +39,7 @@ struct LogScan<D: ReadableDisk> {
 
     /// Scans one segment. Segments must be passed in ascending order.
     mutating func scan(_ found: FoundSegment<D.File>) throws(LogStoreFailure) {
+        invariant((segments.last?.header.segment ?? 0) < found.header.segment, "segments are scanned in order")
         segments.append(found)
         let index = segments.count - 1
         var scanBuffer = ScanBuffer(disk: disk, file: found.file, fileLength: found.length)
@@ -288,6 +289,8 @@ struct LogScan<D: ReadableDisk> {
     private mutating func recoverMissing(
         before frame: FoundFrame, at gapOffset: Int?, in index: Int
     ) throws(LogStoreFailure) {
+        invariant(
+            pending == nil && frame.header.number > chain.number + 1, "the frames before a gap are accepted first")
         let missing = frame.header.number - chain.number - 1
         addFinding(.missing(chain.number + 1...frame.header.number - 1), segments[index].header.segment, gapOffset)
         guard let directory = frame.previousDirectory else {

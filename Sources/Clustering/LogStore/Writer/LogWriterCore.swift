@@ -150,12 +150,14 @@ package struct LogWriterCore<D: Disk> {
     package mutating func writeFailed(_ write: FrameWrite<D.File>, _ failure: DiskFailure, now: Instant)
         throws(LogStoreFailure)
     {
+        invariant(blocked == nil && writeBegan != nil, "only the write in progress can fail")
         guard failure.isOutOfSpace else { throw .disk(failure) }
         blocked = write
         writeRetry = now + Self.spaceRetry
     }
 
     package mutating func synced(_ write: FrameWrite<D.File>, in shell: some LogWriterShell<D>) {
+        invariant(blocked == nil && writeBegan != nil, "only the write in progress can be synced")
         lastWrite = shell.now
         let time = lastWrite - (writeBegan.take() ?? lastWrite)
         let completions = log.frameDurable(write, after: time)
@@ -203,6 +205,7 @@ package struct LogWriterCore<D: Disk> {
     }
 
     private mutating func reclaimed(_ outcome: ReclaimOutcome, in shell: some LogWriterShell<D>) {
+        invariant(isReclaiming, "each compaction job has one outcome")
         isReclaiming = false
         if outcome.failure != nil { reclaimRetry = roundBegan + Self.jobRetry }
         log.reclaimed(outcome)

@@ -50,6 +50,7 @@ struct ActiveSegment<File: Sendable>: Sendable {
     mutating func extended(to length: Int) { fileLength = max(fileLength, length) }
 
     mutating func append(_ frame: FrameSummary, end: Int) {
+        invariant(frame.number > index.lastNumber && end > position, "frames are appended in order")
         index.append(frame)
         position = end
         fileLength = max(fileLength, end)

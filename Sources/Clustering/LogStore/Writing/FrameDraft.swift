@@ -21,6 +21,7 @@ package struct Submission: Sendable {
     }
 
     mutating func computeChecksums() {
+        invariant(entryChecksums.isEmpty, "a submission's checksums are computed once")
         for case .entry(let entry) in records { entryChecksums.append(CRC32C.checksum(entry.bytes)) }
     }
 }

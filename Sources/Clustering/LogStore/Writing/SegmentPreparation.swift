@@ -131,6 +131,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     }
 
     private mutating func finish(_ file: D.File) throws(DiskFailure) -> PreparedSegment<D.File> {
+        invariant(stage == .temporary && !hasFailedSync, "a segment gets its final name only after a successful sync")
         // Evict the zeros: the page cache holds them in large folios, and each small write would dirty a whole folio.
         disk.evict(file, at: 0, count: size)
         try disk.rename(temporaryName, to: name)
