@@ -70,6 +70,7 @@ extension HostedQueue {
 
     private func readEntriesOfImage() {
         guard let image, var reading = image.reading else { return }
+        invariant(reading.read == nil && reading.ranges.isEmpty, "the entries of a part are requested once")
         let position = reading.ranges.lowerBound
         var locations: [EntryLocation] = []
         var last = LogIndex.zero
@@ -110,6 +111,7 @@ extension HostedQueue {
         case .failure(.damaged(let location)): replica.reportDamage(at: location)
         case .failure: break
         }
+        invariant(reading.ranges.upperBound <= image.ranges.count, "a part belongs to the current image")
         var part = QueueImagePart()
         var position = reading.ranges.lowerBound
         for range in image.ranges[reading.ranges] {

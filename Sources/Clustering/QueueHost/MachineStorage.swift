@@ -1,3 +1,4 @@
+import Primitives
 import QuorumQueue
 
 /// Holds a queue's state machine in full (awake) or compacted to a `DormantQueue` (dormant). It starts dormant.
@@ -40,6 +41,7 @@ struct MachineStorage: ~Copyable {
 
     /// Compacts the machine, unless it has state that a `DormantQueue` cannot hold.
     mutating func makeDormant() {
+        invariant(awake == nil || cache == nil && dormant == nil, "an awake machine has no other form")
         if let address = awake, let compact = DormantQueue(address.pointee) {
             dormant = compact
             cache = address

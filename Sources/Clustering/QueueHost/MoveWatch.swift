@@ -39,6 +39,7 @@ final class MoveWatch {
     }
 
     private func handOver(_ move: OverdueMove, _ bodies: ScatteredBodies, of queue: HostedQueue) {
+        invariant(!move.messages.isEmpty, "an overdue move has messages")
         var batch = move
         batch.messages = []
         batch.floor = queue.readMachine { $0.behaviour.usesDeadLetterFloors ? DeadLetterFloor(of: &$0) : nil }

@@ -37,6 +37,7 @@ struct RulePass {
 
     /// Returns whether the queue has missed a change, and records that it is up to date from now on.
     mutating func takeStale(_ group: GroupID, in vhost: String) -> Bool {
+        invariant(isUnderWay, "changes are numbered only within a pass")
         guard max(lastChangeEverywhere, lastChangeByHost[vhost] ?? 0) > refreshed[group] ?? 0 else { return false }
         refreshed[group] = lastChange
         return true
@@ -53,6 +54,7 @@ struct RulePass {
 
     mutating func advance(past group: GroupID, work: Int) {
         precondition(isUnderWay)
+        invariant(cursor.map { $0 <= group } ?? false, "the cursor does not move back within a round")
         cursor = GroupID(group.rawValue + 1)
         workLeft -= work
     }

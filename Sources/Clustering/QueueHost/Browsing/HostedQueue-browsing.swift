@@ -47,6 +47,7 @@ extension QueueService {
 extension HostedQueue {
     /// - Parameter heirs: The bodies of the listed messages that replaced jobs; nil until they have been read.
     func readPiece(_ request: PieceRequest, ticket: UInt64, heirs: ScatteredBodies? = nil) {
+        invariant(request.limit >= 1, "a scan asks for at least one message, or it would not advance")
         var piece = QueuePiece(
             end: request.end ?? MessageID(index: replica.applied, ordinal: 0).endOfEntry,
             total: machine.count(of: request.state), time: replica.time)

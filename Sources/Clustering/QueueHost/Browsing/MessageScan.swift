@@ -84,6 +84,7 @@ package struct MessageScan: Sendable {
             }
             let before = found.scanned
             let next = examine(piece, pause: pause)
+            invariant(found.messages.count <= limit, "a page stays within its limit")
             found.next = next
             selection.after = next ?? piece.end
             selection.end = piece.end

@@ -30,6 +30,7 @@ struct ChunkOrigins {
     }
 
     mutating func removeFirst(_ count: Int) {
+        invariant(count <= origins.count, "each unwritten chunk has an origin")
         for _ in 0..<count { origins.popFirst() }
         if origins.isEmpty { origins.removeAll() }
     }

@@ -25,6 +25,7 @@ struct LoggedAppends {
     }
 
     mutating func forget(before offset: UInt64) {
+        invariant(appends.count <= service.loggedCount, "the shard counts all remembered appends")
         while let start, start < offset {
             appends.popFirst()
             service.loggedCount -= 1

@@ -101,6 +101,7 @@ final class StreamRepair {
         if case .idle = phase {} else { stream.service.fetchCount -= 1 }
         if case .idle = next {} else { stream.service.fetchCount += 1 }
         phase = next
+        invariant(stream.service.fetchCount >= 0, "each repair in progress is counted once")
     }
 
     func review() {
@@ -235,6 +236,7 @@ final class StreamRepair {
             return pause(for: StreamRepair.retryDelay)
         }
         cursor = answers.values.reduce(gap.upperBound, min)
+        invariant(cursor > gap.lowerBound, "the search advances past a gap that no peer supplies")
         if isLost { lostEverywhere.insert(gap.lowerBound..<cursor) }
         if isLost && gap.lowerBound >= reportedLossEnd {
             reportedLossEnd = cursor

@@ -242,6 +242,7 @@ final class StreamResponder {
         if stream.lag.isCutOff(hasReaders: !reads.isEmpty) { refuseAll(\.reads) }
         expire(\.reads, with: .chunks([], stream.status))
         expire(\.watches, with: .group(nil))
+        invariant(lateCount <= fileReads.count, "only reads in progress count as late")
         while lateCount < fileReads.count {
             let (query, expiry) = fileReads[lateCount]
             guard expiry <= now else { return stream.wake(at: expiry) }

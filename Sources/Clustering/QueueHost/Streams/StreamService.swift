@@ -129,6 +129,7 @@ package final class StreamService {
 
     /// Frees disk space in steps until nothing is left to free, even if the disk alarm ends meanwhile.
     private func freeSpace() {
+        invariant(!isFreeingSpace, "one job frees space at a time")
         isFreeingSpace = true
         submit(.freeSpace, for: .topology) { [unowned self] result in
             if result.space == .lacksRoom { host.borrowSegment() }

@@ -100,6 +100,9 @@ final class StreamWriter {
         writtenBytes += written
         service.unwrittenBytes += unwritten
         service.writtenBytes += written
+        invariant(
+            unwrittenBytes >= 0 && unwrittenBytes <= service.unwrittenBytes, "the shard counts all unwritten chunks")
+        invariant(writtenBytes >= 0 && writtenBytes <= service.writtenBytes, "the shard counts all cached chunks")
     }
 
     // MARK: Taking messages from the log
@@ -216,6 +219,7 @@ final class StreamWriter {
     }
 
     private func finishJob(isSuccess: Bool) {
+        invariant(isBusy, "a stream has one write or sync in progress at a time")
         isBusy = false
         isFailing = !isSuccess
         writeAt = isFailing ? now + StreamWriter.batchDelay : min(writeAt, now + StreamWriter.batchDelay)
@@ -225,6 +229,7 @@ final class StreamWriter {
         let size = chunks.reduce(0) { $0 + $1.footprint }
         account(unwritten: -size, written: size)
         writtenCount += chunks.count
+        invariant((unwrittenBytes == 0) == (writtenCount == recent.count), "the unwritten bytes match the chunks")
         origins.removeFirst(chunks.count)
         writtenEnd = chunks.last?.endOffset ?? writtenEnd
         writeAt = now + StreamWriter.batchDelay
@@ -235,6 +240,7 @@ final class StreamWriter {
 
     private func evict(keeping limit: Int) {
         while writtenBytes > limit, let chunk = recent.popFirst() {
+            invariant(writtenCount > 0, "only chunks that are in the files are evicted")
             writtenCount -= 1
             account(unwritten: 0, written: -chunk.footprint)
         }
@@ -268,6 +274,9 @@ final class StreamWriter {
     }
 
     private func sync() {
+        invariant(
+            !isBusy && persisting.map { $0.through <= writtenEnd } ?? false,
+            "a snapshot's records are written before they are synced")
         isBusy = true
         stream.submit(.sync) { [unowned self] result in
             // A failed write-back may have lost records. Keep them in the log until they are repaired or replayed.
