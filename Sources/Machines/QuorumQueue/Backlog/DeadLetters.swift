@@ -1,3 +1,5 @@
+import Primitives
+
 /// The dead letters that wait to be published, in the order in which they were dead-lettered.
 struct DeadLetters: Sendable {
     /// The initial rank, from which ranks grow in both directions. Replicas agree only on the order of the ranks.
@@ -21,6 +23,7 @@ struct DeadLetters: Sendable {
     }
 
     private mutating func insert(_ run: MessageRun, rank: UInt64) {
+        invariant(run.state.death != nil, "every dead letter has a reason")
         adjustTotals(run, by: 1)
         // If the run is split later, its parts share this rank and are ordered by log position.
         runs.insert(joining: IndexedRuns.Item(rank: rank, place: run.first, run: run))

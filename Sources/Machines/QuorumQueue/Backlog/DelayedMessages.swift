@@ -38,6 +38,7 @@ struct DelayedMessages: Sendable {
         if isBackOff { backOffCount -= Int(run.count) }
         bytes -= run.bytes
         runs.remove(run)
+        invariant(backOffCount >= 0 && backOffCount <= count, "the messages in back-off are among the delayed ones")
     }
 
     /// Visits the runs by due time.

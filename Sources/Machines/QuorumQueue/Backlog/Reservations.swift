@@ -37,6 +37,7 @@ struct Reservations: Sendable {
     }
 
     mutating func insert(_ new: Reservation) {
+        invariant(new.message.run.count == 1, "each reservation is for a single message")
         all.insert(new, at: all.search { $0.position >= new.position })
         if new.number == 0 { deadlines.insert(new.position, at: new.until) }
     }

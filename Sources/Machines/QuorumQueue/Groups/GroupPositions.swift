@@ -37,6 +37,7 @@ struct GroupPositions: Sendable {
 
     /// Appends messages, which must follow all others in log order.
     mutating func append(_ run: MessageRun) {
+        invariant(runs.last.map { $0.end <= run.first } ?? true, "grouped messages are added in log order")
         runs.append(Run(run.first, count: Int(run.count), group: run.state.group))
     }
 

@@ -146,6 +146,7 @@ struct MessageGroups: Sendable {
     /// Removes the next message and takes a slot of its group. Unless `toOperator` is set, a group must be eligible.
     mutating func assign(toOperator: Bool) -> MessageRun? {
         guard let index = order.first?.member else { return nil }
+        invariant(toOperator || table.records[index].isEligible, "a group delivers only within its limits")
         let run = removeHead(of: index, limit: 1)
         table.records[index].held += 1
         if let pace, !toOperator { table.records[index].bucket.spend(1, at: now, pace) }

@@ -46,6 +46,7 @@ struct JobIndex: Sendable {
 
     /// Gives a key to the newest message. If the key is new and there are `limit` others, the oldest is forgotten.
     mutating func insert(_ record: Record, limit: Int = .max) {
+        invariant(records.last.map { $0.position < record.position } ?? true, "job keys are added in log order")
         if let earlier = self[record.key] { remove(earlier) }
         // Evict up to two keys for each new one, so that the index shrinks to a limit that was lowered.
         for _ in 0..<2 where count >= limit {

@@ -70,6 +70,7 @@ extension QueueMachine {
         settle(slot, numbers.lowerBound...last)
         let reserved = Int(consumers[slot].lookahead.reserved)
         guard reserved > 0 else { return lookaheadSlot() == slot ? serve(into: &effects) : () }
+        invariant(service.reservingSlot == slot, "only one consumer has reserved messages")
         let count = min(reserved, consumers[slot].credit(exempting: reserved))
         guard count > 0 else { return }
         let first = consumers[slot].firstReserved

@@ -102,6 +102,7 @@ extension QueueMachine {
     mutating func record(
         _ outcome: Outcome, at index: Int, sequence: UInt64, into effects: inout [QueueEffect]
     ) {
+        invariant(sequence <= sessions[index].lastApplied, "only an applied command has an outcome")
         sessions[index].record(outcome, sequence: sequence, limit: settings.outcomeLimit)
         effects.append(.outcome(sessions[index].id, sequence: sequence, outcome))
     }
@@ -134,6 +135,9 @@ extension QueueMachine {
 
     /// Counts a newly attached consumer, and records whether it is exclusive or forwards the dead letters.
     mutating func recordAttached(_ slot: Int) {
+        invariant(
+            consumers[slot].options.takesDeadLetters ? deadLetterSlot == nil : exclusiveSlot == nil,
+            "a conflicting consumer is detached before the new one attaches")
         if consumers[slot].options.takesDeadLetters {
             deadLetterSlot = slot
         } else {
@@ -147,6 +151,7 @@ extension QueueMachine {
         let slot: Int
         if let free = freeSlots.popLast() {
             slot = Int(free)
+            invariant(consumers[slot].isGone, "only the slot of a deleted consumer is reused")
             consumers[slot] = consumer
         } else {
             slot = consumers.count
@@ -158,6 +163,7 @@ extension QueueMachine {
 
     /// Stops deliveries to a consumer. The queue keeps the consumer's state as long as it has unsettled messages.
     mutating func detach(_ slot: Int) {
+        invariant(!consumers[slot].isGone, "a deleted consumer is not detached")
         withdraw(slot)
         if consumers[slot].isQueued { service.remove { $0 == UInt32(slot) } }
         consumers[slot].isQueued = false
@@ -182,6 +188,7 @@ extension QueueMachine {
     /// round-robin order and from its session.
     mutating func free(_ slot: Int) {
         precondition(!consumers[slot].isGone, "a consumer is freed twice")
+        invariant(service.reservingSlot != slot, "a consumer's reservation ends before the consumer is deleted")
         withdraw(slot)
         let id = consumers[slot].id
         if id.number != 0 { knownConsumers -= 1 }
@@ -205,6 +212,7 @@ extension QueueMachine {
         addToRotation(slot)
         let id = consumers[slot].id
         guard !consumers[slot].isAttached && id.number != 0 && consumers[slot].unsettled.count == 0 else { return }
+        invariant(known(id.session) != nil, "a consumer does not outlive its session")
         sessions[sessionIndex(of: id.session)].remove(consumer: id.number)
         free(slot)
     }

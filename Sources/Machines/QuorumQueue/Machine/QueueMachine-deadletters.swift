@@ -1,8 +1,11 @@
+import Primitives
+
 // Dead letters, which stay in the queue until they have been published to the dead-letter exchange.
 extension QueueMachine {
     /// Dead-letters messages, or drops them if there is no dead-letter exchange. Messages over the delivery limit are
     /// kept even then, unless `dropsFailed` is set, so that an operator can inspect them.
     mutating func deadLetter(_ run: MessageRun, _ reason: DeathReason) {
+        invariant(run.state.death == nil, "a message is dead-lettered only once")
         traffic.ended += UInt64(run.count)
         guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
             traffic.removals.dropped[reason] += UInt64(run.count)

@@ -28,6 +28,9 @@ extension QueueMachine.CommandContext {
         }
         let accepted = admit(command.count, at: sessionIndex, of: &machine, into: &effects)
         if accepted == 0 { return }
+        invariant(
+            machine.scratch.returning.isEmpty && machine.scratch.failing.isEmpty,
+            "the previous command has requeued all messages that it took")
         if machine.service.reservingSlot != nil { machine.endReservation(before: command, from: id) }
         machine.prepare(for: command, into: &effects)
         switch command {
@@ -90,6 +93,7 @@ extension QueueMachine.CommandContext {
     private mutating func admit(
         _ count: Int, at sessionIndex: Int, of machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) -> Int {
+        invariant(machine.sessions[sessionIndex].id == id, "the cached session index is still valid")
         let expected = machine.sessions[sessionIndex].lastApplied + 1
         let first = sequence
         // A queue that awaits deletion ignores new commands. Their senders are notified once it is deleted.
@@ -122,6 +126,9 @@ extension QueueMachine {
     /// Schedules a report of the session's last applied sequence number for the end of the current log entry.
     mutating func touch(_ sessionIndex: Int) {
         if sessions[sessionIndex].touchedBy == appliedIndex {
+            invariant(
+                scratch.touched[sessions[sessionIndex].touchedIndex].session == sessions[sessionIndex].id,
+                "a confirmation goes to the session whose commands were applied")
             scratch.touched[sessions[sessionIndex].touchedIndex].through = sessions[sessionIndex].lastApplied
         } else {
             sessions[sessionIndex].touchedBy = appliedIndex

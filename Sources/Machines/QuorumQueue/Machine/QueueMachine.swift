@@ -120,6 +120,7 @@ public struct QueueMachine: Sendable {
             if entry.header.kind == .noop { reserveAhead() }
             return
         }
+        invariant(scratch.touched.isEmpty, "the previous entry has confirmed all of its sessions' commands")
         let formerlyActive = activeCreditConsumer
         wake()
         entry.headers.withUnsafeBytes { apply($0, of: entry, into: &effects) }
@@ -132,6 +133,11 @@ public struct QueueMachine: Sendable {
         reportActivity(formerly: formerlyActive, into: &effects)
         precondition(scratch.returning.isEmpty && scratch.failing.isEmpty, "messages were not requeued")
         precondition(unsettledCount >= 0, "more messages were settled than delivered")
+        invariant(exclusiveSlot == nil || attachedConsumers == 1, "an exclusive consumer is the only one")
+        invariant(activeSlot == nil || rules.singleActiveConsumer, "only that rule makes a single consumer active")
+        invariant(
+            deadLetterSlot != nil || backlog.deadLetters.blocked.count == 0,
+            "only a forwarding consumer has blocked dead letters")
     }
 
     /// Delivers ready messages, then enforces TTLs and length limits.
@@ -257,6 +263,9 @@ public struct QueueMachine: Sendable {
 
     /// Delivers up to `limit` consecutive ready messages of one log entry to a consumer.
     mutating func assign(to slot: Int, limit: Int, into effects: inout [QueueEffect]) {
+        invariant(
+            consumers[slot].id.number == 0 || consumers[slot].isEligible && limit <= consumers[slot].credit,
+            "a consumer gets messages only while it is reachable and has credit")
         guard var run = backlog.ready.assign(limit: limit) else { return }
         if run.state.losses > 0 { run = isolateIfPoisonous(run, at: slot) }
         if rules.limits.rate != 0, let pace = rules.limits.queuePace,
@@ -268,6 +277,10 @@ public struct QueueMachine: Sendable {
     }
 
     mutating func give(_ messages: MessageRun, to slot: Int, into effects: inout [QueueEffect]) {
+        invariant(!consumers[slot].isGone && messages.count > 0, "a delivery has a consumer and a message")
+        invariant(
+            (messages.state.death != nil) == (slot == deadLetterSlot),
+            "the forwarding consumer gets all dead letters and nothing else")
         let run = UnsettledRun(number: consumers[slot].nextNumber, messages: messages)
         consumers[slot].nextNumber += UInt64(run.count)
         consumers[slot].unsettled.append(run)

@@ -42,6 +42,7 @@ struct UnsettledRuns: Sendable {
 
     /// Adds delivered messages, whose delivery numbers must exceed all earlier ones.
     mutating func append(_ run: UnsettledRun) {
+        invariant((runs.last?.end ?? 0) <= run.number, "a consumer's delivery numbers only increase")
         count += Int(run.count)
         if head < runs.count && runs[runs.count - 1].isContinued(by: run) {
             runs[runs.count - 1].messages.count += run.count

@@ -41,6 +41,7 @@ struct Session: Sendable {
     }
 
     mutating func add(consumer number: UInt32, slot: Int) {
+        invariant(self.slot(of: number) == nil, "a session's consumer numbers are unique")
         consumers.insert(Consumer(number: number, slot: UInt32(slot)), at: consumerIndex(of: number))
     }
 
