@@ -119,6 +119,7 @@ struct Attachment: Sendable {
     /// and the command results and deliveries that the client may have missed.
     mutating func answer(_ term: Term, _ machine: borrowing QueueMachine) {
         guard phase == .waiting else { return }
+        invariant(!hasOutput, "nothing is queued for a client before its handshake is answered")
         phase = .streaming
         var progress: [SessionProgress] = []
         progress.reserveCapacity(sessions.count)

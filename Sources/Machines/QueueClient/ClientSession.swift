@@ -28,6 +28,7 @@ struct ClientSession: Sendable {
     var isClosing: Bool { closeSequence != 0 }
 
     var unanswered: UInt64 { lastSequence - answered }
+    var hasOrderedSequences: Bool { answered <= knownApplied && knownApplied <= lastSequence }
 
     /// The consumer's index in `consumers`; nil if it is unknown or its detach was answered.
     func consumer(_ number: UInt32) -> Int? {

@@ -93,6 +93,8 @@ extension Attachment {
         from source: inout some MessageBodySource, isBackedUp: Bool, byteLimit: Int,
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
+        invariant(phase == .streaming, "only a client whose handshake is answered gets events")
+        invariant(reply == nil || nextNumber == 1, "the handshake's answer precedes all events")
         if let reply {
             out.append((id, .resumed(reply)))
             self.reply = nil
@@ -119,6 +121,7 @@ extension Attachment {
             }
             waiting.popFirst()
             let session = next.consumer.session.number
+            invariant(waitingSessions[session] != nil, "each waiting delivery is counted for its session")
             let left = (waitingSessions[session] ?? 1) - 1
             waitingSessions[session] = left == 0 ? nil : left
             if let bodies { deliver(next, bodies, &budget, into: &out) }
@@ -146,6 +149,7 @@ extension Attachment {
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
         precondition(bodies.count == Int(delivery.count))
+        invariant(paused[delivery.consumer] == nil, "a paused consumer gets no deliveries")
         budget.total += bodies.bytes.count
         budget.message += bodies.bytes.count
         if delivery.isForLink || delivery.deadLetterOffset != 0 {

@@ -137,6 +137,7 @@ public struct LeaderPort: Sendable {
     /// Call it after `receive` and `caughtUp`, and propose the result like any batch. Cheap if no node has reconnected.
     public mutating func ownCommands(machine: borrowing QueueMachine, into encoder: inout CommandEncoder) {
         guard !pendingUps.isEmpty else { return }
+        invariant(isCaughtUp, "sessions are reactivated only from the current state")
         for (node, incarnation) in pendingUps where !machine.sessions(of: node).isEmpty || hasAccepted(from: node) {
             encoder.gatewayUp(node, incarnation)
         }

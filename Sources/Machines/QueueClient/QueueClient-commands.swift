@@ -131,6 +131,7 @@ extension QueueClient {
     /// and may therefore reach the queue first.
     public mutating func settle(_ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         guard let index = open(session) else { return }
+        invariant(sessions[index].settling.count < QueueClient.settlementLimit, "buffered settlements are bounded")
         if sessions[index].settling.isEmpty { settlingSessions.append(session.number) }
         sessions[index].settling.add(consumer, numbers)
         if sessions[index].settling.count >= QueueClient.settlementLimit { settleNow(index) }
@@ -359,6 +360,8 @@ extension QueueClient {
     /// Numbers the next command of a session and makes the encoder ready for it.
     /// - Parameter size: the size of the command's payload in bytes, excluding its small fixed header.
     mutating func begin(_ index: Int, size: Int) -> UInt64 {
+        invariant(!sessions[index].isClosing, "no command follows a session's close")
+        invariant(sessions[index].hasOrderedSequences, "answered commands are applied, and applied ones were issued")
         // Do not start a new batch right after a `TransactionPart`: its first message must follow in the same batch.
         let maySeal = encoder.commandCount > encoder.countThroughShare
         if encoder.isFull || (encoder.byteCount + size > EntryHeader.sizeLimit && maySeal) { seal() }
@@ -366,6 +369,9 @@ extension QueueClient {
         let sequence = sessions[index].lastSequence + 1
         sessions[index].lastSequence = sequence
         if encodingSession == number {
+            invariant(
+                encodingSpans.last?.session == number && encodingSpans.last?.lastSequence == sequence - 1,
+                "the commands after a session header are numbered consecutively")
             encodingSpans[encodingSpans.count - 1].lastSequence = sequence
         } else {
             encoder.session(id(number), firstSequence: sequence, lowWater: sessions[index].answered)
@@ -400,6 +406,10 @@ extension QueueClient {
     mutating func seal() {
         guard !encoder.isEmpty else { return }
         let batch = encoder.take()
+        invariant(
+            !encodingSpans.isEmpty && batch.commandCount <= EntryHeader.commandLimit,
+            "a batch belongs to sessions and fits into a log entry")
+        invariant(retained.last.map { $0.id + 1 == nextBatchID } ?? true, "retained batches have consecutive IDs")
         retainedCommands += batch.commandCount
         retainedBytes += batch.byteCount
         let start = retained.isEmpty ? 0 : retained[retained.count - 1].commands.upperBound

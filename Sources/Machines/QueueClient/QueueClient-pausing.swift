@@ -73,6 +73,7 @@ extension QueueClient {
     }
 
     mutating func sendFlows(to leader: NodeID, into out: inout [(NodeID, ClientMessage)]) {
+        invariant(phase != .detached, "flow changes follow the handshake, which resets the leader's pauses")
         guard !notices.flows.isEmpty else { return }
         out.append(
             (leader, .flow(FlowMessage(gateway: gateway, epoch: epoch, number: nextNumber, changes: notices.flows))))

@@ -6,6 +6,7 @@ extension QueueClient {
     /// other nodes except `groupGone` (queue deleted). After a gap in the events, the client repeats its handshake.
     public mutating func receive(_ message: LeaderMessage, from node: NodeID, into events: inout [QueueClientEvent]) {
         guard !isGone else { return }
+        invariant(phase == .detached || leader != nil, "a handshake ends when its leader is forgotten")
         switch message {
         case .notLeader(let epoch, let term, let hint):
             // Epoch 0 marks a reply to a status request. It may be stale, so ignore it after a successful handshake.
@@ -173,6 +174,9 @@ extension QueueClient {
     private mutating func applied(_ number: UInt64, _ through: UInt64, into events: inout [QueueClientEvent]) {
         guard let index = find(number), through > sessions[index].answered, through <= sessions[index].lastSequence
         else { return }
+        invariant(
+            !sessions[index].isClosing || sessions[index].closeSequence == sessions[index].lastSequence,
+            "close is a session's last command")
         sessions[index].answered = through
         sessions[index].knownApplied = max(sessions[index].knownApplied, through)
         if sessions[index].hasDetaching {
@@ -198,6 +202,9 @@ extension QueueClient {
 
     private mutating func sessionLost(_ number: UInt64, _ reason: SessionLoss, into events: inout [QueueClientEvent]) {
         guard let index = find(number) else { return }
+        invariant(
+            !sessions[index].isClosing || sessions[index].settling.isEmpty,
+            "a session's settlements are encoded before its close")
         let isClosing = sessions[index].isClosing
         remove(index)
         // Report no loss for a closing session: the queue may just have refused a duplicate of its `close` command.
@@ -224,6 +231,7 @@ extension QueueClient {
         let next = max(first, received + 1)
         // A delivery proves that the consumer was registered, so confirm the session's commands up to that `attach`.
         applied(number, sessions[index].consumers[slot].attachSequence, into: &events)
+        invariant(sessionIndex(of: number) == index, "confirming an attach does not remove a session")
         guard let slot = sessions[index].consumer(consumer) else { return }
         sessions[index].consumers[slot].received = last
         guard !sessions[index].isClosing else { return }

@@ -78,6 +78,7 @@ extension QueueClient {
     /// - Parameter nextMember: chooses the next node to ask after one has answered `notLeader` without a usable hint.
     ///   Asking the same node again could fail for ever, if it is partitioned from the leader.
     public mutating func tick(now: Instant, nextMember: (_ after: NodeID) -> NodeID = { $0 }) {
+        invariant(leader == nil || refusingNode == nil, "a refusal is remembered only while no leader is known")
         guard needsTick else {
             watch = nil
             return
@@ -128,6 +129,7 @@ extension QueueClient {
 
     private mutating func resume(_ leader: NodeID, into out: inout [(NodeID, ClientMessage)]) {
         precondition(phase == .detached, "two resume requests in one epoch")
+        invariant(notices.repairs.isEmpty, "the repairs for an earlier handshake are not sent after a new one")
         phase = .resuming
         nextNumber = 1
         expectedNumber = 1
@@ -159,6 +161,7 @@ extension QueueClient {
         to leader: NodeID, budget: inout Int, into out: inout [(NodeID, ClientMessage)]
     ) {
         precondition(nextToSend <= nextBatchID, "a batch was sent before it was finished")
+        invariant((retained.first?.id ?? nextBatchID) <= nextToSend, "no batch is dropped before it was sent")
         while budget > 0, let first = retained.first, nextToSend < nextBatchID {
             if holdsLargeBatch || isWindowFull { break }
             let next = retained[Int(nextToSend - first.id)]
@@ -196,6 +199,9 @@ extension QueueClient {
     private mutating func send(
         _ batch: CommandBatch, id: UInt64, to leader: NodeID, into out: inout [(NodeID, ClientMessage)]
     ) {
+        invariant(
+            id == 0 ? phase == .attached : phase != .detached,
+            "commands follow the handshake, and repairs follow its answer")
         let message = CommandMessage(
             gateway: gateway, epoch: epoch, number: nextNumber, batchID: id, batch: batch)
         nextNumber += 1
