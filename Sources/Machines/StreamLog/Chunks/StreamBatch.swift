@@ -44,6 +44,7 @@ package struct StreamBatch: ~Copyable {
 
     /// Adds a well-formed `StreamEntry`, including its header, that the batch `accepts`.
     package mutating func append(_ entry: UnsafeRawBufferPointer, id: UInt64, records: Int) {
+        invariant(compressed == nil, "no entry is added after compression, which would omit it")
         if !reference.isEmpty { ids.write(id) }
         lastID = id
         data.write(entry)

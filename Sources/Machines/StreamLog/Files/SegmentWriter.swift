@@ -156,6 +156,11 @@ final class SegmentWriter<D: Disk> {
         let stream = segment.stream
         let position = max(segment.length, SegmentFileHeader.size)
         guard let span = BlockSpan(chunks, position: position, size: BlockHeader.size + payload.count) else { return }
+        invariant(stream.isOpen(segment) && segment.name.limit == nil, "closed and truncated segments do not grow")
+        invariant(span.firstOffset == segment.endOffset, "a segment's blocks have consecutive offsets")
+        invariant(
+            header.expandedSize != BlockHeader.sharedMark || segment.name.logSegment != nil,
+            "a block refers to the log only in a segment that links to it")
         var parts = [header.encoded(seed: segment.name.seed(at: position)), payload]
         if segment.length == 0 { parts.insert(SegmentFileHeader.encoded(version: segment.name.version), at: 0) }
         // Raise the bounds first: a failed write may still reach the file, and a later truncation must cover it.
@@ -248,6 +253,7 @@ final class SegmentWriter<D: Disk> {
     }
 
     private func writeIndex(of segment: StoredSegment) throws(DiskFailure) {
+        invariant(segment.syncedLength >= segment.length, "an index describes only synced bytes")
         guard let spans = segment.spans else { return }
         let index = SegmentIndex(length: segment.length, endOffset: segment.endOffset, spans: spans)
         let bytes = index.encoded(for: segment.name)

@@ -13,6 +13,7 @@ struct SharedBlock {
 
     /// Returns nil if none of the chunks is in the node log.
     init?(_ chunks: ArraySlice<StreamChunk>, at places: ArraySlice<LogPlace?>) {
+        invariant(chunks.count == places.count, "each chunk has a log position or nil")
         var first: (place: LogPlace, data: Bytes)?
         var sharedBytes = 0
         for case (let chunk, let place?) in zip(chunks, places) {

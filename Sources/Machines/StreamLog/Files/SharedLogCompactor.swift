@@ -154,6 +154,7 @@ final class SharedLogCompactor<D: Disk> {
     }
 
     private func copy(_ segment: StoredSegment) throws(DiskFailure) {
+        invariant(segment.stream.copyTail == nil, "a copy starts a new segment, so that a failed one can be deleted")
         let stream = segment.stream
         stream.close(segment)
         defer { stream.copyTail = nil }

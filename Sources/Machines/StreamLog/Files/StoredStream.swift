@@ -133,6 +133,7 @@ final class StoredStream {
     }
 
     private func include(_ span: BlockSpan, of segment: StoredSegment) {
+        invariant((extents.last?.span.endOffset ?? 0) <= span.firstOffset, "extents are ascending and disjoint")
         if let last = extents.last, last.segment === segment, last.span.isFollowed(by: span) {
             extents[extents.count - 1].span.extend(by: span)
         } else {

@@ -139,6 +139,7 @@ package struct ConsumerGroups: Sendable {
     }
 
     private mutating func publish(_ active: StreamMember, isHandingOver: Bool, in name: Bytes) {
+        invariant(groups[name]?.members.contains(active) ?? false, "the active consumer is a member of its group")
         version += 1
         groups[name]?.status = StreamGroupStatus(version: version, active: active, isHandingOver: isHandingOver)
     }

@@ -229,6 +229,7 @@ package struct StreamState: Sendable {
     private mutating func appendChunk(
         _ chunk: StreamChunk, at time: WallTime, _ index: LogIndex, _ source: StreamAppend.Source
     ) {
+        invariant(chunk.recordCount >= 1, "every chunk has at least one offset")
         guard UInt64(chunk.recordCount) <= StreamChunk.offsetLimit - nextOffset else { return }
         var chunk = chunk
         chunk.firstOffset = nextOffset
