@@ -100,7 +100,7 @@ import Testing
         }
     }
 
-    @Test func bodiesAreFound() throws {
+    @Test func decodesDataAndValueBodies() throws {
         let data: [UInt8] = [0, 0x53, 0x75, 0xA0, 2, 1, 2]
         let value: [UInt8] = [0, 0x53, 0x77, 0xA1, 1, 0x61]
         let footer: [UInt8] = [0, 0x53, 0x78, 0xC1, 1, 0]

@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 /// Plays the server for a client, and describes what the client reports and writes.
-private final class Dialogue {
+private final class FakeServer {
     let client: AMQP10Client
     /// The payloads of the client's transfers, joined.
     private(set) var transferred: [UInt8] = []
@@ -20,16 +20,16 @@ private final class Dialogue {
     /// A client whose session has begun. The server's frames have at most 512 bytes, and its IDs are about to wrap.
     static func opened(
         window: UInt32 = 100, _ change: (inout AMQP10ClientConfiguration) -> Void = { _ in }
-    ) throws -> Dialogue {
-        let dialogue = Dialogue(.withoutSASL, change)
+    ) throws -> FakeServer {
+        let server = FakeServer(.withoutSASL, change)
         var open = Performative.Open(containerID: "server")
         (open.maximumFrameSize, open.idleTimeout) = (512, 3_000)
-        try dialogue.feed(AMQP10ProtocolHeader.amqp.bytes)
-        try dialogue.feed(.open(open))
+        try server.feed(AMQP10ProtocolHeader.amqp.bytes)
+        try server.feed(.open(open))
         let begin = Performative.Begin(nextOutgoingID: .max, incomingWindow: window, outgoingWindow: 100)
-        #expect(try dialogue.feed(.begin(begin)) == ["opened"])
-        _ = dialogue.bytes()
-        return dialogue
+        #expect(try server.feed(.begin(begin)) == ["opened"])
+        _ = server.bytes()
+        return server
     }
 
     /// Attaches a link, for which the server uses the handle 7.
@@ -44,22 +44,22 @@ private final class Dialogue {
         return link
     }
 
-    /// Passes the bytes in pieces of five, so that every frame spans reads.
-    @discardableResult func feed(_ bytes: [UInt8], pieceSize: Int = 5) throws -> [String] {
+    /// Passes the bytes to the client in chunks, by default of five bytes, so that every frame spans several reads.
+    @discardableResult func feed(_ bytes: [UInt8], chunkSize: Int = 5) throws -> [String] {
         var events: [String] = []
-        for start in stride(from: 0, to: bytes.count, by: pieceSize) {
-            try Array(bytes[start..<min(bytes.count, start + pieceSize)]).withUnsafeBytes { piece in
-                var rest = piece
-                while let event = try client.nextEvent(from: &rest) { events.append(Dialogue.describe(event)) }
+        for start in stride(from: 0, to: bytes.count, by: chunkSize) {
+            try Array(bytes[start..<min(bytes.count, start + chunkSize)]).withUnsafeBytes { chunk in
+                var rest = chunk
+                while let event = try client.nextEvent(from: &rest) { events.append(FakeServer.describe(event)) }
             }
         }
         return events
     }
 
-    @discardableResult func feed(frame: AMQP10Frame, pieceSize: Int = 5) throws -> [String] {
+    @discardableResult func feed(frame: AMQP10Frame, chunkSize: Int = 5) throws -> [String] {
         var writer = ByteWriter()
         writer.write(frame)
-        return try feed(writer.take().toArray(), pieceSize: pieceSize)
+        return try feed(writer.take().toArray(), chunkSize: chunkSize)
     }
 
     @discardableResult func feed(_ performative: Performative) throws -> [String] {
@@ -72,7 +72,7 @@ private final class Dialogue {
         var transfer = Transfer(handle: 7)
         (transfer.deliveryID, transfer.hasMore, transfer.isAborted) = (id, more, aborted)
         return try Array(text.utf8).withUnsafeBytes {
-            try feed(frame: .transfer(transfer, payload: $0, channel: 3), pieceSize: 1_000)
+            try feed(frame: .transfer(transfer, payload: $0, channel: 3), chunkSize: 1_000)
         }
     }
 
@@ -142,7 +142,7 @@ private final class Dialogue {
         bytes.withUnsafeBytes { session.send($0, on: link) }
     }
 
-    /// Expects that `step` makes the client give up, and tell the server why.
+    /// Expects that `step` makes the client fail and close the connection with this error condition.
     func expectViolation(_ condition: String, _ step: () throws -> Void) throws {
         #expect(throws: AMQP10ClientFailure.self, performing: step)
         #expect(try written().last == "close \(condition)")
@@ -155,24 +155,24 @@ private final class Dialogue {
         (.anonymous, "ANONYMOUS "), (.external, "EXTERNAL "),
     ])
     func authenticates(_ authentication: AMQP10ClientConfiguration.Authentication, _ expected: String) throws {
-        let dialogue = Dialogue(authentication) { _ in }
-        #expect(dialogue.bytes() == AMQP10ProtocolHeader.sasl.bytes)
-        try dialogue.feed(AMQP10ProtocolHeader.sasl.bytes)
-        try dialogue.feed(frame: .sasl(.mechanisms(["EXTERNAL", "PLAIN", "ANONYMOUS"])))
-        #expect(try dialogue.written() == [expected])
-        try dialogue.feed(frame: .sasl(.outcome(.ok)))
-        #expect(dialogue.bytes().starts(with: AMQP10ProtocolHeader.amqp.bytes))
+        let server = FakeServer(authentication) { _ in }
+        #expect(server.bytes() == AMQP10ProtocolHeader.sasl.bytes)
+        try server.feed(AMQP10ProtocolHeader.sasl.bytes)
+        try server.feed(frame: .sasl(.mechanisms(["EXTERNAL", "PLAIN", "ANONYMOUS"])))
+        #expect(try server.written() == [expected])
+        try server.feed(frame: .sasl(.outcome(.ok)))
+        #expect(server.bytes().starts(with: AMQP10ProtocolHeader.amqp.bytes))
     }
 
     @Test func reportsWhyTheHandshakeFailed() throws {
         #expect(throws: AMQP10ClientFailure.unexpectedHeader(nil)) {
-            try Dialogue(.anonymous) { _ in }.feed(Array("AMQP".utf8) + [0, 0, 9, 1])
+            try FakeServer(.anonymous) { _ in }.feed(Array("AMQP".utf8) + [0, 0, 9, 1])
         }
         #expect(throws: AMQP10ClientFailure.unexpectedHeader(.sasl)) {
-            try Dialogue(.withoutSASL) { _ in }.feed(AMQP10ProtocolHeader.sasl.bytes)
+            try FakeServer(.withoutSASL) { _ in }.feed(AMQP10ProtocolHeader.sasl.bytes)
         }
-        let (unoffered, refused) = (Dialogue(.external) { _ in }, Dialogue(.anonymous) { _ in })
-        for dialogue in [unoffered, refused] { try dialogue.feed(AMQP10ProtocolHeader.sasl.bytes) }
+        let (unoffered, refused) = (FakeServer(.external) { _ in }, FakeServer(.anonymous) { _ in })
+        for server in [unoffered, refused] { try server.feed(AMQP10ProtocolHeader.sasl.bytes) }
         #expect(throws: AMQP10ClientFailure.mechanismNotOffered("EXTERNAL", offered: ["PLAIN"])) {
             try unoffered.feed(frame: .sasl(.mechanisms(["PLAIN"])))
         }
@@ -183,106 +183,106 @@ private final class Dialogue {
     }
 
     @Test func sendsWithinCreditAndAnswersADrain() throws {
-        let dialogue = try Dialogue.opened()
-        let link = try dialogue.attach(.sender)
-        #expect(dialogue.send([1], on: link) == nil)
-        try dialogue.flow(count: 0, credit: 2)
-        #expect((0..<3).map { _ in dialogue.send([1], on: link) } == [0, 1, nil])
-        try dialogue.flow(count: 1, credit: 5, drains: true)
-        #expect(try dialogue.written() == ["transfer 0", "transfer 1", "credit 6+0 drain"])
+        let server = try FakeServer.opened()
+        let link = try server.attach(.sender)
+        #expect(server.send([1], on: link) == nil)
+        try server.flow(count: 0, credit: 2)
+        #expect((0..<3).map { _ in server.send([1], on: link) } == [0, 1, nil])
+        try server.flow(count: 1, credit: 5, drains: true)
+        #expect(try server.written() == ["transfer 0", "transfer 1", "credit 6+0 drain"])
         let unsettled = Performative.Disposition(role: .receiver, first: 0, last: 1, isSettled: false, state: .accepted)
-        #expect(try dialogue.feed(.disposition(unsettled)) == ["outcome 0-1"])
-        #expect(try dialogue.written() == ["sender settles 0-1"])
+        #expect(try server.feed(.disposition(unsettled)) == ["outcome 0-1"])
+        #expect(try server.written() == ["sender settles 0-1"])
     }
 
     @Test func continuesAMessageWhenTheWindowReopens() throws {
-        let dialogue = try Dialogue.opened(window: 2)
-        let link = try dialogue.attach(.sender)
-        try dialogue.flow(window: 2, count: 0, credit: 9)
+        let server = try FakeServer.opened(window: 2)
+        let link = try server.attach(.sender)
+        try server.flow(window: 2, count: 0, credit: 9)
         let message = (0..<1_200).map { UInt8(truncatingIfNeeded: $0) }
-        #expect(dialogue.send(message, on: link) == 0)
-        #expect(try dialogue.written() == ["transfer 0 more", "transfer - more"])
-        #expect(!dialogue.session.canSend(on: link))
-        try dialogue.flow(received: 2, window: 2, count: 1, credit: 8)
-        #expect(try dialogue.written() == ["transfer -"])
-        #expect(dialogue.transferred == message && dialogue.session.canSend(on: link))
+        #expect(server.send(message, on: link) == 0)
+        #expect(try server.written() == ["transfer 0 more", "transfer - more"])
+        #expect(!server.session.canSend(on: link))
+        try server.flow(received: 2, window: 2, count: 1, credit: 8)
+        #expect(try server.written() == ["transfer -"])
+        #expect(server.transferred == message && server.session.canSend(on: link))
     }
 
     @Test func assemblesMessagesAndSettlesThemInRanges() throws {
-        let dialogue = try Dialogue.opened()
-        dialogue.session.grant(3, to: try dialogue.attach(.receiver))
-        #expect(try dialogue.transfer(.max, "a", more: true) + dialogue.transfer(nil, "b") == ["4294967295: ab"])
-        #expect(try dialogue.transfer(0, "c", more: true) + dialogue.transfer(nil, "", aborted: true) == [])
-        #expect(try dialogue.transfer(1, "d") == ["1: d"])
-        for id in [UInt32.max, 0, 1] { dialogue.session.settle(id, as: .accepted) }
-        dialogue.session.settle(2, as: .released)
+        let server = try FakeServer.opened()
+        server.session.grant(3, to: try server.attach(.receiver))
+        #expect(try server.transfer(.max, "a", more: true) + server.transfer(nil, "b") == ["4294967295: ab"])
+        #expect(try server.transfer(0, "c", more: true) + server.transfer(nil, "", aborted: true) == [])
+        #expect(try server.transfer(1, "d") == ["1: d"])
+        for id in [UInt32.max, 0, 1] { server.session.settle(id, as: .accepted) }
+        server.session.settle(2, as: .released)
         #expect(
-            try dialogue.written() == ["credit 4294967295+3", "receiver settles 4294967295-1", "receiver settles 2-2"])
-        try dialogue.expectViolation("amqp:link:transfer-limit-exceeded") { try dialogue.transfer(2, "e") }
+            try server.written() == ["credit 4294967295+3", "receiver settles 4294967295-1", "receiver settles 2-2"])
+        try server.expectViolation("amqp:link:transfer-limit-exceeded") { try server.transfer(2, "e") }
     }
 
     @Test func toleratesMessagesThatWereSentBeforeTheCreditWasLowered() throws {
-        let dialogue = try Dialogue.opened()
-        let link = try dialogue.attach(.receiver)
-        for credit: UInt32 in [1, 0] { dialogue.session.grant(credit, to: link) }
-        #expect(try dialogue.transfer(0, "a") == ["0: a"])
-        try dialogue.expectViolation("amqp:link:transfer-limit-exceeded") { try dialogue.transfer(1, "b") }
+        let server = try FakeServer.opened()
+        let link = try server.attach(.receiver)
+        for credit: UInt32 in [1, 0] { server.session.grant(credit, to: link) }
+        #expect(try server.transfer(0, "a") == ["0: a"])
+        try server.expectViolation("amqp:link:transfer-limit-exceeded") { try server.transfer(1, "b") }
     }
 
     @Test func drainsAReceiver() throws {
-        let dialogue = try Dialogue.opened()
-        let link = try dialogue.attach(.receiver)
-        dialogue.session.grant(5, to: link, drains: true)
-        try dialogue.transfer(0, "a")
-        #expect(try dialogue.flow(count: 0, credit: 4) == ["flow"])
-        #expect(try dialogue.flow(count: 4, credit: 0, drains: true) == ["drained"])
-        try dialogue.expectViolation("amqp:link:transfer-limit-exceeded") { try dialogue.transfer(1, "b") }
+        let server = try FakeServer.opened()
+        let link = try server.attach(.receiver)
+        server.session.grant(5, to: link, drains: true)
+        try server.transfer(0, "a")
+        #expect(try server.flow(count: 0, credit: 4) == ["flow"])
+        #expect(try server.flow(count: 4, credit: 0, drains: true) == ["drained"])
+        try server.expectViolation("amqp:link:transfer-limit-exceeded") { try server.transfer(1, "b") }
     }
 
-    @Test(arguments: [true, false]) func keepsItsIncomingWindow(reopens: Bool) throws {
-        let dialogue = try Dialogue.opened { ($0.incomingWindow, $0.reopensWindow) = (2, reopens) }
-        dialogue.session.grant(9, to: try dialogue.attach(.receiver))
-        for id: UInt32 in 0..<2 { try dialogue.transfer(id, "a") }
+    @Test(arguments: [true, false]) func reopensOrEnforcesItsIncomingWindow(reopens: Bool) throws {
+        let server = try FakeServer.opened { ($0.incomingWindow, $0.reopensWindow) = (2, reopens) }
+        server.session.grant(9, to: try server.attach(.receiver))
+        for id: UInt32 in 0..<2 { try server.transfer(id, "a") }
         if reopens {
-            #expect(try dialogue.written().dropFirst() == ["window 0+2", "window 1+2"])
+            #expect(try server.written().dropFirst() == ["window 0+2", "window 1+2"])
         } else {
-            try dialogue.expectViolation("amqp:session:window-violation") { try dialogue.transfer(2, "a") }
+            try server.expectViolation("amqp:session:window-violation") { try server.transfer(2, "a") }
         }
     }
 
     @Test func boundsFramesAndMessages() throws {
-        let dialogue = try Dialogue.opened { $0.maximumMessageSize = 3 }
-        dialogue.session.grant(9, to: try dialogue.attach(.receiver))
-        try dialogue.transfer(0, "ab", more: true)
-        try dialogue.expectViolation("amqp:link:message-size-exceeded") { try dialogue.transfer(0, "cd", more: true) }
-        let other = try Dialogue.opened()
+        let server = try FakeServer.opened { $0.maximumMessageSize = 3 }
+        server.session.grant(9, to: try server.attach(.receiver))
+        try server.transfer(0, "ab", more: true)
+        try server.expectViolation("amqp:link:message-size-exceeded") { try server.transfer(0, "cd", more: true) }
+        let other = try FakeServer.opened()
         try other.expectViolation("amqp:connection:framing-error") { try other.feed([0, 2, 0, 1]) }
     }
 
     @Test func answersDetachEndAndClose() throws {
-        let dialogue = try Dialogue.opened()
-        #expect(dialogue.client.heartbeatInterval == .milliseconds(1_500))
-        let link = dialogue.session.attach(.sender(name: "l", to: "missing"))
-        _ = dialogue.bytes()
-        dialogue.client.sendHeartbeat()
-        #expect(try dialogue.feed(.attach(.init(name: "l", handle: 7, role: .receiver))) == [])
-        #expect(try dialogue.feed(.detach(handle: 7, isClosed: true, AMQP10Error("a"))) == ["detached a"])
+        let server = try FakeServer.opened()
+        #expect(server.client.heartbeatInterval == .milliseconds(1_500))
+        let link = server.session.attach(.sender(name: "l", to: "missing"))
+        _ = server.bytes()
+        server.client.sendHeartbeat()
+        #expect(try server.feed(.attach(.init(name: "l", handle: 7, role: .receiver))) == [])
+        #expect(try server.feed(.detach(handle: 7, isClosed: true, AMQP10Error("a"))) == ["detached a"])
         #expect(link.state == .detached)
         #expect(
-            try dialogue.feed(.end(AMQP10Error("b"))) + dialogue.feed(.close(AMQP10Error("c"))) == [
+            try server.feed(.end(AMQP10Error("b"))) + server.feed(.close(AMQP10Error("c"))) == [
                 "ended b", "closed c",
             ])
-        #expect(try dialogue.written() == ["heartbeat", "detach", "end", "close -"])
+        #expect(try server.written() == ["heartbeat", "detach", "end", "close -"])
     }
 
     @Test func discardsMessagesOfALinkThatItDetaches() throws {
-        let dialogue = try Dialogue.opened()
-        let link = try dialogue.attach(.receiver)
-        dialogue.session.grant(1, to: link)
-        dialogue.session.detach(link)
+        let server = try FakeServer.opened()
+        let link = try server.attach(.receiver)
+        server.session.grant(1, to: link)
+        server.session.detach(link)
         #expect(
-            try dialogue.transfer(0, "a") + dialogue.feed(.detach(handle: 7, isClosed: true, nil)) == ["detached -"])
-        #expect(try dialogue.written() == ["credit 4294967295+1", "detach"])
-        try dialogue.expectViolation("amqp:session:unattached-handle") { try dialogue.transfer(1, "b") }
+            try server.transfer(0, "a") + server.feed(.detach(handle: 7, isClosed: true, nil)) == ["detached -"])
+        #expect(try server.written() == ["credit 4294967295+1", "detach"])
+        try server.expectViolation("amqp:session:unattached-handle") { try server.transfer(1, "b") }
     }
 }

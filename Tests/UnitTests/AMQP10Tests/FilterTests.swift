@@ -35,7 +35,7 @@ import Testing
         return filter
     }
 
-    /// The value of an expression in three-valued logic: it is unknown if neither it nor its negation matches.
+    /// The value of an expression in three-valued logic. It is unknown (nil) if neither it nor its negation matches.
     private func truth(_ sql: String, _ fields: AMQP10Value? = nil) throws -> Bool? {
         if try matches(filter(0x120, .string(sql)), fields) { return true }
         return try matches(filter(0x120, .string("NOT (\(sql))")), fields) ? false : nil
@@ -114,7 +114,7 @@ import Testing
         #expect(try truth("v LIKE '%\(String(repeating: "a", count: 1_500))b'", longer) == nil)
     }
 
-    @Test func thePatternsOfAnExpressionShareTheirSteps() throws {
+    @Test func likePatternsOfOneExpressionShareAStepBudget() throws {
         let fields = map(["v": .string(String(repeating: "a", count: 250_000) + "needle")])
         let others = String(repeating: " OR v LIKE 'x'", count: 45)
         #expect(try truth("v LIKE '%ab'" + others, fields) == nil)
@@ -132,7 +132,7 @@ import Testing
         }
     }
 
-    @Test func likeAgreesWithItsDefinition() throws {
+    @Test func likeMatchesAReferenceImplementation() throws {
         func like(_ text: ArraySlice<Character>, _ pattern: ArraySlice<Character>) -> Bool {
             guard let first = pattern.first else { return text.isEmpty }
             if first == "%" {
@@ -173,7 +173,7 @@ import Testing
         }
     }
 
-    @Test func propertyFilters() throws {
+    @Test func propertyFiltersMatchByValuePrefixOrSuffix() throws {
         let cases: [(UInt64, KeyValuePairs<String, AMQP10Value>, Bool)] = [
             (0x173, ["subject": .string("order.created"), "group-sequence": .long(7)], true),
             (0x173, ["subject": .string("order.created"), "group-sequence": .uint(8)], false),

@@ -34,25 +34,25 @@ import Testing
         "$größe_1 = 1", "\"a-b\" = 'it''s'", "date = 1", "missing = 1 OR TRUE", "country <> 'USA'", "n NOT LIKE '7'",
         "JMSPriority = 4", "JMSDeliveryMode = 'NON_PERSISTENT'", "JMSTimestamp = 0", "JMSType IS NULL",
     ])
-    func isTrue(_ text: String) throws { #expect(try truth(text, message()) == true) }
+    func trueSelectors(_ text: String) throws { #expect(try truth(text, message()) == true) }
 
     @Test(arguments: [
         "digits > 1", "digits = 2", "digits <> 2", "urgent <> 1", "country > 'A'", "ratio = 1.1", "n LIKE '7'",
         "country NOT IN ('UK')", "missing = 1 AND FALSE", "country = 'uk'", "n BETWEEN 8 AND missing", "N IS NOT NULL",
     ])
-    func isFalse(_ text: String) throws { #expect(try truth(text, message()) == false) }
+    func falseSelectors(_ text: String) throws { #expect(try truth(text, message()) == false) }
 
     @Test(arguments: [
         "missing = 1", "missing <> 1", "missing + 1 > 0", "missing IN ('a')", "missing LIKE '%'", "n / 0 = 1",
         "missing BETWEEN 1 AND 2", "missing = 1 OR FALSE", "JMSCorrelationID = ''",
     ])
-    func isUnknown(_ text: String) throws { #expect(try truth(text, message()) == nil) }
+    func unknownSelectors(_ text: String) throws { #expect(try truth(text, message()) == nil) }
 
     @Test(arguments: [
         "n =", "n BETWEEN 1", "n = 09", "n = 1e", "n = .", "n = 0x", "p.subject = 'a'", "[n] = 1", "like = 1",
         "JMSRedelivered", "n = 1e999", "n = 1x", "n = 99999999999999999999",
     ])
-    func isInvalid(_ text: String) { #expect(throws: InvalidFilter.self) { try MessageSelector(text) } }
+    func refusesInvalidSelectors(_ text: String) { #expect(throws: InvalidFilter.self) { try MessageSelector(text) } }
 
     @Test func headerFieldsAreThoseThatAConsumerSees() throws {
         let fields = message(
@@ -82,7 +82,7 @@ import Testing
         }
     }
 
-    @Test func aSelectorStopsWhenItsStepsAreUsedUp() throws {
+    @Test func selectorStopsWhenItsStepBudgetIsExhausted() throws {
         let long = AMQP10Value.string(String(repeating: "a", count: 20_000))
         let filler = (0..<200).map { AMQP10Value.Pair(.string("k\($0)"), .null) }
         let pairs = [.init(.string("v"), long), .init(.string("w"), long)] + filler + [.init(.string("n"), .int(1))]

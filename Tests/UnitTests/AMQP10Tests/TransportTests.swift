@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct TransportTests {
     /// A frame that owns its bytes.
-    private enum Owned: Equatable {
+    private enum Decoded: Equatable {
         case heartbeat
         case sasl(SASLFrame)
         case performative(Performative)
@@ -57,11 +57,11 @@ import Testing
         }
     }
 
-    private func frames(of sender: String) throws -> [Owned] {
-        try conversation(of: sender).filter { $0.withUnsafeBytes(AMQP10ProtocolHeader.init) == nil }.map(Owned.init)
+    private func frames(of sender: String) throws -> [Decoded] {
+        try conversation(of: sender).filter { $0.withUnsafeBytes(AMQP10ProtocolHeader.init) == nil }.map(Decoded.init)
     }
 
-    private func attaches(in frames: [Owned]) -> [Performative.Attach] {
+    private func attaches(in frames: [Decoded]) -> [Performative.Attach] {
         frames.compactMap { if case .performative(.attach(let attach)) = $0 { attach } else { nil } }
     }
 
@@ -73,11 +73,11 @@ import Testing
         #expect(all.count > 20)
         for bytes in all where bytes.withUnsafeBytes(AMQP10ProtocolHeader.init) == nil {
             let again = try bytes.withUnsafeBytes { encode(try AMQP10Frame($0)) }
-            #expect(try Owned(again) == Owned(bytes))
+            #expect(try Decoded(again) == Decoded(bytes))
         }
     }
 
-    @Test func theFramesOfProtonMeanWhatItsTraceSays() throws {
+    @Test func protonsFramesDecodeAsInItsTrace() throws {
         let frames = try frames(of: "client")
         #expect(frames[0] == .sasl(.initial(mechanism: "PLAIN", response: Bytes("\0guest\0guest"), hostname: nil)))
         guard case .performative(.open(let open)) = frames[1] else { throw DecodingFailure.invalid("no open") }
@@ -101,7 +101,7 @@ import Testing
         #expect(frames.suffix(2) == [.performative(.end(nil)), .performative(.close(nil))])
     }
 
-    @Test func theFramesOfRabbitMQMeanWhatProtonsTraceSays() throws {
+    @Test func rabbitMQsFramesDecodeAsInProtonsTrace() throws {
         let frames = try frames(of: "server")
         #expect(frames.prefix(2) == [.sasl(.mechanisms(["PLAIN", "AMQPLAIN", "ANONYMOUS"])), .sasl(.outcome(.ok))])
         let links = attaches(in: frames)
@@ -124,21 +124,21 @@ import Testing
         let fields: [AMQP10Value] = [.string("n"), .ulong(1), .boolean(false), .null, .null, .null, coordinator]
         var expected = Performative.Attach(name: "n", handle: 1, role: .sender)
         expected.target = .coordinator(capabilities: ["c"])
-        #expect(try Owned(frame(.symbol("amqp:attach:list"), fields)) == .performative(.attach(expected)))
+        #expect(try Decoded(frame(.symbol("amqp:attach:list"), fields)) == .performative(.attach(expected)))
         let state = AMQP10Value.described(
             descriptor: .symbol("amqp:transactional-state:list"), .list([.binary(Bytes("t"))]))
         let nulls = [AMQP10Value](repeating: .null, count: 6)
         #expect(
-            try Owned(frame(.ulong(0x14), [.uint(0)] + nulls + [state], then: [1]))
+            try Decoded(frame(.ulong(0x14), [.uint(0)] + nulls + [state], then: [1]))
                 == .transfer(
                     id: nil, tag: nil, hasMore: false, .transactional(transaction: Bytes("t"), outcome: nil),
                     payload: [1]))
     }
 
     @Test func anExtendedHeaderAndSurplusFieldsAreIgnored() throws {
-        #expect(try Owned([0, 0, 0, 8, 2, 0, 0, 0]) == .heartbeat)
-        #expect(try Owned([0, 0, 0, 16, 3, 0, 0, 0, 9, 9, 9, 9, 0, 0x53, 0x17, 0x45]) == .performative(.end(nil)))
-        #expect(try Owned(frame(.ulong(0x18), [.null, .string("later")])) == .performative(.close(nil)))
+        #expect(try Decoded([0, 0, 0, 8, 2, 0, 0, 0]) == .heartbeat)
+        #expect(try Decoded([0, 0, 0, 16, 3, 0, 0, 0, 9, 9, 9, 9, 0, 0x53, 0x17, 0x45]) == .performative(.end(nil)))
+        #expect(try Decoded(frame(.ulong(0x18), [.null, .string("later")])) == .performative(.close(nil)))
     }
 
     @Test func anInvalidFrameIsRefusedWithItsCause() {
@@ -186,7 +186,7 @@ import Testing
                 var writer = ByteWriter()
                 rest = writer.write(head, payload: rest, channel: 1, maximumSize: 512)
                 #expect(writer.count == 512 || (rest.isEmpty && writer.count < 512))
-                guard case .transfer(_, _, let hasMore, _, let payload) = try Owned(writer.take().toArray()) else {
+                guard case .transfer(_, _, let hasMore, _, let payload) = try Decoded(writer.take().toArray()) else {
                     return
                 }
                 (joined, flags) = (joined + payload, flags + [hasMore])

@@ -10,8 +10,8 @@ import Testing
         .basicDeliver(BasicDeliver(consumerTag: consumer, deliveryTag: tag, exchange: "x", routingKey: "k"))
     }
 
-    /// An open channel with a consumer "c" on it, whose messages gather in the list.
-    final class Consuming {
+    /// An open channel with a consumer "c", whose deliveries are collected in `messages`.
+    final class ConsumerFixture {
         let dialogue: Dialogue
         let channel: AMQPChannel
         var messages: [Message] = []
@@ -27,8 +27,8 @@ import Testing
         }
     }
 
-    /// A socket that drains within a write says so in it, and whoever listens writes more at once.
-    @Test func whatIsWrittenWithinAWriteLeavesOnceAndBehindIt() throws {
+    /// A socket that drains during a write reports its writability at once, and the callback publishes again.
+    @Test func reentrantPublishesAreWrittenOnceAndInOrder() throws {
         let (dialogue, channel) = try Dialogue.open()
         try dialogue.channel.pipeline.syncOperations.addHandler(DrainsInFlush(), position: .first)
         let route = try PublishRoute(exchange: "x", routingKey: "k")
@@ -44,7 +44,7 @@ import Testing
         #expect(try dialogue.heard().compactMap(\.body) == [[9], [2], [1], [0]])
     }
 
-    @Test func publishesLeaveInOneWriteAndConfirmsComeAsRuns() throws {
+    @Test func publishesAreBatchedAndConfirmsArriveAsRanges() throws {
         let (dialogue, channel) = try Dialogue.open()
         channel.confirmSelect { _ in }
         _ = try dialogue.heard()
@@ -78,14 +78,14 @@ import Testing
         #expect(channel.unconfirmedCount == 1)
     }
 
-    @Test func publishesAreCountedFromTheSelectOn() throws {
+    @Test func sequenceNumbersStartAtConfirmSelect() throws {
         let (_, channel) = try Dialogue.open()
         channel.confirmSelect { _ in }
         let route = try PublishRoute(routingKey: "k")
         #expect([1].withUnsafeBytes { channel.publish(route, body: $0) } == 1)
     }
 
-    @Test func aBodyThatNoBufferHoldsIsNotSent() throws {
+    @Test func bodyAboveTheMaximumSizeIsNotSent() throws {
         let (dialogue, channel) = try Dialogue.open()
         let body = UnsafeMutableRawBufferPointer.allocate(byteCount: AMQPChannel.maximumBodySize + 1, alignment: 1)
         defer { body.deallocate() }
@@ -117,8 +117,8 @@ import Testing
     }
 
     @Test(arguments: [1, 2, 3, 7, 64, 5_000, 1_000_000])
-    func deliveriesArriveWholeHoweverTheyAreCut(piece: Int) throws {
-        let consuming = try Consuming()
+    func deliveriesAreReassembledFromChunksOfAnySize(chunkSize: Int) throws {
+        let fixture = try ConsumerFixture()
         let bodies: [[UInt8]] = [
             [], [1, 2, 3], [UInt8](repeating: 7, count: 300), (0..<20_000).map { UInt8($0 % 251) },
         ]
@@ -129,18 +129,18 @@ import Testing
             wire += encoded(
                 Self.deliver(UInt64(index + 1)), properties: properties, body: body, channel: 1, frameMax: 8192)
         }
-        for start in stride(from: 0, to: wire.count, by: piece) {
-            try consuming.dialogue.say(Array(wire[start..<min(start + piece, wire.count)]))
+        for start in stride(from: 0, to: wire.count, by: chunkSize) {
+            try fixture.dialogue.say(Array(wire[start..<min(start + chunkSize, wire.count)]))
         }
-        #expect(consuming.messages.map { $0.body.toArray() } == bodies)
-        #expect(consuming.messages.map(\.deliveryTag) == [1, 2, 3, 4])
+        #expect(fixture.messages.map { $0.body.toArray() } == bodies)
+        #expect(fixture.messages.map(\.deliveryTag) == [1, 2, 3, 4])
         #expect(
-            consuming.messages.allSatisfy { $0.properties == properties && $0.exchange == "x" && $0.routingKey == "k" })
+            fixture.messages.allSatisfy { $0.properties == properties && $0.exchange == "x" && $0.routingKey == "k" })
     }
 
     @Test func contentsOfTwoChannelsMayInterleave() throws {
-        let consuming = try Consuming()
-        let dialogue = consuming.dialogue
+        let fixture = try ConsumerFixture()
+        let dialogue = fixture.dialogue
         var second: AMQPChannel?
         dialogue.connection.openChannel { second = try? $0.get() }
         _ = try dialogue.heard()
@@ -156,7 +156,7 @@ import Testing
         try dialogue.say(
             Array(first[..<methodLength]) + encoded(Self.deliver(1), body: [2], channel: 2)
                 + Array(first[methodLength...]))
-        #expect(consuming.messages.map { $0.body.toArray() } == [[1]] && others == [[2]])
+        #expect(fixture.messages.map { $0.body.toArray() } == [[1]] && others == [[2]])
     }
 
     @Test func tooLargeABodyIsRefusedAtItsHeader() throws {
@@ -172,24 +172,24 @@ import Testing
         #expect(error.code == .contentTooLarge)
     }
 
-    @Test func returnsAndServerCancels() throws {
-        let consuming = try Consuming()
+    @Test func handlesReturnsAndServerCancels() throws {
+        let fixture = try ConsumerFixture()
         var returned: [String] = []
-        consuming.channel.onReturn = { reason, message in
+        fixture.channel.onReturn = { reason, message in
             returned.append(
                 "\(reason.replyCode) \(message.exchange) \(message.routingKey) \(String(decoding: message.body))")
         }
         let back = BasicReturn(replyCode: 312, replyText: "NO_ROUTE", exchange: "x", routingKey: "k")
-        try consuming.dialogue.say(encoded(.basicReturn(back), body: Array("hi".utf8), channel: 1))
+        try fixture.dialogue.say(encoded(.basicReturn(back), body: Array("hi".utf8), channel: 1))
         #expect(returned == ["312 x k hi"])
-        try consuming.dialogue.say(encoded(.basicCancel(BasicCancel(consumerTag: "c")), channel: 1))
-        #expect(consuming.cancelled)
-        #expect(try consuming.dialogue.heard().map(\.method) == [.basicCancelOk(BasicCancelOk(consumerTag: "c"))])
-        try consuming.dialogue.say(encoded(Self.deliver(1), body: [1], channel: 1))
-        #expect(consuming.messages.isEmpty)
+        try fixture.dialogue.say(encoded(.basicCancel(BasicCancel(consumerTag: "c")), channel: 1))
+        #expect(fixture.cancelled)
+        #expect(try fixture.dialogue.heard().map(\.method) == [.basicCancelOk(BasicCancelOk(consumerTag: "c"))])
+        try fixture.dialogue.say(encoded(Self.deliver(1), body: [1], channel: 1))
+        #expect(fixture.messages.isEmpty)
     }
 
-    @Test func aChannelClosedByTheServerLeavesTheOthers() throws {
+    @Test func serverChannelCloseLeavesTheConnectionOpen() throws {
         let (dialogue, channel) = try Dialogue.open()
         var ended: ClientError?
         channel.onClose = { ended = $0 }
@@ -203,7 +203,7 @@ import Testing
         #expect(dialogue.connection.isOpen)
     }
 
-    @Test func longNamesAreRefusedHere() {
+    @Test func longNamesAreRefusedByTheClient() {
         #expect(throws: ClientError.invalid("a name is longer than 255 bytes")) {
             try PublishRoute(routingKey: String(repeating: "x", count: 256))
         }

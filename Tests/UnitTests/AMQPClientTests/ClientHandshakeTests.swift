@@ -37,7 +37,7 @@ import Testing
         if case .failure(let error) = dialogue.opened { error } else { nil }
     }
 
-    @Test func refusalsAreTyped() throws {
+    @Test func refusedLoginReportsItsCloseReason() throws {
         let dialogue = try Dialogue()
         try dialogue.say(encoded(Dialogue.start, channel: 0))
         let close = ConnectionClose(replyCode: 403, replyText: "ACCESS_REFUSED - x", classID: 0, methodID: 0)
@@ -47,13 +47,13 @@ import Testing
         #expect(!dialogue.channel.isActive)
     }
 
-    @Test func anotherVersionIsARefusal() throws {
+    @Test func protocolVersionMismatchIsARefusal() throws {
         let dialogue = try Dialogue()
         try dialogue.say(Array("AMQP".utf8) + [3, 1, 0, 0])
         #expect(failure(dialogue) == .refused(CloseReason(code: 0, text: "the server speaks another version of AMQP")))
     }
 
-    @Test func noPlainIsARefusal() throws {
+    @Test func serverWithoutPLAINIsARefusal() throws {
         let dialogue = try Dialogue()
         let start = ConnectionStart(serverProperties: [:], mechanisms: Bytes("EXTERNAL"))
         try dialogue.say(encoded(.connectionStart(start), channel: 0))
@@ -63,7 +63,7 @@ import Testing
         }
     }
 
-    @Test func silenceTimesOut() throws {
+    @Test func handshakeTimesOut() throws {
         let dialogue = try Dialogue(ClientSettings(connectTimeoutMilliseconds: 5_000))
         dialogue.loop.advanceTime(by: .milliseconds(4_999))
         #expect(dialogue.opened == nil)
@@ -71,7 +71,7 @@ import Testing
         #expect(failure(dialogue) == .timedOut("the handshake"))
     }
 
-    @Test func aSocketClosedByTheServerIsALoss() throws {
+    @Test func socketClosedByTheServerIsALostConnection() throws {
         let dialogue = try Dialogue()
         dialogue.channel.close(promise: nil)
         dialogue.loop.run()

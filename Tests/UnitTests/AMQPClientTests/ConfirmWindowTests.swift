@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 @Suite struct ConfirmWindowTests {
-    @Test func multipleSettlesWhatIsLeft() {
+    @Test func multipleAckSettlesTheRemainingTags() {
         var window = ConfirmWindow()
         for _ in 1...10 { _ = window.next() }
         var runs: [ClosedRange<UInt64>] = []
@@ -15,7 +15,7 @@ import Testing
         #expect(runs.last == 6...10 && window.outstanding == 0)
     }
 
-    @Test func strangersAreRefusedAndRepetitionsCounted() {
+    @Test func unknownTagsAreRefusedAndDuplicatesCounted() {
         var window = ConfirmWindow()
         var runs: [ClosedRange<UInt64>] = []
         #expect(!window.settle(1, multiple: false, into: &runs))
@@ -28,7 +28,7 @@ import Testing
         #expect(runs == [1...1] && window.repeated == 2)
     }
 
-    @Test(arguments: 0..<20 as Range<UInt64>) func agreesWithASet(seed: UInt64) {
+    @Test(arguments: 0..<20 as Range<UInt64>) func matchesAReferenceModel(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var window = ConfirmWindow()
         var model: Set<UInt64> = []

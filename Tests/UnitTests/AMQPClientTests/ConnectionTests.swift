@@ -6,13 +6,13 @@ import Primitives
 import Testing
 
 @Suite struct ConnectionTests {
-    @Test func heartbeatsAreSentAndMissed() throws {
+    @Test func sendsHeartbeatsAndDetectsMissedOnes() throws {
         let dialogue = try Dialogue(ClientSettings(heartbeat: 2))
         try dialogue.negotiate()
         _ = try dialogue.octets()
         var ended: ClientError?
         dialogue.connection.onClose = { ended = $0 }
-        // Negotiation counts as traffic of the first tick, then one second without output.
+        // The handshake counts as traffic in the first tick. One second without output follows.
         dialogue.loop.advanceTime(by: .milliseconds(1_500))
         #expect(try dialogue.octets() == FrameFormat.heartbeat)
         try dialogue.say(FrameFormat.heartbeat)
@@ -22,7 +22,7 @@ import Testing
         #expect(ended == .heartbeatMissed && !dialogue.connection.isOpen && !dialogue.channel.isActive)
     }
 
-    @Test func closingByTheServerReachesEverybody() throws {
+    @Test func serverCloseNotifiesCallsChannelsAndTheConnection() throws {
         let (dialogue, channel) = try Dialogue.open()
         var log: [String] = []
         channel.onClose = { log.append("channel \($0)") }
@@ -43,7 +43,7 @@ import Testing
         #expect(late == reason)
     }
 
-    @Test func closingInOrder() throws {
+    @Test func clientCloseWaitsForCloseOk() throws {
         let (dialogue, channel) = try Dialogue.open()
         var closed = false
         var channelEnd: ClientError?
@@ -56,7 +56,7 @@ import Testing
         #expect(closed && channelEnd == .closed && !dialogue.channel.isActive)
     }
 
-    @Test func aFarewellIsNotAwaitedForEver() throws {
+    @Test func closeTimesOutWithoutCloseOk() throws {
         let (dialogue, _) = try Dialogue.open(ClientSettings(heartbeat: 0, replyTimeoutMilliseconds: 2_000))
         var closed = false
         dialogue.connection.close { closed = true }
@@ -66,7 +66,7 @@ import Testing
         #expect(closed && !dialogue.channel.isActive)
     }
 
-    @Test func lateAnswersEndTheConnection() throws {
+    @Test func replyTimeoutClosesTheConnection() throws {
         let (dialogue, channel) = try Dialogue.open(ClientSettings(heartbeat: 0, replyTimeoutMilliseconds: 2_000))
         var ended: ClientError?
         dialogue.connection.onClose = { ended = $0 }
@@ -102,7 +102,7 @@ import Testing
         #expect(said.first?.method == .connectionClose(error.connectionClose))
     }
 
-    @Test func blockedIsToldAndChannelNumbersComeBack() throws {
+    @Test func reportsBlockedAndReusesChannelNumbers() throws {
         let (dialogue, channel) = try Dialogue.open()
         var blocked: [String?] = []
         dialogue.connection.onBlocked = { blocked.append($0) }
@@ -122,7 +122,7 @@ import Testing
         #expect(try dialogue.heard() == [Said(channel: 1, method: .channelOpen(ChannelOpen()))])
     }
 
-    @Test func crossingChannelCloses() throws {
+    @Test func simultaneousChannelClosesAreBothCompleted() throws {
         let (dialogue, channel) = try Dialogue.open()
         var result: Result<Void, ClientError>?
         channel.close { result = $0 }

@@ -15,7 +15,7 @@ import Testing
         return declarations
     }
 
-    @Test func bindingsComeLastAndGoWithEitherEnd() {
+    @Test func bindingsAreReplayedLastAndRemovedWithEitherEnd() {
         var declarations = declared(autoDelete: false)
         declarations.abandon(queue: "q")
         #expect(
@@ -28,7 +28,7 @@ import Testing
         #expect(declarations.methods == [.exchangeDeclare(ExchangeDeclare(exchange: "outer"))])
     }
 
-    @Test func whatDeletesItselfIsForgotten() {
+    @Test func autoDeletedObjectsAreNotReplayed() {
         var declarations = declared(autoDelete: true)
         declarations.abandon(queue: "q")
         #expect(declarations.methods.isEmpty)

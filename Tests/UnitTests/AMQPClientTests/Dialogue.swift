@@ -19,7 +19,7 @@ struct Said: Equatable {
     var body: [UInt8]?
 }
 
-/// What a peer says, as methods. Heartbeats become nil.
+/// Decodes the methods that a peer has sent. Heartbeats become nil.
 func methods(_ bytes: [UInt8], from offset: inout Int) throws -> [Said?] {
     let parser = FrameParser(maximumFrameSize: 131_072)
     var found: [Said?] = []
@@ -59,7 +59,7 @@ func encoded(
     return writer.take().toArray()
 }
 
-/// A connection without a socket: the test is the server, and owns the time.
+/// A connection without a socket. The test plays the server and controls the clock.
 final class Dialogue {
     let loop = EmbeddedEventLoop()
     let channel: EmbeddedChannel
@@ -99,10 +99,10 @@ final class Dialogue {
         #expect(connection.isOpen)
     }
 
-    /// The server's bytes, in one read.
+    /// Delivers the server's bytes to the client in one read.
     func say(_ bytes: [UInt8]) throws { try channel.writeInbound(ByteBuffer(bytes: bytes)) }
 
-    /// Everything the client wrote since, as bytes.
+    /// The bytes that the client has written since the last read.
     func octets() throws -> [UInt8] {
         loop.run()
         var all: [UInt8] = []
@@ -112,7 +112,7 @@ final class Dialogue {
         return all
     }
 
-    /// Everything the client wrote since, as methods; heartbeats are left out.
+    /// The methods that the client has written since the last read, without heartbeats.
     func heard() throws -> [Said] {
         var offset = 0
         let bytes = try octets()

@@ -41,7 +41,7 @@ import Testing
         try await group.shutdownGracefully()
     }
 
-    @Test func whatDoesNotWaitMayBeCalledFromAnywhere() async throws {
+    @Test func nonBlockingMethodsMayBeCalledOffTheEventLoop() async throws {
         let server = try await ScriptedServer()
         let connection = try await AMQPConnection.connect(server.address)
         let channel = try await connection.openChannel()
@@ -63,7 +63,7 @@ import Testing
         await server.stop()
     }
 
-    @Test func transactionsAreBegunAndEnded() async throws {
+    @Test func sendsTransactionMethods() async throws {
         let server = try await ScriptedServer()
         let connection = try await AMQPConnection.connect(server.address)
         let channel = try await connection.openChannel()
@@ -76,7 +76,7 @@ import Testing
         await server.stop()
     }
 
-    @Test func messagesEndWithTheirConsumer() async throws {
+    @Test func messageSequenceEndsWhenItsConsumerIsCancelled() async throws {
         let server = try await ScriptedServer()
         let connection = try await AMQPConnection.connect(server.address)
         let channel = try await connection.openChannel()
@@ -119,7 +119,7 @@ import Testing
         await server.stop()
     }
 
-    @Test func refusalsOverASocket() async throws {
+    @Test func reportsRefusedLoginsAndFailedConnects() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let server = try await ScriptedServer(group: group)
         let settings = ClientSettings(port: server.port, password: "wrong")

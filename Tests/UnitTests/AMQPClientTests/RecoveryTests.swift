@@ -5,8 +5,8 @@ import Synchronization
 import Testing
 
 @Suite(.timeLimit(.minutes(2))) struct RecoveryTests {
-    /// A client with a channel at the first of two servers.
-    private struct Scene {
+    /// Two servers, and a client with an open channel that is connected to the first.
+    private struct Setup {
         let first: ScriptedServer
         let second: ScriptedServer
         let connection: RecoveringConnection
@@ -26,7 +26,7 @@ import Testing
             _ = await events.first { _ in true }
         }
 
-        /// Cuts the first server's client off; what happens until it is served again comes back.
+        /// Disconnects the client from the first server, and returns the events until it has reconnected.
         @discardableResult
         func failOver() async -> [RecoveringConnection.Event] {
             await first.cut()
@@ -45,15 +45,15 @@ import Testing
         }
     }
 
-    /// It never finishes a handshake.
-    private static let mute: ScriptedServer.Script = { _ in [] }
+    /// A script that never replies, so no handshake completes.
+    private static let silent: ScriptedServer.Script = { _ in [] }
     private let route: PublishRoute
 
     init() throws { route = try PublishRoute(routingKey: "q") }
 
-    @Test func topologyPrefetchConfirmsAndConsumersComeBack() async throws {
-        let scene = try await Scene()
-        let channel = scene.channel
+    @Test func recoveryRestoresTopologyPrefetchConfirmsAndConsumers() async throws {
+        let setup = try await Setup()
+        let channel = setup.channel
         try await channel.declareExchange("x", type: "topic")
         let queue = try await channel.declareQueue("", exclusive: true).queue
         for key in ["kept", "gone"] {
@@ -68,9 +68,9 @@ import Testing
         let kept = try await channel.consume(queue) { _ in }
         try await channel.cancel(channel.consume(queue) { _ in })
         try await channel.qos(prefetchCount: 7)
-        try await scene.connection.openChannel().close()
+        try await setup.connection.openChannel().close()
 
-        #expect(await scene.failOver().last == .connected(scene.second.address))
+        #expect(await setup.failOver().last == .connected(setup.second.address))
         _ = try await channel.get(queue)
         let expected: [Method] = [
             .channelOpen(ChannelOpen()),
@@ -84,101 +84,101 @@ import Testing
             .basicConsume(BasicConsume(queue: queue, consumerTag: kept)), .basicQos(BasicQos(prefetchCount: 7)),
             .basicGet(BasicGet(queue: queue)),
         ]
-        #expect(await scene.second.hear(through: BasicGet.id) == expected)
+        #expect(await setup.second.hear(through: BasicGet.id) == expected)
         #expect(queue.hasPrefix("client.gen-"))
-        await scene.end()
+        await setup.end()
     }
 
-    @Test func unconfirmedPublishesAreToldAndNotSentAgain() async throws {
-        let scene = try await Scene(first: { $0.id == BasicPublish.id ? [] : nil })
+    @Test func unconfirmedPublishesFailAndAreNotResent() async throws {
+        let setup = try await Setup(first: { $0.id == BasicPublish.id ? [] : nil })
         let (confirms, feed) = AsyncStream.makeStream(of: String.self)
-        try await scene.channel.confirmSelect()
-        await scene.channel.onLoop { $0.onConfirm = { feed.yield("\($0) \($1)") } }
-        let unanswered = Task { try await scene.channel.publishConfirmed(route, body: ScriptedServer.body) }
-        await scene.first.hear(through: BasicPublish.id)
-        await scene.failOver()
+        try await setup.channel.confirmSelect()
+        await setup.channel.onLoop { $0.onConfirm = { feed.yield("\($0) \($1)") } }
+        let unanswered = Task { try await setup.channel.publishConfirmed(route, body: ScriptedServer.body) }
+        await setup.first.hear(through: BasicPublish.id)
+        await setup.failOver()
         let error = await #expect(throws: ClientError.self) { try await unanswered.value }
         if case .interrupted(.connectionLost) = error {} else { Issue.record("\(String(describing: error))") }
 
-        #expect(try await scene.channel.publishConfirmed(route, body: ScriptedServer.body))
+        #expect(try await setup.channel.publishConfirmed(route, body: ScriptedServer.body))
         #expect(await confirms.prefix(2).reduce([]) { $0 + [$1] } == ["1...1 false", "2...2 true"])
-        #expect(try await scene.channel.purgeQueue("q") == 1)
-        await scene.end()
+        #expect(try await setup.channel.purgeQueue("q") == 1)
+        await setup.end()
     }
 
-    @Test func answersToDeliveriesOfALostConnectionAreNotSent() async throws {
-        let scene = try await Scene()
-        try await scene.channel.confirmSelect()
-        var messages = try await scene.channel.messages(from: "q").makeAsyncIterator()
-        #expect(try await scene.channel.publishConfirmed(route, body: ScriptedServer.body))
+    @Test func acksForDeliveriesOfALostConnectionAreDropped() async throws {
+        let setup = try await Setup()
+        try await setup.channel.confirmSelect()
+        var messages = try await setup.channel.messages(from: "q").makeAsyncIterator()
+        #expect(try await setup.channel.publishConfirmed(route, body: ScriptedServer.body))
         let old = try #require(try await messages.next()).deliveryTag
-        await scene.failOver()
-        #expect(try await scene.channel.publishConfirmed(route, body: ScriptedServer.body))
+        await setup.failOver()
+        #expect(try await setup.channel.publishConfirmed(route, body: ScriptedServer.body))
         let new = try #require(try await messages.next()).deliveryTag
         #expect((old, new) == (1, 2))
 
-        await scene.second.hear(through: BasicPublish.id)
-        scene.channel.ack(old, multiple: true)
-        scene.channel.nack(old)
-        scene.channel.reject(old, requeue: false)
-        scene.channel.ack(new)
-        #expect(await scene.second.hear(through: BasicAck.id) == [.basicAck(BasicAck(deliveryTag: 1))])
-        await scene.end()
+        await setup.second.hear(through: BasicPublish.id)
+        setup.channel.ack(old, multiple: true)
+        setup.channel.nack(old)
+        setup.channel.reject(old, requeue: false)
+        setup.channel.ack(new)
+        #expect(await setup.second.hear(through: BasicAck.id) == [.basicAck(BasicAck(deliveryTag: 1))])
+        await setup.end()
         #expect(try await messages.next() == nil)
     }
 
-    @Test func whatIsRefusedIsLeftOutAndEndsOnlyItsChannel() async throws {
-        let scene = try await Scene(second: { method in
+    @Test func refusedRecoveryStepIsSkippedAndClosesOnlyItsChannel() async throws {
+        let setup = try await Setup(second: { method in
             if case .queueDeclare = method { return [refusal(.preconditionFailed)] }
             return method.id == BasicConsume.id ? [refusal(.notFound)] : nil
         })
-        try await scene.channel.declareQueue("q")
-        var messages = try await scene.channel.messages(from: "q").makeAsyncIterator()
-        let other = try await scene.connection.openChannel()
-        let events = await scene.failOver()
+        try await setup.channel.declareQueue("q")
+        var messages = try await setup.channel.messages(from: "q").makeAsyncIterator()
+        let other = try await setup.connection.openChannel()
+        let events = await setup.failOver()
         #expect(events.contains(.notRestored(CloseReason(code: 406, text: "PRECONDITION_FAILED - no"))))
         await #expect(throws: ClientError.channelClosed(CloseReason(code: 404, text: "NOT_FOUND - no"))) {
             try await messages.next()
         }
         #expect(try await other.get("q") == nil)
-        await scene.end()
+        await setup.end()
     }
 
-    @Test func aQueueThatTheLastConnectionStillHoldsIsWaitedFor() async throws {
-        let scene = try await Scene(second: { $0.id == QueueDeclare.id ? [refusal(.resourceLocked)] : nil })
-        try await scene.channel.declareQueue("q", exclusive: true)
+    @Test func recoveryIsRetriedWhileAnExclusiveQueueIsLocked() async throws {
+        let setup = try await Setup(second: { $0.id == QueueDeclare.id ? [refusal(.resourceLocked)] : nil })
+        try await setup.channel.declareQueue("q", exclusive: true)
         let locked = ClientError.channelClosed(CloseReason(code: 405, text: "RESOURCE_LOCKED - no"))
-        #expect(await scene.failOver().suffix(2) == [.failed(locked), .connected(scene.first.address)])
-        await scene.end()
+        #expect(await setup.failOver().suffix(2) == [.failed(locked), .connected(setup.first.address)])
+        await setup.end()
     }
 
-    @Test func whoMadeTheServerCloseIsNotToldToTryAgain() async throws {
-        let scene = try await Scene(first: { $0.id == ExchangeDeclare.id ? [] : nil })
-        let call = Task { try await scene.channel.declareExchange("x", type: "unknown") }
-        await scene.first.hear(through: ExchangeDeclare.id)
-        scene.first.say(.connectionClose(AMQPError(.commandInvalid, "no").connectionClose), channel: 0)
+    @Test func callThatCausedAConnectionCloseGetsTheServersError() async throws {
+        let setup = try await Setup(first: { $0.id == ExchangeDeclare.id ? [] : nil })
+        let call = Task { try await setup.channel.declareExchange("x", type: "unknown") }
+        await setup.first.hear(through: ExchangeDeclare.id)
+        setup.first.say(.connectionClose(AMQPError(.commandInvalid, "no").connectionClose), channel: 0)
         await #expect(throws: ClientError.connectionClosed(CloseReason(code: 503, text: "COMMAND_INVALID - no"))) {
             try await call.value
         }
-        #expect(try await scene.channel.get("q") == nil)
-        await scene.end()
+        #expect(try await setup.channel.get("q") == nil)
+        await setup.end()
     }
 
-    @Test func callsWaitUntilTheyAreCancelledOrItIsClosed() async throws {
-        let scene = try await Scene(second: Self.mute)
-        await scene.first.stop()
-        _ = await scene.events.first { _ in true }
-        let cancelled = Task { try await scene.channel.get("q") }
-        let waiting = Task { try await scene.connection.openChannel() }
+    @Test func callsWaitForRecoveryUntilCancelledOrClosed() async throws {
+        let setup = try await Setup(second: Self.silent)
+        await setup.first.stop()
+        _ = await setup.events.first { _ in true }
+        let cancelled = Task { try await setup.channel.get("q") }
+        let waiting = Task { try await setup.connection.openChannel() }
         cancelled.cancel()
         await #expect(throws: ClientError.cancelled) { try await cancelled.value }
-        try await scene.channel.cancel("nobody")
-        try await scene.channel.close()
-        await scene.end()
+        try await setup.channel.cancel("nobody")
+        try await setup.channel.close()
+        await setup.end()
         await #expect(throws: ClientError.closed) { try await waiting.value }
     }
 
-    @Test func aCallDoesNotWaitForEver() async throws {
+    @Test func callTimesOutWhileDisconnected() async throws {
         let isDown = Flag()
         let server = try await ScriptedServer { _ in isDown.value.load(ordering: .relaxed) ? [] : nil }
         var address = server.address
@@ -197,21 +197,21 @@ import Testing
 
     @Test func theFirstConnectionTriesEachAddressOnce() async throws {
         let server = try await ScriptedServer()
-        var stranger = server.address
-        stranger.password = "wrong"
+        var badLogin = server.address
+        badLogin.password = "wrong"
         await #expect(throws: ClientError.refused(CloseReason(code: 403, text: "ACCESS_REFUSED - no"))) {
-            try await RecoveringConnection.connect(to: [stranger, stranger])
+            try await RecoveringConnection.connect(to: [badLogin, badLogin])
         }
-        let connection = try await RecoveringConnection.connect(to: [stranger, server.address])
+        let connection = try await RecoveringConnection.connect(to: [badLogin, server.address])
         #expect(try await connection.openChannel().get("q") == nil)
         await connection.close()
         await server.stop()
     }
 
-    @Test func whatCannotBeRecoveredIsRefused() async throws {
-        let scene = try await Scene()
-        await #expect(throws: ClientError.self) { try await scene.channel.txSelect() }
-        await #expect(throws: ClientError.self) { try await scene.channel.bindQueue("", exchange: "x") }
-        await scene.end()
+    @Test func refusesOperationsThatCannotBeRecovered() async throws {
+        let setup = try await Setup()
+        await #expect(throws: ClientError.self) { try await setup.channel.txSelect() }
+        await #expect(throws: ClientError.self) { try await setup.channel.bindQueue("", exchange: "x") }
+        await setup.end()
     }
 }

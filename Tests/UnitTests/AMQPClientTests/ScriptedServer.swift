@@ -5,9 +5,9 @@ import NIOPosix
 import Primitives
 import Synchronization
 
-/// A server on the loopback interface that plays a queue: one list of bodies, confirmed and delivered as they come.
+/// A loopback server that simulates one queue. It confirms and delivers each message as it arrives.
 final class ScriptedServer: Sendable {
-    /// Answers in place of the server's own; nil leaves it to the server.
+    /// Overrides the server's replies to a method. Nil selects the default reply.
     typealias Script = @Sendable (Method) -> [Method]?
 
     /// Every body that is published has this size.
@@ -15,9 +15,9 @@ final class ScriptedServer: Sendable {
 
     let channel: any Channel
     var port: Int { channel.localAddress?.port ?? 0 }
-    /// It sends no heartbeats, and a test may take long beside others.
+    /// Heartbeats are off, because the server sends none and a test may be slow under parallel load.
     var address: ClientSettings { ClientSettings(port: port, heartbeat: 0) }
-    private let heard: AsyncStream<Method>
+    private let receivedMethods: AsyncStream<Method>
     private let clients: Clients
 
     private final class Clients: Sendable { let all = Mutex<[any Channel]>([]) }
@@ -25,38 +25,38 @@ final class ScriptedServer: Sendable {
     init(
         group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton, script: @escaping Script = { _ in nil }
     ) async throws {
-        let (heard, ear) = AsyncStream.makeStream(of: Method.self)
+        let (receivedMethods, sink) = AsyncStream.makeStream(of: Method.self)
         let clients = Clients()
-        self.heard = heard
+        self.receivedMethods = receivedMethods
         self.clients = clients
         channel = try await ServerBootstrap(group: group)
             .childChannelInitializer { channel in
                 clients.all.withLock { $0.append(channel) }
                 return channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(ScriptedSession(script: script, ear: ear))
+                    try channel.pipeline.syncOperations.addHandler(ScriptedSession(script: script, sink: sink))
                 }
             }
             .bind(host: "127.0.0.1", port: 0).get()
     }
 
-    /// What clients said on their channels since the last call, up to a method of this kind.
+    /// The channel methods that clients have sent since the last call, up to and including `last`.
     @discardableResult
     func hear(through last: MethodID) async -> [Method] {
         var methods: [Method] = []
-        for await method in heard {
+        for await method in receivedMethods {
             methods.append(method)
             if method.id == last { break }
         }
         return methods
     }
 
-    /// To the newest client.
+    /// Sends a method to the most recently connected client.
     func say(_ method: Method, channel: UInt16 = 1) {
         clients.all.withLock { $0.last }?.writeAndFlush(
             ByteBuffer(bytes: encoded(method, channel: channel)), promise: nil)
     }
 
-    /// Closes the clients' sockets without a word.
+    /// Closes the clients' sockets without a close handshake.
     func cut() async {
         for client in clients.all.withLock({ $0 }) { try? await client.close() }
     }
@@ -67,7 +67,7 @@ final class ScriptedServer: Sendable {
     }
 }
 
-/// Closes a channel.
+/// A `channel.close` with this reply code.
 func refusal(_ code: ReplyCode) -> Method { .channelClose(AMQPError(code, "no", scope: .channel).channelClose) }
 
 /// One client of the scripted server.
@@ -82,11 +82,11 @@ private final class ScriptedSession: ChannelInboundHandler {
     private var consumer: String?
     private var delivered: UInt64 = 0
     private let script: ScriptedServer.Script
-    private let ear: AsyncStream<Method>.Continuation
+    private let sink: AsyncStream<Method>.Continuation
 
-    init(script: @escaping ScriptedServer.Script, ear: AsyncStream<Method>.Continuation) {
+    init(script: @escaping ScriptedServer.Script, sink: AsyncStream<Method>.Continuation) {
         self.script = script
-        self.ear = ear
+        self.sink = sink
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -102,23 +102,23 @@ private final class ScriptedSession: ChannelInboundHandler {
             say(encoded(Dialogue.start, channel: 0), context)
         }
         var offset = 0
-        guard let said = try? methods(input, from: &offset), complete(said) else { return }
+        guard let sent = try? methods(input, from: &offset), isComplete(sent) else { return }
         input.removeFirst(offset)
-        for said in said.compactMap({ $0 }) { answer(said, context) }
+        for sent in sent.compactMap({ $0 }) { answer(sent, context) }
         deliver(context)
     }
 
-    /// Contents are taken whole: a publish whose body is not there yet waits for more input.
-    private func complete(_ said: [Said?]) -> Bool {
-        guard let last = said.last ?? nil, last.method.hasContent else { return true }
+    /// False if the last method is a publish whose body has not fully arrived.
+    private func isComplete(_ sent: [Said?]) -> Bool {
+        guard let last = sent.last ?? nil, last.method.hasContent else { return true }
         return (last.body?.count ?? -1) >= ScriptedServer.body.count
     }
 
-    private func answer(_ said: Said, _ context: ChannelHandlerContext) {
-        if said.channel > 0 { ear.yield(said.method) }
-        let reply = { (method: Method) in self.say(encoded(method, channel: said.channel), context) }
-        if let answers = script(said.method) { return answers.forEach(reply) }
-        switch said.method {
+    private func answer(_ sent: Said, _ context: ChannelHandlerContext) {
+        if sent.channel > 0 { sink.yield(sent.method) }
+        let reply = { (method: Method) in self.say(encoded(method, channel: sent.channel), context) }
+        if let answers = script(sent.method) { return answers.forEach(reply) }
+        switch sent.method {
         case .connectionStartOk(let ok):
             guard ok.response == Bytes("\0guest\0guest") else {
                 return reply(.connectionClose(AMQPError(.accessRefused, "no", scope: .connection).connectionClose))
@@ -150,7 +150,7 @@ private final class ScriptedSession: ChannelInboundHandler {
         case .basicGet: reply(.basicGetEmpty(BasicGetEmpty()))
         case .basicPublish:
             published += 1
-            waiting.append(said.body ?? [])
+            waiting.append(sent.body ?? [])
             reply(.basicAck(BasicAck(deliveryTag: published)))
         default: reply(refusal(.notImplemented))
         }

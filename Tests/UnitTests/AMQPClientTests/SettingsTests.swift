@@ -2,7 +2,7 @@ import AMQPClient
 import Testing
 
 @Suite struct SettingsTests {
-    @Test func addressesAreRead() throws {
+    @Test func parsesAddresses() throws {
         #expect(
             try ClientSettings(url: "amqp://me:p%40ss@host:5699/%2Fa")
                 == ClientSettings(host: "host", port: 5699, user: "me", password: "p@ss", virtualHost: "/a"))
@@ -13,7 +13,7 @@ import Testing
         #expect(try ClientSettings.list(urls: "a:1,amqp://b").map(\.description) == ["a:1", "b:5672"])
     }
 
-    @Test func whatTheURISpecificationAllowsIsRead() throws {
+    @Test func parsesEveryFormOfTheURISpecification() throws {
         for url in ["amqp://127.0.0.1:5672/%2F?heartbeat=30", "amqp://127.0.0.1?heartbeat=30", "AMQP://:?heartbeat=30"]
         {
             #expect(try ClientSettings(url: url) == ClientSettings(heartbeat: 30))
@@ -38,7 +38,7 @@ import Testing
         #expect(throws: ClientError.self) { try ClientSettings.list(urls: text) }
     }
 
-    @Test func theSchemeSaysWhetherThereIsTLS() throws {
+    @Test func schemeDeterminesTLS() throws {
         let secure = try ClientSettings(url: "amqps://a")
         let tls = try #require(secure.tls)
         #expect(secure.port == 5671)
@@ -47,13 +47,13 @@ import Testing
         #expect(throws: ClientError.self) { try ClientTLS(authorities: "/nowhere.pem") }
     }
 
-    @Test func senselessSettingsAreRefusedBeforeAnythingIsSent() async throws {
+    @Test func invalidSettingsAreRefusedBeforeConnecting() async throws {
         let server = try await ScriptedServer()
-        let breaks: [(inout ClientSettings) -> Void] = [
+        let invalidChanges: [(inout ClientSettings) -> Void] = [
             { $0.host = "" }, { $0.port = -1 }, { $0.port = 65_536 }, { $0.frameMax = 0 },
             { $0.connectTimeoutMilliseconds = .min }, { $0.virtualHost = String(repeating: "v", count: 256) },
         ]
-        for change in breaks {
+        for change in invalidChanges {
             var settings = server.address
             change(&settings)
             let error = await #expect(throws: ClientError.self) { try await AMQPConnection.connect(settings) }
@@ -65,7 +65,7 @@ import Testing
         await server.stop()
     }
 
-    @Test func theLargestSettingsOverflowNothing() async throws {
+    @Test func maximumSettingsDoNotOverflow() async throws {
         let server = try await ScriptedServer()
         let settings = ClientSettings(
             port: server.port, heartbeat: .max, frameMax: .max, connectTimeoutMilliseconds: .max,

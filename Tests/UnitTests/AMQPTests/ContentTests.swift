@@ -12,7 +12,7 @@ import Testing
         return try step(0, [])
     }
 
-    /// Header size and body pieces of the content in `rest`.
+    /// The declared body size, the properties and the joined body of the content frames in `rest`.
     func content(_ rest: ArraySlice<OwnedFrame>) throws -> (size: UInt64, properties: [UInt8], body: [UInt8]) {
         let header = try #require(rest.first)
         var progress = ContentProgress()
@@ -96,7 +96,7 @@ import Testing
                 #expect((slow == nil) == (fast == nil))
                 guard let slow, let fast else { return }
                 agreed += 1
-                // What is no text is repaired by one and given as it is by the other.
+                // The generated decoder repairs invalid UTF-8, and the in-place decoder returns the raw bytes.
                 #expect(String(decoding: fast.exchange, as: UTF8.self) == slow.exchange)
                 #expect(String(decoding: fast.routingKey, as: UTF8.self) == slow.routingKey)
                 #expect(fast.mandatory == slow.mandatory && fast.immediate == slow.immediate)

@@ -26,18 +26,18 @@ import Testing
         }
     }
 
-    @Test func everyTypeComesBack() throws {
+    @Test func everyFieldTypeRoundTrips() throws {
         let wire = written { $0.writeFieldTable(Self.everyType) }
         #expect(try decode(wire) == Self.everyType)
         #expect(validates(wire))
     }
 
-    @Test func bothLettersForLongAreSigned() throws {
+    @Test func bothTypeTagsForLongAreSigned() throws {
         // {"a": 'L' -1}
         #expect(try decode(bytes("0000000b 0161 4c ffffffffffffffff")) == ["a": .int64(-1)])
     }
 
-    @Test func unknownLettersAreRefused() {
+    @Test func unknownTypeTagsAreRefused() {
         #expect(throws: DecodingFailure.invalid("field type")) { try decode(bytes("00000004 0161 7a 00")) }
         #expect(!validates(bytes("00000004 0161 7a 00")))
     }
@@ -45,7 +45,7 @@ import Testing
     @Test func lengthsBeyondTheInputAreRefused() {
         #expect(throws: DecodingFailure.truncated) { try decode(bytes("ffffffff 0161")) }
         #expect(throws: DecodingFailure.truncated) { try decode(bytes("00000007 0161 53 7fffffff")) }
-        // an inner table may not reach beyond its outer one
+        // An inner table must not extend beyond its outer table.
         #expect(throws: DecodingFailure.truncated) { try decode(bytes("00000007 0161 46 00000001 00")) }
     }
 
@@ -91,7 +91,7 @@ import Testing
         #expect(accents["e\u{301}"] == 2)
     }
 
-    @Test func integersOfAnyWidthReadAsOne() {
+    @Test func integersOfAnyWidthConvertToInt64() {
         #expect(FieldValue.uint32(.max).integer == 4_294_967_295)
         #expect(FieldValue.int8(-1).integer == -1)
         #expect(FieldValue.string("1").integer == nil)

@@ -18,7 +18,7 @@ import Testing
         }
     }
 
-    @Test func octetByOctet() throws {
+    @Test func parsesFramesOctetByOctet() throws {
         let wire = written { writer in
             for method in everyMethod { method.encodeFrame(channel: 5, into: &writer) }
             writer.writeHeartbeat()
@@ -44,7 +44,7 @@ import Testing
         #expect(pending.isEmpty && found == whole)
     }
 
-    @Test func sizeIsRefusedBeforeThePayloadIsThere() throws {
+    @Test func oversizedFrameIsRefusedBeforeItsPayloadArrives() throws {
         #expect(frameError(bytes("01 0001 00002001")))
         #expect(try next(bytes("01 0001 00002000")) == nil)
         #expect(frameError(bytes("03 0001 ffffffff"), limit: 131_072))
@@ -58,7 +58,7 @@ import Testing
         #expect(frameError(bytes("08 0000 00000001 00 ce")))
     }
 
-    @Test func protocolHeaders() {
+    @Test func recognizesProtocolHeaders() {
         func match(_ octets: [UInt8]) -> ProtocolHeader.Match { octets.withUnsafeBytes { ProtocolHeader.match($0) } }
         for cut in 0..<8 { #expect(match(Array(ProtocolHeader.octets[..<cut])) == .incomplete) }
         #expect(match(ProtocolHeader.octets) == .accepted)

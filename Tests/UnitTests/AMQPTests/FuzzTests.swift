@@ -4,7 +4,7 @@ import Testing
 
 /// Garbage must end in a typed error or a value, never in a trap; the seeds make a failure repeatable.
 @Suite struct FuzzTests {
-    @Test func randomOctetsAsFrames() {
+    @Test func randomFramesNeverTrap() {
         var random = SeededRandom(seed: 1)
         for _ in 0..<20_000 {
             var input = randomBytes(Int(random.next(below: 64)), &random)
@@ -17,7 +17,7 @@ import Testing
         }
     }
 
-    @Test func damagedMethods() {
+    @Test func corruptMethodsAreRefusedOrRoundTrip() {
         var random = SeededRandom(seed: 2)
         let payloads = everyMethod.map { method in
             Array(written { method.encodeFrame(channel: 1, into: &$0) }.dropFirst(7).dropLast())
@@ -32,7 +32,7 @@ import Testing
             }
             do throws(AMQPError) {
                 let decoded = try method(payload)
-                // What decodes must encode and decode to itself.
+                // A method that decodes must round-trip.
                 let again = Array(written { decoded.encodeFrame(channel: 1, into: &$0) }.dropFirst(7).dropLast())
                 let twice = Array(written { encodeAgain(again, into: &$0) }.dropFirst(7).dropLast())
                 #expect(twice == again)
@@ -52,7 +52,7 @@ import Testing
         decoded.encodeFrame(channel: 1, into: &writer)
     }
 
-    @Test func randomTables() {
+    @Test func validationAgreesWithDecodingOnRandomTables() {
         var random = SeededRandom(seed: 3)
         let letters = Array("tbBsuIilLfdDSxATFV".utf8)
         var accepted = 0

@@ -2,7 +2,7 @@ import AMQP
 import Primitives
 import Testing
 
-/// Frames as pika 1.4 writes them: an encoder that was not made here.
+/// Frames written by pika 1.4, an independent encoder.
 @Suite struct GoldenTests {
     @Test(
         arguments: [
@@ -53,7 +53,7 @@ import Testing
                         consumerTag: "ctag1.0", deliveryTag: 7, redelivered: true, exchange: "", routingKey: "hello"))
             ),
         ] as [(String, UInt16, Method)])
-    func methods(wire: String, channel: UInt16, expected: Method) throws {
+    func methodsMatchPika(wire: String, channel: UInt16, expected: Method) throws {
         let frame = try #require(try frames(bytes(wire)).first)
         #expect(frame.channel == channel)
         #expect(try method(frame.payload) == expected)
@@ -91,7 +91,7 @@ import Testing
         return properties
     }
 
-    @Test func contentHeaderWithEveryProperty() throws {
+    @Test func contentHeaderMatchesPika() throws {
         let frame = try #require(try frames(bytes(Self.header)).first)
         #expect(frame.type == .header)
         try frame.payload.withUnsafeBytes { payload throws in
@@ -102,7 +102,7 @@ import Testing
         }
     }
 
-    @Test func bodyAndHeartbeat() throws {
+    @Test func bodyAndHeartbeatMatchPika() throws {
         #expect(
             try frames(bytes("0300010000000568656c6c6fce")) == [
                 OwnedFrame(type: .body, channel: 1, payload: Array("hello".utf8))

@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 @Suite struct MethodTests {
-    @Test func everyMethodIsThereOnce() {
+    @Test func everyMethodHasAUniqueIDAndName() {
         #expect(Set(everyMethod.map(\.id)).count == 66)
         #expect(Set(everyMethod.map(\.name)).count == 66)
         #expect(
@@ -12,7 +12,7 @@ import Testing
             ])
     }
 
-    @Test func everyMethodComesBack() throws {
+    @Test func everyMethodRoundTrips() throws {
         for original in everyMethod {
             let wire = written { original.encodeFrame(channel: 0x1234, into: &$0) }
             let frame = try #require(try frames(wire).first)
@@ -64,7 +64,7 @@ import Testing
         #expect(close.classID == 50 && close.methodID == 10 && close.replyCode == 404)
     }
 
-    @Test func replyCodesKnowTheirScope() {
+    @Test func replyCodesHaveADefaultScope() {
         #expect(ReplyCode.allCases.count == 19)
         #expect(AMQPError(.notFound, "").scope == .channel)
         #expect(AMQPError(.notAllowed, "").scope == .connection)

@@ -45,7 +45,7 @@ import Testing
         }
     }
 
-    @Test func aHeaderIsAddedOrReplacedAndNothingElseMoves() throws {
+    @Test func settingAHeaderLeavesOtherPropertiesUnchanged() throws {
         for bits in stride(from: UInt64(0), to: 16384, by: 11) {
             var properties = subset(bits)
             if bits & 4 != 0 && bits & 8 != 0 { properties.headers?.fields.insert(.init("x-delivery-count", 3), at: 2) }
@@ -91,7 +91,7 @@ import Testing
     }
 
     @Test(arguments: [("0", 0), ("4294967295", 4_294_967_295)] as [(String, UInt64)])
-    func boundsOfExpiration(text: String, value: UInt64) throws {
+    func acceptsExpirationsFromZeroToUInt32Max(text: String, value: UInt64) throws {
         var properties = BasicProperties()
         properties.expiration = text
         try scan(properties.encoded().toArray()) { scan, buffer throws in
@@ -114,7 +114,7 @@ import Testing
         PropertyFlags.contentType, .contentEncoding, .correlationID, .replyTo, .messageID, .type, .userID, .appID,
         .clusterID,
     ])
-    func textsCanBeAnyBytes(property: PropertyFlags) throws {
+    func stringPropertiesMayHoldAnyBytes(property: PropertyFlags) throws {
         var properties = BasicProperties()
         properties[bytes: property] = Self.uuid
         let raw = properties.encoded()
@@ -127,7 +127,7 @@ import Testing
         #expect(decoded[bytes: property] == Bytes("text") && decoded.areTexts)
     }
 
-    @Test func whatIsTakenOutLeavesTheOthersAsTheyAre() throws {
+    @Test func removingHeadersPreservesTheBytesOfTheOthers() throws {
         // {caf\xe9: 'L' 1, x-death: void, caf\xe8: 't' 2}, expiration "1", message-id
         let names = ["caf".utf8 + [0xe9], Array("x-death".utf8), "caf".utf8 + [0xe8]].map { [UInt8($0.count)] + $0 }
         let fields = [names[0] + bytes("4c 0000000000000001"), names[1] + bytes("56"), names[2] + bytes("7402")]
@@ -139,8 +139,8 @@ import Testing
         try scan(all) { scan, buffer in
             let shorter = written { scan.write(buffer, removingHeaders: ["x-death"], into: &$0) }
             #expect(shorter == raw("2180", [fields[0], fields[2]], "0131 01ff"))
-            let letter = written { scan.write(buffer, settingHeaders: ["x-death": true], intoDeadLetter: &$0) }
-            #expect(letter == raw("2080", [fields[0], fields[2], names[1] + bytes("7401")], "01ff"))
+            let deadLetter = written { scan.write(buffer, settingHeaders: ["x-death": true], intoDeadLetter: &$0) }
+            #expect(deadLetter == raw("2080", [fields[0], fields[2], names[1] + bytes("7401")], "01ff"))
         }
     }
 }

@@ -14,7 +14,7 @@ func hex(_ bytes: [UInt8]) -> String {
     }.joined()
 }
 
-/// What `body` wrote.
+/// The bytes that `body` writes.
 func written(_ body: (inout ByteWriter) -> Void) -> [UInt8] {
     var writer = ByteWriter()
     body(&writer)

@@ -60,7 +60,7 @@ private final class FakeDirectory: LDAPDirectory {
         #expect(LDAPText.comparable(dn: #"cn=a\,dc\=x"#) != LDAPText.comparable(dn: "cn=a,dc=x"))
     }
 
-    private static let answers: [(String, Bool?)] = [
+    private static let queryCases: [(String, Bool?)] = [
         ("{constant, true}. % comment", true), (#"{exists, "uid=${username},dc=x"}"#, true),
         (#"{in_group, "cn=inner,dc=x"}"#, true), (#"{in_group, "cn=outer,dc=x"}"#, false),
         (#"{in_group, "cn=inner,dc=x", "uniqueMember"}"#, false), (#"{in_group_nested, "CN=Outer, dc=x"}"#, true),
@@ -79,7 +79,7 @@ private final class FakeDirectory: LDAPDirectory {
         (#"{match, "abc", "^${name}$"}"#, false), (#"{match, "a.c", "^${name}$"}"#, true), (#"{match, "a", "("}"#, nil),
     ]
 
-    @Test(arguments: answers) func queriesAreEvaluated(text: String, expected: Bool?) throws {
+    @Test(arguments: queryCases) func queriesAreEvaluated(text: String, expected: Bool?) throws {
         let variables = ["username": "ann", "user_dn": "uid=ann,dc=x", "name": "a.c"]
         let evaluator = LDAPEvaluator(directory, variables: variables, groupBase: "dc=x")
         #expect(try evaluator.evaluate(LDAPQuery(parsing: text)) == expected)
@@ -90,7 +90,7 @@ private final class FakeDirectory: LDAPDirectory {
         #"{in_group, "a", "b)(c"}"#, #"{match, "a", "\d"}"#, #"{for, [{vhost, "a", {constant, true}}]}"#,
         #"{string, "a"}"#, String(repeating: "{'not',", count: 10_000),
     ])
-    func otherTextsAreRefused(text: String) {
+    func invalidQueriesAreRefused(text: String) {
         #expect(throws: LDAPQueryError.self) { try LDAPQuery(parsing: text) }
     }
 
@@ -120,7 +120,7 @@ private final class FakeDirectory: LDAPDirectory {
         #expect(directory.binds == ["cn=service"])
     }
 
-    @Test func aPermissionWithoutAGroupIsDeniedOnceAnotherHasOne() throws {
+    @Test func permissionWithoutAGroupIsDeniedIfAnyGroupIsConfigured() throws {
         let options = options(["user_dn_pattern": "uid=${username},dc=x", "groups.read": "cn=${name},dc=x"])
         let login = try logIn("ann", "right", options)
         let requests: [PermissionRequest] = [

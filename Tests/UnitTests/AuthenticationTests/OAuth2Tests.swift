@@ -28,7 +28,7 @@ import Topology
     }
 
     /// The example of RFC 7515, appendix A.1.
-    @Test func theExampleOfTheStandardIsVerified() throws {
+    @Test func verifiesTheRFCExampleToken() throws {
         let secret = "AyM1SysPpbyDfgZld3umj1qzKObwVMkoqQ-EstJQLr_T-1qS0gZH75aKtMN3Yj0iPS4hcgUuTwjAzZr1Z9CAow"
         let key = try #require(SigningKey.read(file: Array(#"{"kty":"oct","k":"\#(secret)"}"#.utf8)))
         let text =

@@ -4,16 +4,16 @@ import Foundation
 import Testing
 
 @Suite struct ArmedCommandTests {
-    /// A file that the command writes what it does to.
+    /// The file to which the command logs its steps.
     private let log = FileManager.default.temporaryDirectory.appending(path: "armed-\(UUID().uuidString)").path()
 
-    private func done() throws -> String { try String(contentsOfFile: log, encoding: .utf8) }
+    private func loggedSteps() throws -> String { try String(contentsOfFile: log, encoding: .utf8) }
 
     private func arm(_ script: String) async throws -> ArmedCommand {
         try await ArmedCommand.arm(["bash", "-c", script, "bash", log])
     }
 
-    private let obedient = """
+    private let wellBehavedScript = """
         heal() { echo healed >>"$1"; }
         trap 'heal "$1"' EXIT
         echo prepared >>"$1"; echo armed
@@ -22,26 +22,26 @@ import Testing
         while read -r _; do :; done
         """
 
-    @Test func aFaultIsMadeAndUndoneOnDemand() async throws {
+    @Test func faultIsInjectedAndHealedOnDemand() async throws {
         defer { try? FileManager.default.removeItem(atPath: log) }
-        let command = try await arm(obedient)
-        #expect(try done() == "prepared\n")
+        let command = try await arm(wellBehavedScript)
+        #expect(try loggedSteps() == "prepared\n")
         try command.strike()
         try await command.confirm()
-        #expect(try done() == "prepared\nmade\n")
+        #expect(try loggedSteps() == "prepared\nmade\n")
         try await command.end()
         try await command.end()
-        #expect(try done() == "prepared\nmade\nhealed\n")
+        #expect(try loggedSteps() == "prepared\nmade\nhealed\n")
         #expect(throws: BenchError.self) { try command.strike() }
     }
 
-    @Test func whatIsNotMadeIsUndoneToo() async throws {
+    @Test func uninjectedFaultIsAlsoHealed() async throws {
         defer { try? FileManager.default.removeItem(atPath: log) }
-        try await arm(obedient).end()
-        #expect(try done() == "prepared\nhealed\n")
+        try await arm(wellBehavedScript).end()
+        #expect(try loggedSteps() == "prepared\nhealed\n")
     }
 
-    @Test func whatItSaysLastIsTheReason() async throws {
+    @Test func lastOutputLineIsTheFailureReason() async throws {
         await #expect(throws: BenchError.faultFailed("the fault command did not print 'armed': no root")) {
             _ = try await arm("echo no root; exit 1")
         }

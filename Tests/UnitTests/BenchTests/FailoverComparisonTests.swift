@@ -6,7 +6,7 @@ import Primitives
 import Testing
 
 @Suite struct FailoverComparisonTests {
-    /// A report of trials that took so many milliseconds each.
+    /// A report with one trial per entry of `milliseconds`, which is the trial's failover time.
     private func report(_ milliseconds: [UInt64], queues: Int = 1, allLed: UInt64? = nil) -> FailoverReport {
         var options = FailoverOptions(
             addresses: [ClientSettings(host: "127.0.0.1"), ClientSettings(host: "127.0.0.1", port: 5673)],
@@ -24,7 +24,7 @@ import Testing
         return report
     }
 
-    /// Read from what a run writes.
+    /// Decodes the baseline from the report's JSON.
     private func baseline(_ report: FailoverReport) throws -> FailoverBaseline {
         try JSONDecoder().decode(FailoverBaseline.self, from: Data(report.json.utf8))
     }
@@ -36,7 +36,7 @@ import Testing
         try FailoverComparison(now, with: baseline(before), tolerance: tolerance)
     }
 
-    @Test func equalRunsAreFine() throws {
+    @Test func equalRunsAreNoRegression() throws {
         let run = report([20, 30, 40])
         let comparison = try compare(run, with: run)
         #expect(comparison.isFine)
@@ -64,7 +64,7 @@ import Testing
         #expect(worse.text.contains("median: 100.0 ms before, 131.0 ms now (+31 %), limit 130.0 ms: REGRESSION"))
         #expect(worse.text.contains("worst: 200.0 ms before, 200.0 ms now (+0 %), limit 320.0 ms"))
         #expect(try compare(report([131, 131, 200]), with: before, .init(percent: 30)).isFine)
-        // Faster is never one.
+        // A faster run is never a regression.
         #expect(try compare(report([1, 1, 1]), with: before).isFine)
     }
 
@@ -74,7 +74,7 @@ import Testing
         #expect(try !compare(report([100, 100, 321]), with: before).isFine)
     }
 
-    @Test func theTimeUntilAllQueuesAreLedIsCompared() throws {
+    @Test func timeUntilAllQueuesHaveLeadersIsCompared() throws {
         let before = report([20], queues: 1_000, allLed: 200)
         #expect(try compare(report([20], queues: 1_000, allLed: 250), with: before).isFine)
         #expect(try !compare(report([20], queues: 1_000, allLed: 500), with: before).isFine)

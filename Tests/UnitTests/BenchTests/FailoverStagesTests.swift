@@ -6,7 +6,7 @@ import Testing
 @Suite struct FailoverStagesTests {
     private static let fault: UInt64 = 1_000_000
 
-    /// What a survivor tells, in milliseconds since the fault.
+    /// The events that a surviving node reports, in milliseconds since the fault.
     private func node(
         _ name: String, leaderless: Int = 0, isComplete: Bool = true, _ events: (Int64, BrokerEvent.Kind)...
     ) -> NodeEvents {
@@ -21,8 +21,8 @@ import Testing
         FailoverStages(survivors: survivors, leader: "a", queue: "q", fault: Self.fault)
     }
 
-    @Test func theFirstToNoticeAndTheOneThatCommitsCount() {
-        let told = stages(
+    @Test func stagesUseTheFirstDetectionAndTheCommittingLeader() {
+        let result = stages(
             node(
                 "b", (-500, .elected(queue: "q")), (4, .suspected(node: "a", reason: "link_reset")),
                 (9, .campaigned(queue: "q")), (12, .elected(queue: "q")), (13, .committed(queue: "q")),
@@ -30,30 +30,30 @@ import Testing
             node(
                 "c", (3, .suspected(node: "b", reason: "silence")),
                 (6, .suspected(node: "a", reason: "link_reset")), (44, .allLed(queues: 3))))
-        #expect(told.noticed == .milliseconds(4) && told.elected == .milliseconds(12))
-        #expect(told.committed == .milliseconds(13))
-        #expect(told.allLed == .milliseconds(44) && told.queues == 3)
-        #expect(!told.isIncomplete)
-        #expect(told.detection == .milliseconds(4) && told.election == .milliseconds(8))
-        #expect(told.resumption == .milliseconds(1))
+        #expect(result.noticed == .milliseconds(4) && result.elected == .milliseconds(12))
+        #expect(result.committed == .milliseconds(13))
+        #expect(result.allLed == .milliseconds(44) && result.queues == 3)
+        #expect(!result.isIncomplete)
+        #expect(result.detection == .milliseconds(4) && result.election == .milliseconds(8))
+        #expect(result.resumption == .milliseconds(1))
     }
 
-    /// A node that stops asks a follower to take over before anybody has given it up.
-    @Test func aHandOverIsNoticedByItsCampaign() {
-        let told = stages(
+    /// A stopping node transfers its leadership before any peer suspects it.
+    @Test func handoverIsDetectedAtItsCampaign() {
+        let result = stages(
             node("b", (2, .campaigned(queue: "q")), (4, .elected(queue: "q")), (5, .committed(queue: "q"))),
             node("c", (90, .suspected(node: "a", reason: "stopping"))))
-        #expect(told.noticed == .milliseconds(2) && told.election == .milliseconds(2))
+        #expect(result.noticed == .milliseconds(2) && result.election == .milliseconds(2))
     }
 
-    /// A leadership that committed nothing was none for clients.
+    /// A leader that committed nothing never served clients.
     @Test func theLastElectionBeforeTheFirstCommitCounts() {
-        let told = stages(
+        let result = stages(
             node("b", (5, .suspected(node: "a", reason: "silence")), (10, .elected(queue: "q"))),
             node(
                 "c", (5, .suspected(node: "a", reason: "silence")), (30, .elected(queue: "q")),
                 (32, .committed(queue: "q")), (90, .elected(queue: "q")), (91, .committed(queue: "q"))))
-        #expect(told.elected == .milliseconds(30) && told.committed == .milliseconds(32))
+        #expect(result.elected == .milliseconds(30) && result.committed == .milliseconds(32))
     }
 
     /// A leader with a stalled disk serves on for a while, so the outage is shorter than the time until detection.
@@ -68,10 +68,10 @@ import Testing
         #expect([stages.detection, stages.election, stages.recovery] == expected.map(Interval.milliseconds))
     }
 
-    @Test func whatIsNotToldIsNotKnown() {
+    @Test func stagesAreUnknownWithoutEvents() {
         let silent = stages(node("b"), node("c"))
         #expect(silent == FailoverStages() && silent.election == nil)
-        // One of them still looks for leaders.
+        // One node still has a leaderless queue.
         let early = stages(node("b", (30, .allLed(queues: 2))), node("c", leaderless: 1, (31, .allLed(queues: 1))))
         #expect(early.allLed == nil && early.queues == 1 + 1)
         #expect(stages(node("b", isComplete: false), node("c")).isIncomplete)

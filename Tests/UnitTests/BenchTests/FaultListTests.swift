@@ -7,7 +7,7 @@ import Testing
         try FaultList(text).stormKinds(among: StormFaultKind.allCases)
     }
 
-    @Test func everyCommandKnowsEverySpelling() throws {
+    @Test func trialsAndStormsAcceptEveryFaultSpelling() throws {
         let text = "Kill-Node, partition,stall,cut_power,kill"
         #expect(try FaultList(text).trialFaults() == [.kill, .partition, .stall, .power])
         #expect(try storm(text) == [.kill, .cutNode, .cutPair, .cutOneWay, .stallDisk, .power, .kill])
@@ -16,7 +16,7 @@ import Testing
         for fault in FailoverFault.allCases { #expect(try FaultList(fault.rawValue).trialFaults() == [fault]) }
     }
 
-    @Test(arguments: ["", "nap", "kill,ring", "kill,all"]) func aTrialRefuses(text: String) {
+    @Test(arguments: ["", "nap", "kill,ring", "kill,all"]) func trialRefusesUnknownAndStormOnlyFaults(text: String) {
         #expect(throws: BenchError.self) { try FaultList(text).trialFaults() }
     }
 }

@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct MessageBodyTests {
     @Test(arguments: [32, 33, 64, 1_024])
-    func everyFlippedBitShows(_ size: Int) {
+    func everyFlippedBitIsDetected(_ size: Int) {
         let body = MessageBody(size: size)
         let buffer = body.makeBuffer()
         defer { buffer.deallocate() }
@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test(arguments: [16, 17, 31])
-    func everyFlippedBitOfAShortStampShows(_ size: Int) {
+    func everyFlippedBitOfAShortBodyIsDetected(_ size: Int) {
         let body = MessageBody(size: size)
         let buffer = body.makeBuffer()
         defer { buffer.deallocate() }
@@ -36,14 +36,14 @@ import Testing
         }
     }
 
-    @Test func otherSizesAreNotOurs() {
+    @Test func bodiesOfOtherSizesAreRejected() {
         let body = MessageBody(size: 40)
         let buffer = MessageBody(size: 41).makeBuffer()
         defer { buffer.deallocate() }
         for count in 0...41 { #expect(body.read(UnsafeRawBufferPointer(rebasing: buffer[..<count])) == nil) }
     }
 
-    /// Brokers compress batches, so bodies that share their filler would flatter them.
+    /// Brokers compress batches, so identical filler would inflate their measured throughput.
     @Test(arguments: [24, 100, 1_024]) func consecutiveBodiesHaveDifferentFiller(size: Int) {
         let body = MessageBody(size: size)
         let buffer = body.makeBuffer()

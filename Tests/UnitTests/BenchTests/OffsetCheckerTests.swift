@@ -60,7 +60,7 @@ import Testing
     }
 
     @Test(arguments: [(1, false), (6, true)] as [(UInt64, Bool)])
-    func retentionExcusesOnlyOldMessages(age: UInt64, isExcused: Bool) {
+    func gapIsAllowedOnlyForMessagesPastRetention(age: UInt64, isExcused: Bool) {
         var checker = OffsetChecker(readers: 2, maxAge: .seconds(5))
         read(0..<4, as: 0, in: &checker)
         read(6..<8, as: 1, in: &checker, after: age)
@@ -70,7 +70,7 @@ import Testing
         #expect(findings.isClean == isExcused && findings.expired == (isExcused ? 6 : 0) && checker.expiredUnread == 0)
     }
 
-    @Test func aTrackingRecordExcusesOneOffset() {
+    @Test func trackingRecordAllowsAGapOfOneOffset() {
         var checker = OffsetChecker(readers: 1)
         checker.allowsTrackingRecords = true
         read([0, 2, 5], as: 0, in: &checker)
@@ -78,7 +78,7 @@ import Testing
     }
 
     @Test(arguments: [(FailoverTarget.stream, true), (.streamProtocol, false)])
-    func aResendExplainsACopyOnlyWithoutDeduplication(target: FailoverTarget, isClean: Bool) {
+    func resendMayDuplicateOnlyWithoutDeduplication(target: FailoverTarget, isClean: Bool) {
         var ledger = TrialLedger(run: 1, target: target)
         let sequence = ledger.publish(due: Self.start, at: Self.start)
         ledger.resend(sequence, behind: false)
@@ -89,7 +89,7 @@ import Testing
         #expect(ledger.isComplete && ledger.integrity.isClean == isClean)
     }
 
-    @Test func expiryExcusesNoMoreLossesThanOffsetsExpired() {
+    @Test func expiryExplainsAtMostAsManyLossesAsExpiredOffsets() {
         var ledger = StormLedger(run: 1, queues: 2, start: Self.start)
         for queue in [0, 1] {
             let connection = ledger.open(publisher: queue, queue: queue, at: Self.start)

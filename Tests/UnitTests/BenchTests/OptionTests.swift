@@ -4,12 +4,12 @@ import FaultProbes
 import Testing
 
 @Suite struct OptionTests {
-    @Test func faultsAreChecked() throws {
+    @Test func validatesFailoverOptions() throws {
         var options = FailoverOptions(
             addresses: [ClientSettings(host: "a"), ClientSettings(host: "b")], leaderCommand: ["l"],
             restartCommand: ["r"])
         try options.validate()
-        // What no signal makes takes a command.
+        // A fault that no signal can inject needs a fault command.
         for fault in FailoverFault.allCases where fault != .zone {
             options.fault = fault
             options.faultCommand = []
@@ -38,27 +38,27 @@ import Testing
         #expect(throws: BenchError.self) { try FailoverProbe(options: options) }
     }
 
-    @Test func loadsAreChecked() throws {
+    @Test func validatesLoadOptions() throws {
         let options = LoadOptions(addresses: [ClientSettings(host: "a")])
         try options.validate()
-        let breaks: [(inout LoadOptions) -> Void] = [
+        let invalidChanges: [(inout LoadOptions) -> Void] = [
             { $0.addresses = [] }, { $0.queues = 0 }, { $0.publishers = 0 }, { $0.consumers = -1 },
             { $0.bodySize = 15 },
             { $0.confirmWindow = -1 }, { $0.rate = -.infinity }, { $0.rate = .nan }, { $0.seconds = 0 },
             { $0.warmup = -1 }, { $0.acknowledgeEvery = 0 }, { $0.acknowledgeEvery = 1_001 },
             { ($0.publishers, $0.backlog) = (2, 3) },
         ]
-        for change in breaks {
+        for change in invalidChanges {
             var broken = options
             change(&broken)
             #expect(throws: BenchError.self) { try LoadBench(options: broken) }
         }
     }
 
-    @Test func commandsAreRunToTheirEnd() async throws {
+    @Test func childCommandReportsStatusAndOutput() async throws {
         let fine = try await ChildCommand.run(["sh", "-c", "echo 2 4711; echo why >&2; exit 3"])
         #expect(fine.status == 3 && fine.output == "2 4711\nwhy\n" && fine.lastLine == "why")
-        // Something left behind with the pipe open does not hold it up.
+        // A background process that keeps the pipe open does not delay the result.
         let parent = try await ChildCommand.run(["sh", "-c", "sleep 5 & echo started $1", "sh", "q"])
         #expect(parent.status == 0 && parent.output == "started q\n")
         #expect(try await ChildCommand.run(["sh", "-c", "kill -9 $$"]).status == 137)

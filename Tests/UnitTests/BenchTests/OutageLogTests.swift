@@ -21,7 +21,7 @@ import Testing
         return log.settle(before: .distantFuture).map { "\($0.length.nanoseconds / 1_000_000) \($0.cause ?? "?")" }
     }
 
-    @Test func bothClientsWaitInOneOutage() {
+    @Test func overlappingConfirmAndDeliveryWaitsAreOneOutage() {
         #expect(outages([], [wait(0, 200), wait(5, 230, .delivery), wait(300, 320)]) == ["225 ?"])
     }
 
@@ -37,7 +37,7 @@ import Testing
         #expect(outages([(.fault, "kill", 1_000)], waits) == ["12 kill"])
     }
 
-    @Test func aCauseIsTheLatestFaultThatStillHasEffect() {
+    @Test func outageCauseIsTheLatestActiveFault() {
         let events: [(Announcement.Kind, String, UInt64)] = [
             (.lastingFault, "slow", 0), (.fault, "kill", 10_000), (.end, "slow", 30_000), (.mark, "reboot", 50_000),
         ]
@@ -45,7 +45,7 @@ import Testing
         #expect(outages(events, waits) == ["100 kill", "100 slow", "100 ?", "100 reboot", "100 ?"])
     }
 
-    @Test func anOutageWaitsForTheOtherClient() {
+    @Test func outageIsNotFinalWhileTheOtherClientMayStillWait() {
         var log = OutageLog()
         log.record(wait(0, 200))
         #expect(log.settle(before: at(5)).isEmpty)
@@ -53,7 +53,7 @@ import Testing
         #expect(log.settle(before: at(1_000)).map(\.length) == [.milliseconds(895)])
     }
 
-    @Test func aRunOfManyOutagesKeepsTheLongestAndASmallPage() throws {
+    @Test func reportOfManyOutagesKeepsTheLongestAndStaysSmall() throws {
         let hostile = "<script>"
         var report = MeasureReport(options: MeasureOptions(addresses: [ClientSettings()]), start: .zero)
         for second in 0..<3 * UInt64(OutageLog.limit) {

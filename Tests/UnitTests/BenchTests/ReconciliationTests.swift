@@ -2,8 +2,8 @@ import Bench
 import Primitives
 import Testing
 
-/// `#expect` evaluates a call on a copy, which a mutating one does not survive.
-private func must(_ value: Bool, at location: SourceLocation = #_sourceLocation) {
+/// `#expect` evaluates calls on a copy, so mutating calls go through this function instead.
+private func expectTrue(_ value: Bool, at location: SourceLocation = #_sourceLocation) {
     #expect(value, sourceLocation: location)
 }
 
@@ -15,7 +15,7 @@ private func must(_ value: Bool, at location: SourceLocation = #_sourceLocation)
             let sequence = reconciliation.publishes.publish()
             _ = reconciliation.publishes.confirm(sequence)
         }
-        for sequence in order { must(reconciliation.deliveries.deliver(sequence, redelivered: false)) }
+        for sequence in order { expectTrue(reconciliation.deliveries.deliver(sequence, redelivered: false)) }
         return reconciliation.integrity()
     }
 
@@ -57,22 +57,22 @@ private func must(_ value: Bool, at location: SourceLocation = #_sourceLocation)
         #expect(delivered(order, of: 100).reordered == 80)
     }
 
-    @Test func onlyTheConfirmedCanBeLost() {
+    @Test func onlyConfirmedMessagesCanBeLost() {
         var reconciliation = Reconciliation()
         for _ in 0..<3 { _ = reconciliation.publishes.publish() }
-        must(reconciliation.publishes.confirm(1))
-        must(!reconciliation.publishes.confirm(1))
+        expectTrue(reconciliation.publishes.confirm(1))
+        expectTrue(!reconciliation.publishes.confirm(1))
         let counts = reconciliation.integrity()
         #expect(counts.lost == 1 && counts.firstLost == 1 && counts.unconfirmed == 2)
         #expect(reconciliation.integrity(withoutConfirms: true).lost == 3)
         #expect(reconciliation.integrity(withoutConfirms: true).unconfirmed == 0)
     }
 
-    @Test func theFlagExplainsRepetitionsAndTheirOrder() {
+    @Test func redeliveredFlagPermitsDuplicatesAndReordering() {
         var reconciliation = Reconciliation()
         for _ in 0..<4 { _ = reconciliation.publishes.confirm(reconciliation.publishes.publish()) }
         for (sequence, flagged) in [(0, false), (1, false), (3, false), (2, true), (1, true), (2, true)] {
-            must(reconciliation.deliveries.deliver(UInt64(sequence), redelivered: flagged))
+            expectTrue(reconciliation.deliveries.deliver(UInt64(sequence), redelivered: flagged))
         }
         let counts = reconciliation.integrity()
         #expect(counts.isClean)
@@ -80,54 +80,54 @@ private func must(_ value: Bool, at location: SourceLocation = #_sourceLocation)
         #expect(counts.reorderedFlagged == 1)
     }
 
-    @Test func resendsExplainAsManyRepetitionsAsTheyAre() {
+    @Test func eachResendPermitsOneDuplicate() {
         var reconciliation = Reconciliation()
         for _ in 0..<3 { _ = reconciliation.publishes.publish() }
         reconciliation.publishes.resend(1, behind: false)
-        for sequence in 0..<3 { must(reconciliation.publishes.confirm(UInt64(sequence))) }
+        for sequence in 0..<3 { expectTrue(reconciliation.publishes.confirm(UInt64(sequence))) }
         for sequence in [0, 1, 2, 1] as [UInt64] {
-            must(reconciliation.deliveries.deliver(sequence, redelivered: false))
+            expectTrue(reconciliation.deliveries.deliver(sequence, redelivered: false))
         }
         #expect(reconciliation.integrity().isClean)
         #expect(reconciliation.integrity().duplicatesUnflagged == 1)
         #expect(reconciliation.integrity().resent == 1)
-        must(reconciliation.deliveries.deliver(1, redelivered: false))
+        expectTrue(reconciliation.deliveries.deliver(1, redelivered: false))
         #expect(reconciliation.integrity().duplicatesUnexplained == 1)
         #expect(reconciliation.integrity().duplicatesUnflagged == 2)
     }
 
-    @Test func whatWasSentAgainBehindOthersMayArriveBehindThem() {
+    @Test func messageResentAfterOthersMayArriveAfterThem() {
         var reconciliation = Reconciliation()
         for _ in 0..<4 { _ = reconciliation.publishes.publish() }
-        for sequence in [2, 3] as [UInt64] { must(reconciliation.publishes.confirm(sequence)) }
-        // 1 goes again after a nack while 3 is on its way, 0 after 3 was confirmed.
+        for sequence in [2, 3] as [UInt64] { expectTrue(reconciliation.publishes.confirm(sequence)) }
+        // 1 is resent after a nack while 3 is in flight. 0 is resent after 3 was confirmed.
         reconciliation.publishes.resend(1, behind: true)
         reconciliation.publishes.resend(0, behind: false)
         for sequence in [3, 1, 0] as [UInt64] {
-            must(reconciliation.deliveries.deliver(sequence, redelivered: false))
+            expectTrue(reconciliation.deliveries.deliver(sequence, redelivered: false))
         }
         #expect(reconciliation.integrity().reordered == 0)
-        must(reconciliation.deliveries.deliver(2, redelivered: false))
+        expectTrue(reconciliation.deliveries.deliver(2, redelivered: false))
         #expect(reconciliation.integrity().reordered == 1)
     }
 
     @Test func orderIsKeptPerSubscription() {
         var log = DeliveryLog()
         for (sequence, subscription) in [(0, 0), (3, 1), (1, 0), (2, 0), (4, 1)] {
-            must(log.deliver(UInt64(sequence), redelivered: false, subscription: subscription))
+            expectTrue(log.deliver(UInt64(sequence), redelivered: false, subscription: subscription))
         }
         #expect(log.late.isEmpty)
-        must(log.deliver(6, redelivered: false, subscription: 1))
-        must(log.deliver(5, redelivered: false, subscription: 1))
+        expectTrue(log.deliver(6, redelivered: false, subscription: 1))
+        expectTrue(log.deliver(5, redelivered: false, subscription: 1))
         #expect(log.late == [5])
     }
 
-    @Test func whatNobodySentIsInvented() {
+    @Test func messagesThatWereNeverSentAreUnexplainedDuplicates() {
         let counts = delivered(Array(0..<70), of: 64)
         #expect(counts.duplicatesUnexplained == 6)
         #expect(delivered([0, 200, 200], of: 1).duplicatesUnexplained == 2)
         var log = DeliveryLog()
-        must(!log.deliver(.max, redelivered: false))
+        expectTrue(!log.deliver(.max, redelivered: false))
         #expect(log.count == 0)
     }
 
@@ -138,9 +138,9 @@ private func must(_ value: Bool, at location: SourceLocation = #_sourceLocation)
         #expect(sum.lost == 1 && sum.firstLost == 2 && sum.duplicatesUnexplained == 1 && sum.reordered == 1)
     }
 
-    /// Random faults against counts made the slow way.
+    /// Compares the counts for random faults with a simple reference calculation.
     @Test(arguments: 1...20 as ClosedRange<UInt64>)
-    func agreesWithANaiveCount(_ seed: UInt64) {
+    func matchesAReferenceCount(_ seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var reconciliation = Reconciliation()
         var sends = [UInt64](repeating: 1, count: 300)
@@ -153,7 +153,7 @@ private func must(_ value: Bool, at location: SourceLocation = #_sourceLocation)
                 sends[Int(sequence)] += 1
             }
             if !random.oneIn(8) {
-                must(reconciliation.publishes.confirm(sequence))
+                expectTrue(reconciliation.publishes.confirm(sequence))
                 confirmed.insert(sequence)
             }
             for _ in 0..<(random.oneIn(9) ? 0 : random.oneIn(7) ? 3 : 1) { order.append((sequence, random.oneIn(4))) }
@@ -164,7 +164,7 @@ private func must(_ value: Bool, at location: SourceLocation = #_sourceLocation)
         var late: UInt64 = 0
         var first = Set<UInt64>()
         for (sequence, flagged) in order {
-            must(reconciliation.deliveries.deliver(sequence, redelivered: flagged))
+            expectTrue(reconciliation.deliveries.deliver(sequence, redelivered: flagged))
             if first.contains(sequence) { continue }
             if !flagged && first.contains(where: { $0 > sequence }) { late += 1 }
             first.insert(sequence)

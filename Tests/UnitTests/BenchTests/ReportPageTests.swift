@@ -31,7 +31,7 @@ import Testing
         return run
     }
 
-    private func expectOnlyText(_ page: String, sourceLocation: SourceLocation = #_sourceLocation) {
+    private func expectEscaped(_ page: String, sourceLocation: SourceLocation = #_sourceLocation) {
         let bytes = Array(page.utf8)
         #expect(page.contains("&lt;script&gt;&quot;x&quot; &amp;"), sourceLocation: sourceLocation)
         for raw in ["<script", "<\u{338}", "\"x\""] {
@@ -41,30 +41,30 @@ import Testing
 
     private func fits(_ text: String) -> Bool { text.split(separator: "\n").allSatisfy { $0.count <= 100 } }
 
-    @Test func namesStayTextInFailoverReports() {
+    @Test func failoverReportsEscapeNames() {
         var failed = run(trials: 2, server: Self.hostile, isCompared: true)
         failed.trials[0].problems = [Self.hostile]
         var report = FailoverSuiteReport(runs: [run(trials: 1, server: Self.hostile), failed])
         report.skipped = [SkippedFault(.stall, reason: Self.hostile)]
-        expectOnlyText(report.html(environment))
-        expectOnlyText(report.svg)
+        expectEscaped(report.html(environment))
+        expectEscaped(report.svg)
     }
 
-    @Test func namesStayTextInBenchAndStormReports() {
+    @Test func benchAndStormReportsEscapeNames() {
         var options = LoadOptions(addresses: addresses)
         (options.label, options.queueType) = (Self.hostile, Self.hostile)
         var load = LoadReport(options: options)
         load.server = ServerIdentity(name: Self.hostile, build: Self.hostile)
         (load.confirmRate, load.confirmedPerSecond) = (5, [4, 6])
-        expectOnlyText(load.html(environment))
+        expectEscaped(load.html(environment))
         let row = ComparisonRow(scenario: LoadScenario(options), reports: [[load], [load]])
-        expectOnlyText(ComparisonReport(rows: [row]).html(environment))
+        expectEscaped(ComparisonReport(rows: [row]).html(environment))
 
         var storm = StormReport(options: StormOptions(addresses: addresses, commands: .scripts(".")))
         (storm.server, storm.problems) = (load.server, [Self.hostile])
         storm.timeline = ConfirmTimeline(start: .zero)
         storm.history = [StormRoundRecord(faults: Self.hostile, began: .zero, ended: .seconds(1), outage: .seconds(1))]
-        expectOnlyText(storm.html(environment))
+        expectEscaped(storm.html(environment))
     }
 
     @Test(arguments: [(3, false, false), (9, false, false), (10, true, false), (99, true, false), (100, true, true)])
@@ -132,7 +132,7 @@ import Testing
         #expect(report.text(hasDetails: true).contains("3.5 is elected\n  c  no events"))
         let page = report.html(environment)
         #expect(page.contains(">a, old leader, as others saw it<") && page.contains(">3.5 ms: wins<"))
-        expectOnlyText(page)
+        expectEscaped(page)
     }
 
     @Test(
@@ -140,7 +140,7 @@ import Testing
             ([0, 1, 7, 9], 0), ([0, 220, 221, 223], 1), ([-100, 0, 100, 101, 103], 2), ([0, 220, 221, 223, 1_500], 2),
             ([0, 220], 0), ([5], 0),
         ] as [([Double], Int)])
-    func longWaitsLeaveRoomForQuickSteps(times: [Double], breaks: Int) {
+    func axisBreaksCompressLongWaits(times: [Double], breaks: Int) {
         let axis = BrokenAxis(times, from: 0, to: 300)
         let positions = times.map(axis.position)
         #expect(axis.breaks.count == breaks && positions.allSatisfy { $0 > 0 && $0 < 300 })
@@ -148,7 +148,7 @@ import Testing
     }
 
     @Test(arguments: [([1, 30, 2], false), ([28, 1, 30], true), ([], false)] as [([Int], Bool)])
-    func theReportNamesTheTimeoutAndWarnsOfLastingLoad(runnable: [Int], warns: Bool) {
+    func reportShowsTheTimeoutAndWarnsOfSustainedLoad(runnable: [Int], warns: Bool) {
         var run = run(trials: 3)
         run.failureTimeouts = [200, 1_000]
         run.trials[0].load = MachineLoad(samples: runnable.map { "9.00 9.00 9.00 \($0)/400 77\n" }, processors: 2)
@@ -179,7 +179,7 @@ import Testing
         (["amqp://a:se,c@ret@h:1/,amqp://b:secret@i/"], "'amqp://a:***@h:1/,amqp://b:***@i/'"),
         (["--amqp=a:secret@h"], "'--amqp=a:***@h'"), (["amqp://h:1", "rabbit@h"], "amqp://h:1 rabbit@h"),
     ])
-    func theCommandHasNoPasswords(arguments: [String], expected: String) {
+    func reportedCommandLineMasksPasswords(arguments: [String], expected: String) {
         #expect(RunEnvironment(date: "", version: "", arguments: arguments).command == expected)
     }
 
@@ -198,7 +198,7 @@ import Testing
         #expect(points.first?.x == -600 && points.last?.y == 1)
     }
 
-    @Test func aTimeWithoutConfirmsShowsAsAGrowingWait() {
+    @Test func periodWithoutConfirmsIsPlottedAsAGrowingWait() {
         var timeline = ConfirmTimeline(start: .zero)
         for second: UInt64 in [0, 10] { timeline.record(.milliseconds(1), at: .zero + .seconds(second)) }
         #expect(timeline.waits(during: [(0, 10)]).map(\.y).max()?.rounded() == 9_950)

@@ -44,7 +44,7 @@ import Testing
 
     private func words(_ text: String) -> String { text.split(separator: " ").joined(separator: " ") }
 
-    @Test func theSummaryBeginsWithTheFiguresAndEndsWithTheVerdict() {
+    @Test func summaryBeginsWithMetricsAndEndsWithTheVerdict() {
         let clean = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
         #expect(clean.isClean)
         #expect(
@@ -52,9 +52,9 @@ import Testing
                 When its leader was killed, the queue failed over in a median of 50.0 ms on Warren 0.2.0, and no \
                 confirmed message was lost in 2 trials.
                 """)
-        let figures = clean.text(hasDetails: false).split(separator: "\n").prefix(3).map { words(String($0)) }
+        let metrics = clean.text(hasDetails: false).split(separator: "\n").prefix(3).map { words(String($0)) }
         #expect(
-            figures[0] == "Failover time 50.0 ms median of 2 trials" && figures[1].hasPrefix("Longest wait 59.0 ms"))
+            metrics[0] == "Failover time 50.0 ms median of 2 trials" && metrics[1].hasPrefix("Longest wait 59.0 ms"))
         #expect(clean.verdictText.hasPrefix(TerminalText.wrap(clean.result)))
         #expect(clean.verdictText.hasSuffix("lost 0, duplicates 0, reordered 0"))
         #expect(member("server", of: clean.json) == "Warren 0.2.0")
@@ -72,28 +72,28 @@ import Testing
         staged.stages?.noticed = .milliseconds(3)
         staged.stages?.elected = .milliseconds(18)
         staged.stages?.committed = .milliseconds(19)
-        let told = report([staged, staged])
+        let withStages = report([staged, staged])
         #expect(words(staged.heading).contains("failover time detection election recovery"))
         #expect(words(staged.text(of: 2)) == "1/2 node 0 40.0 ms 3.00 ms 15.0 ms 22.0 ms 2 0 ok")
         #expect(
-            words(told.text(hasDetails: true)).contains(
+            words(withStages.text(hasDetails: true)).contains(
                 "worst detection election recovery\n kill Warren 0.2.0 2 40.0 40.0 3.0 15.0 22.0")
         )
-        let detection = member("summary", "detection_ms", of: told.json)
+        let detection = member("summary", "detection_ms", of: withStages.json)
         #expect(["n", "min"].map { detection?[$0]?.double } == [2, 3])
-        let stages = member("trials", of: told.json)?.array?.first?["stages"]
+        let stages = member("trials", of: withStages.json)?.array?.first?["stages"]
         #expect(["noticed_ms", "elected_ms", "first_commit_ms"].map { stages?[$0]?.double } == [3, 18, 19])
         #expect(
-            told.json.contains(#""outage_stages":{"detection_ms":3.0,"election_ms":15.0,"recovery_ms":22.0}"#))
-        #expect(told.svg.contains("<title>election 15.0 ms</title>"))
+            withStages.json.contains(#""outage_stages":{"detection_ms":3.0,"election_ms":15.0,"recovery_ms":22.0}"#))
+        #expect(withStages.svg.contains("<title>election 15.0 ms</title>"))
         // A broker without an event journal has no stages.
         let silent = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
         #expect(!silent.text(hasDetails: true).contains("detection") && silent.json.contains(#""detection_ms":null"#))
         #expect(!silent.svg.contains("detection"))
     }
 
-    /// From the leader's first commit to what ended the outage.
-    @Test func theClientsStageIsWhatRemains() {
+    /// The clients' stage lasts from the new leader's first commit to the end of the outage.
+    @Test func clientStageIsTheRestOfTheOutage() {
         func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
         var ledger = TrialLedger(run: 1)
         ledger.enter(.before)
@@ -126,7 +126,7 @@ import Testing
         #expect(!report([trial(1, unavailable: 40), broken]).isClean)
     }
 
-    @Test func spreadsAreExact() throws {
+    @Test func spreadComputesExactPercentilesAndBins() throws {
         let spread = try #require(Spread((1...20).reversed().map { .milliseconds($0) }))
         #expect(spread.median == .microseconds(10_500))
         #expect(spread.percentile(90) == .milliseconds(18) && spread.percentile(99) == .milliseconds(20))
@@ -154,7 +154,7 @@ import Testing
         #expect(report.json.contains(#""server_build":null"#))
     }
 
-    @Test func comparisonsTellMediansAndRatios() {
+    @Test func comparisonsReportMediansAndRatios() {
         let options = LoadOptions(addresses: [ClientSettings(host: "a")])
         func runs(_ server: String, _ rates: Double...) -> [LoadReport] {
             rates.map {

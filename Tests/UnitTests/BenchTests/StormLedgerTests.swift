@@ -3,8 +3,8 @@ import FaultProbes
 import Primitives
 import Testing
 
-/// A storm's ledger with one queue and one consumer, and short words for what happens.
-private struct Story {
+/// A storm's ledger with shorthands for sending and delivering.
+private struct StormFixture {
     var ledger = StormLedger(run: 1, queues: 2, start: .zero)
     var now = Instant.zero
 
@@ -30,174 +30,174 @@ private struct Story {
 
 @Suite struct StormLedgerTests {
     @Test func everythingDeliveredOnceInOrderIsClean() {
-        var story = Story()
-        let connection = story.open()
-        let sends = (0..<100).map { _ in story.send(connection) }
-        #expect(story.ledger.owed == 100)
-        for send in sends { #expect(story.deliver(send) == send) }
-        let counts = story.ledger.integrity
+        var storm = StormFixture()
+        let connection = storm.open()
+        let sends = (0..<100).map { _ in storm.send(connection) }
+        #expect(storm.ledger.owed == 100)
+        for send in sends { #expect(storm.deliver(send) == send) }
+        let counts = storm.ledger.integrity
         #expect(counts.isClean && counts.confirmed == 100 && counts.deliveries == 100)
-        #expect(story.ledger.owed == 0 && story.ledger.notes.isEmpty && story.ledger.lostNames.isEmpty)
+        #expect(storm.ledger.owed == 0 && storm.ledger.notes.isEmpty && storm.ledger.lostNames.isEmpty)
     }
 
-    @Test func aConfirmedSendThatNeverComesIsLost() {
-        var story = Story()
-        let connection = story.open()
-        let sends = (0..<3).map { _ in story.send(connection) }
-        story.deliver(sends[0])
-        story.deliver(sends[2])
-        #expect(story.ledger.integrity.lost == 1)
-        #expect(story.ledger.lostNames.count == 1 && story.ledger.lostNames[0].contains("never delivered: send 1 "))
+    @Test func confirmedSendThatIsNeverDeliveredIsLost() {
+        var storm = StormFixture()
+        let connection = storm.open()
+        let sends = (0..<3).map { _ in storm.send(connection) }
+        storm.deliver(sends[0])
+        storm.deliver(sends[2])
+        #expect(storm.ledger.integrity.lost == 1)
+        #expect(storm.ledger.lostNames.count == 1 && storm.ledger.lostNames[0].contains("never delivered: send 1 "))
     }
 
-    @Test func whatIsGivenBackAndDoesNotComeAgainIsLost() {
-        var story = Story()
-        let send = story.send(story.open())
-        story.deliver(send, acked: false)
-        #expect(story.ledger.integrity.lost == 1 && story.ledger.lostNames[0].contains("after a requeue"))
-        story.deliver(send, redelivered: true)
-        #expect(story.ledger.integrity.isClean && story.ledger.owed == 0)
+    @Test func requeuedMessageThatIsNotRedeliveredIsLost() {
+        var storm = StormFixture()
+        let send = storm.send(storm.open())
+        storm.deliver(send, acked: false)
+        #expect(storm.ledger.integrity.lost == 1 && storm.ledger.lostNames[0].contains("after a requeue"))
+        storm.deliver(send, redelivered: true)
+        #expect(storm.ledger.integrity.isClean && storm.ledger.owed == 0)
     }
 
-    @Test func theUnconfirmedMayComeOrNot() {
-        var story = Story()
-        let connection = story.open()
-        let sends = (0..<2).map { _ in story.send(connection, confirmed: false) }
-        story.deliver(sends[1])
-        #expect(story.ledger.integrity.isClean && story.ledger.owed == 0)
-        // The confirm may come behind the ack.
-        story.ledger.confirm(sends[1], at: .zero)
-        #expect(story.ledger.owed == 0)
-        story.ledger.confirm(sends[0], at: .zero)
-        #expect(story.ledger.integrity.lost == 1)
+    @Test func unconfirmedSendsNeedNotBeDelivered() {
+        var storm = StormFixture()
+        let connection = storm.open()
+        let sends = (0..<2).map { _ in storm.send(connection, confirmed: false) }
+        storm.deliver(sends[1])
+        #expect(storm.ledger.integrity.isClean && storm.ledger.owed == 0)
+        // The confirm may arrive after the ack.
+        storm.ledger.confirm(sends[1], at: .zero)
+        #expect(storm.ledger.owed == 0)
+        storm.ledger.confirm(sends[0], at: .zero)
+        #expect(storm.ledger.integrity.lost == 1)
     }
 
-    @Test func eachSendExplainsOneUnflaggedDelivery() {
-        var story = Story()
+    @Test func eachSendPermitsOneUnflaggedDelivery() {
+        var storm = StormFixture()
         // The same message on two connections: two sends.
-        let first = story.send(story.open(), confirmed: false)
-        let second = story.send(story.open())
-        story.deliver(first)
-        story.deliver(second)
-        #expect(story.ledger.integrity.isClean)
-        story.deliver(second)
-        #expect(story.ledger.integrity.duplicatesUnexplained == 1)
-        #expect(story.ledger.notes.count == 1 && story.ledger.notes[0].contains("without the redelivered flag"))
+        let first = storm.send(storm.open(), confirmed: false)
+        let second = storm.send(storm.open())
+        storm.deliver(first)
+        storm.deliver(second)
+        #expect(storm.ledger.integrity.isClean)
+        storm.deliver(second)
+        #expect(storm.ledger.integrity.duplicatesUnexplained == 1)
+        #expect(storm.ledger.notes.count == 1 && storm.ledger.notes[0].contains("without the redelivered flag"))
     }
 
-    @Test func theFlagExplainsARepetition() {
-        var story = Story()
-        let send = story.send(story.open())
-        story.deliver(send, acked: false)
-        story.deliver(send, redelivered: true)
-        story.deliver(send, redelivered: true)
-        #expect(story.ledger.integrity.isClean && story.ledger.redeliveries == 2)
+    @Test func redeliveredFlagPermitsDuplicates() {
+        var storm = StormFixture()
+        let send = storm.send(storm.open())
+        storm.deliver(send, acked: false)
+        storm.deliver(send, redelivered: true)
+        storm.deliver(send, redelivered: true)
+        #expect(storm.ledger.integrity.isClean && storm.ledger.redeliveries == 2)
     }
 
-    @Test func orderIsJudgedPerConnectionAndConsumer() {
-        var story = Story()
-        let (left, right) = (story.open(), story.open())
-        let a = (0..<4).map { _ in story.send(left) }
-        let b = (0..<2).map { _ in story.send(right) }
-        for send in [b[0], a[0], b[1], a[1]] { story.deliver(send) }
-        story.deliver(a[3], consumer: 1)
-        story.deliver(a[2])
-        #expect(story.ledger.integrity.reordered == 0)
-        let late = (0..<2).map { _ in story.send(right) }
-        story.deliver(late[1])
-        story.deliver(late[0])
-        #expect(story.ledger.integrity.reordered == 1)
-        #expect(story.ledger.notes.last?.contains("delivered out of order: send 2 of connection 1") == true)
+    @Test func orderIsCheckedPerConnectionAndConsumer() {
+        var storm = StormFixture()
+        let (left, right) = (storm.open(), storm.open())
+        let a = (0..<4).map { _ in storm.send(left) }
+        let b = (0..<2).map { _ in storm.send(right) }
+        for send in [b[0], a[0], b[1], a[1]] { storm.deliver(send) }
+        storm.deliver(a[3], consumer: 1)
+        storm.deliver(a[2])
+        #expect(storm.ledger.integrity.reordered == 0)
+        let late = (0..<2).map { _ in storm.send(right) }
+        storm.deliver(late[1])
+        storm.deliver(late[0])
+        #expect(storm.ledger.integrity.reordered == 1)
+        #expect(storm.ledger.notes.last?.contains("delivered out of order: send 2 of connection 1") == true)
     }
 
-    @Test func anAckThatWasTakenOverHolds() {
-        var story = Story()
-        let send = story.send(story.open())
-        story.deliver(send)
-        // Not certain yet: the consumer's node may have died with the ack.
-        story.deliver(send, redelivered: true)
-        #expect(story.ledger.undone == 0)
-        story.ledger.settle(send)
-        story.deliver(send, redelivered: true)
-        #expect(story.ledger.undone == 1)
-        #expect(story.ledger.notes.last?.contains("delivered after its ack") == true)
+    @Test func redeliveryAfterASettledAckIsAViolation() {
+        var storm = StormFixture()
+        let send = storm.send(storm.open())
+        storm.deliver(send)
+        // The ack is not known to be applied yet: it may have been lost with the consumer's node.
+        storm.deliver(send, redelivered: true)
+        #expect(storm.ledger.undone == 0)
+        storm.ledger.settle(send)
+        storm.deliver(send, redelivered: true)
+        #expect(storm.ledger.undone == 1)
+        #expect(storm.ledger.notes.last?.contains("delivered after its ack") == true)
     }
 
-    @Test func strangersAndDamageAreCounted() {
-        var story = Story()
-        let send = story.send(story.open(queue: 1))
-        #expect(story.deliver(send, queue: 0) == nil)
-        #expect(story.ledger.foreign == 1)
-        #expect(story.deliver(StormLedger.Send(connection: 9, sequence: 0)) == nil)
-        #expect(story.ledger.foreign == 2)
-        #expect(story.deliver(StormLedger.Send(connection: 0, sequence: 1), queue: 1) == nil)
-        #expect(story.ledger.deliver(nil, queue: 1, consumer: 0, redelivered: false, at: .zero) == nil)
-        #expect(story.ledger.corrupt == 2 && story.ledger.integrity.corrupt == 2)
-        #expect(!story.ledger.integrity.isClean)
+    @Test func foreignAndCorruptMessagesAreCounted() {
+        var storm = StormFixture()
+        let send = storm.send(storm.open(queue: 1))
+        #expect(storm.deliver(send, queue: 0) == nil)
+        #expect(storm.ledger.foreign == 1)
+        #expect(storm.deliver(StormLedger.Send(connection: 9, sequence: 0)) == nil)
+        #expect(storm.ledger.foreign == 2)
+        #expect(storm.deliver(StormLedger.Send(connection: 0, sequence: 1), queue: 1) == nil)
+        #expect(storm.ledger.deliver(nil, queue: 1, consumer: 0, redelivered: false, at: .zero) == nil)
+        #expect(storm.ledger.corrupt == 2 && storm.ledger.integrity.corrupt == 2)
+        #expect(!storm.ledger.integrity.isClean)
     }
 
-    @Test func theLongestSilenceOfAQueueIsFound() {
-        var story = Story()
-        let connections = [story.open(queue: 0), story.open(queue: 1)]
+    @Test func findsTheLongestConfirmGapOfAnyQueue() {
+        var storm = StormFixture()
+        let connections = [storm.open(queue: 0), storm.open(queue: 1)]
         for (milliseconds, queue) in [(0, 0), (0, 1), (10, 0), (300, 1), (310, 0), (320, 1)] {
-            story.now = .zero + .milliseconds(UInt64(milliseconds))
-            _ = story.send(connections[queue])
+            storm.now = .zero + .milliseconds(UInt64(milliseconds))
+            _ = storm.send(connections[queue])
         }
-        let longest = story.ledger.endRound(at: .zero + .milliseconds(330))
+        let longest = storm.ledger.endRound(at: .zero + .milliseconds(330))
         #expect(longest.queue == 0 || longest.queue == 1)
         #expect(longest.gap.length == .milliseconds(300))
-        #expect(story.ledger.endRound(at: nil).gap.length == .zero)
-        // One that goes on counts.
-        let open = story.ledger.endRound(at: .zero + .milliseconds(810))
+        #expect(storm.ledger.endRound(at: nil).gap.length == .zero)
+        // A gap that is still open counts too.
+        let open = storm.ledger.endRound(at: .zero + .milliseconds(810))
         #expect(open.queue == 0 && open.gap.length == .milliseconds(500))
         #expect(open.gap.began == .zero + .milliseconds(310))
     }
 
-    /// Random histories that a correct queue could have made are clean, and each planted lie is found.
+    /// Random histories of a correct queue are clean, and each injected violation is detected.
     @Test(arguments: 1...30 as ClosedRange<UInt64>)
     func lossesDuplicatesAndSwapsAreFoundInRandomHistories(_ seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        var story = Story()
+        var storm = StormFixture()
         var queue: [StormLedger.Send] = []
         for _ in 0..<5 {
-            let connection = story.open()
-            for _ in 0..<100 { queue.append(story.send(connection, confirmed: !random.oneIn(9))) }
+            let connection = storm.open()
+            for _ in 0..<100 { queue.append(storm.send(connection, confirmed: !random.oneIn(9))) }
         }
-        // What was given back comes again, flagged, at once or later.
+        // Requeued messages are redelivered with the flag, immediately or later.
         func replay(_ order: [StormLedger.Send]) -> StormLedger {
-            var story = story
+            var storm = storm
             var random = random
             var returned: [StormLedger.Send] = []
             for send in order {
                 let isAcked = !random.oneIn(6)
-                story.deliver(send, acked: isAcked)
+                storm.deliver(send, acked: isAcked)
                 if !isAcked { returned.append(send) }
-                if random.oneIn(10) { while let back = returned.popLast() { story.deliver(back, redelivered: true) } }
+                if random.oneIn(10) { while let back = returned.popLast() { storm.deliver(back, redelivered: true) } }
             }
-            while let back = returned.popLast() { story.deliver(back, redelivered: true) }
-            return story.ledger
+            while let back = returned.popLast() { storm.deliver(back, redelivered: true) }
+            return storm.ledger
         }
         #expect(replay(queue).integrity.isClean)
         let index = Int(random.next(below: 99)) + 100 * Int(random.next(below: 5))
-        var lie = queue
-        lie.swapAt(index, index + 1)
-        #expect(replay(lie).integrity.reordered == 1)
-        lie = queue
-        lie.insert(queue[index], at: index + Int(random.next(below: 20)) + 1 < queue.count ? index + 1 : queue.count)
-        #expect(replay(lie).integrity.duplicatesUnexplained == 1)
-        lie = queue
-        let confirmed = story.ledger.integrity.confirmed
-        lie.remove(at: index)
-        let isOwed = replay(lie).integrity.lost == 1
-        story.ledger.confirm(queue[index], at: .zero)
-        #expect(isOwed == (story.ledger.integrity.confirmed == confirmed))
+        var faulty = queue
+        faulty.swapAt(index, index + 1)
+        #expect(replay(faulty).integrity.reordered == 1)
+        faulty = queue
+        faulty.insert(queue[index], at: index + Int(random.next(below: 20)) + 1 < queue.count ? index + 1 : queue.count)
+        #expect(replay(faulty).integrity.duplicatesUnexplained == 1)
+        faulty = queue
+        let confirmed = storm.ledger.integrity.confirmed
+        faulty.remove(at: index)
+        let isOwed = replay(faulty).integrity.lost == 1
+        storm.ledger.confirm(queue[index], at: .zero)
+        #expect(isOwed == (storm.ledger.integrity.confirmed == confirmed))
     }
 }
 
 @Suite struct StormSubscriptionTests {
     private func send(_ number: UInt64) -> StormLedger.Send { StormLedger.Send(connection: 0, sequence: number) }
 
-    @Test func thePrefetchTellsWhichAcksWereTakenOver() {
+    @Test func prefetchLimitImpliesWhichAcksWereApplied() {
         var subscription = StormSubscription(prefetch: 3)
         for number in 0..<3 as Range<UInt64> { #expect(subscription.deliver(send(number)) == nil) }
         #expect(subscription.acknowledge(1) == send(0))
@@ -212,13 +212,13 @@ private struct Story {
         #expect(subscription.close() == [send(3)])
     }
 
-    @Test func moreThanThePrefetchShows() {
+    @Test func deliveriesBeyondThePrefetchAreCounted() {
         var subscription = StormSubscription(prefetch: 2)
         for number in 0..<3 as Range<UInt64> { #expect(subscription.deliver(send(number)) == nil) }
         #expect(subscription.excess == 1)
     }
 
-    @Test func aDeliveryBeyondThePrefetchHidesNoAck() {
+    @Test func deliveriesBeyondThePrefetchCanStillBeAcked() {
         var subscription = StormSubscription(prefetch: 2)
         for number in 0..<3 as Range<UInt64> { _ = subscription.deliver(send(number)) }
         #expect((1...3).map { subscription.acknowledge($0) } == [send(0), send(1), send(2)])

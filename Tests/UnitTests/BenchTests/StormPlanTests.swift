@@ -11,13 +11,13 @@ import Testing
         return (0..<count).map { _ in plan.next() }
     }
 
-    @Test func theSeedDecides() {
+    @Test func sameSeedGivesTheSamePlan() {
         #expect(rounds(50, seed: 7, nodes: 5) == rounds(50, seed: 7, nodes: 5))
         #expect(rounds(50, seed: 7, nodes: 5) != rounds(50, seed: 8, nodes: 5))
     }
 
     @Test(arguments: [3, 5], 1...20 as ClosedRange<UInt64>)
-    func everyKindHasItsTurnAndDamageStaysOnOneNode(_ nodes: Int, _ seed: UInt64) {
+    func planUsesEveryFaultKindAndCorruptsOnlyOneNode(_ nodes: Int, _ seed: UInt64) {
         let faults = rounds(60, seed: seed, nodes: nodes).flatMap(\.faults)
         let kinds = Set(faults.map(\.kind))
         #expect(kinds == Set(StormFaultKind.allCases.filter { $0 != .ring || nodes == 5 }))
@@ -37,7 +37,7 @@ import Testing
         }
     }
 
-    @Test func scriptsAreToldWhatWasDrawn() {
+    @Test func faultsTranslateToScriptArguments() {
         var fault = StormFault(kind: .cutOneWay, node: 2, milliseconds: 1_050)
         fault.direction = .in
         #expect(fault.steps(nodes: 3) == [.run([["Chaos/partition", "2", "--one-way", "in", "--for", "1.050"]])])
@@ -68,17 +68,17 @@ import Testing
         return StormReport(options: StormOptions(addresses: addresses, commands: .scripts(".")))
     }
 
-    @Test func everyFaultOfTheBrokerShowsInVerdictAndExit() {
+    @Test func everyViolationFailsTheVerdict() {
         #expect(report.isClean)
         #expect(report.verdict == "lost 0, unexplained duplicates 0, order violations 0, acks undone 0")
-        let spoil: [(inout StormReport) -> Void] = [
+        let violations: [(inout StormReport) -> Void] = [
             { $0.integrity.lost = 1 }, { $0.integrity.duplicatesUnexplained = 1 }, { $0.integrity.reordered = 1 },
             { $0.undone = 1 }, { $0.integrity.corrupt = 1 }, { $0.integrity.foreign = 1 },
             { $0.integrity.unconfirmed = 1 }, { $0.excess = 1 }, { $0.breaches = 1 }, { $0.repeatedConfirms = 1 },
             { $0.left = 1 }, { $0.metadataCameBack = 1 },
             { $0.problems = ["node 1 exited unexpectedly"] },
         ]
-        for change in spoil {
+        for change in violations {
             var report = report
             change(&report)
             #expect(!report.isClean)

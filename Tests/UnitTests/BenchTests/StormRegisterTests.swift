@@ -15,17 +15,17 @@ extension StormRegister {
 }
 
 @Suite struct StormRegisterTests {
-    private func made(messages: UInt64 = 0) -> StormRegister {
+    private func createdRegister(messages: UInt64 = 0) -> StormRegister {
         var register = StormRegister(name: "host h", start: .zero)
         register.step(to: "number 1")
         register.fill(messages)
         return register
     }
 
-    @Test func whatStaysAsAnsweredIsFine() {
-        var register = made(messages: 10)
+    @Test func confirmedStateIsExpected() {
+        var register = createdRegister(messages: 10)
         #expect(register.see("number 1", messages: 10) == .expected)
-        // What was not confirmed may be there as well.
+        // Unconfirmed messages may be present as well.
         #expect(register.see("number 1", messages: 12) == .expected)
         register.step(to: "gone")
         #expect(register.see("gone") == .expected)
@@ -33,8 +33,8 @@ extension StormRegister {
         #expect(register.notes.isEmpty)
     }
 
-    @Test func aDeletionThatComesBackTakesMessagesWithIt() {
-        var register = made()
+    @Test func repeatedDeletionCountsAsAWrongStateAndLostMessages() {
+        var register = createdRegister()
         register.step(to: "gone")
         register.step(to: "number 2")
         register.fill(10)
@@ -47,35 +47,35 @@ extension StormRegister {
             ])
     }
 
-    @Test func messagesMayBeMissingWhereTheStateIsRight() {
-        var register = made(messages: 8)
+    @Test func missingMessagesAreLostEvenIfTheStateIsCorrect() {
+        var register = createdRegister(messages: 8)
         #expect(register.see("number 1", messages: 1) == .wrong)
         #expect(register.cameBack == 0 && register.lost == 7)
     }
 
-    @Test func aStepWithoutAnAnswerIsDecidedByItsEffect() {
-        var register = made(messages: 10)
+    @Test func unansweredStepIsResolvedByObservation() {
+        var register = createdRegister(messages: 10)
         register.step(to: "gone", answered: false)
-        // The messages may go at any moment, and that is all right.
+        // The deletion may take effect at any time, so no messages are expected.
         #expect(register.messages == 0)
         #expect(register.see("number 1") == .undecided)
         #expect(register.see("gone") == .expected)
-        // From then on it must not happen again.
+        // Once observed, the deletion must not take effect again.
         register.step(to: "number 2")
         #expect(register.see("gone") == .wrong)
         #expect(register.unanswered == 1 && register.cameBack == 1 && register.lost == 0)
     }
 
-    @Test func whatNeitherStepLeadsToCameBack() {
-        var register = made()
+    @Test func stateOlderThanBothCandidatesIsWrong() {
+        var register = createdRegister()
         register.step(to: "gone")
         register.step(to: "number 2", answered: false)
         #expect(register.see("number 1") == .wrong)
         #expect(register.cameBack == 1)
     }
 
-    @Test func nothingIsKnownOfAnotherObject() {
-        var register = made(messages: 10)
+    @Test func switchingToANewObjectResetsTheState() {
+        var register = createdRegister(messages: 10)
         register.startAnew(name: "host i")
         #expect(register.state == nil && register.messages == 0)
         register.step(to: "number 2", answered: false)
@@ -84,9 +84,9 @@ extension StormRegister {
         #expect(register.cameBack == 0 && register.steps == 2)
     }
 
-    /// Nodes that answer, act without an answer or do nothing: all is well until a step takes effect twice.
+    /// A node may reply, act without replying, or do nothing. Only a step that takes effect twice is a violation.
     @Test(arguments: 1...50 as ClosedRange<UInt64>)
-    func onlyWhatTakesEffectTwiceIsFound(_ seed: UInt64) {
+    func onlyStepsThatTakeEffectTwiceAreReported(_ seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var register = StormRegister(name: "host 0", start: .zero)
         var actual = "gone"

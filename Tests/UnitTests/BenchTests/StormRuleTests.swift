@@ -8,14 +8,14 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 }
 
 @Suite struct StormRuleTests {
-    @Test func nothingDiesInAPlainQueue() {
+    @Test func plainQueueMustNotDeadLetter() {
         var rule = PlainRule()
         #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "rejected")) != nil)
         #expect(rule.deliver(StormDelivery(send(0), consumer: 0)) == nil)
     }
 
-    /// Its commit may have happened although nobody heard so.
-    @Test func whatIsCarriedTwiceSaysSo() {
+    /// A transaction may have committed although the client received no reply.
+    @Test func transactionalQueueMayRedeliverOnlyWithTheFlag() {
         var ledger = StormLedger(run: 7, rules: [TransactionRule(), PlainRule()], start: .zero)
         for queue in 0...1 {
             let connection = ledger.open(publisher: 0, queue: queue, at: .zero)
@@ -32,7 +32,7 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         #expect(ledger.undone == 2)
     }
 
-    @Test func aKeyHasOneMessageInProgress() {
+    @Test func groupKeyAllowsOneUnackedMessage() {
         var rule = GroupRule()
         #expect(rule.deliver(StormDelivery(send(0), consumer: 0)) == nil)
         #expect(rule.deliver(StormDelivery(send(4), consumer: 0)) == nil)
@@ -42,14 +42,14 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         #expect(rule.deliver(StormDelivery(send(2), consumer: 1)) != nil)
     }
 
-    @Test func aKeyKeepsItsOrderOverAllConsumers() {
+    @Test func groupKeyOrderIsCheckedAcrossConsumers() {
         var rule = GroupRule()
         #expect(rule.deliver(StormDelivery(send(1), consumer: 0)) == nil)
         rule.acknowledge(send(1))
         #expect(rule.deliver(StormDelivery(send(0), consumer: 1, redelivered: true)) != nil)
     }
 
-    @Test(arguments: [1, 2] as [UInt64]) func aBacklogIsDrainedAtTheRate(spacing: UInt64) {
+    @Test(arguments: [1, 2] as [UInt64]) func drainFasterThanTheDeliveryRateIsAViolation(spacing: UInt64) {
         var rule = DeliveryRateRule()
         rule.beginDrain(at: .zero)
         var isKept = true
@@ -60,7 +60,7 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         #expect(isKept == (spacing == 2))
     }
 
-    @Test func messagesExpireInTime() {
+    @Test func messagesMustNotExpireEarly() {
         var rule = TimeToLiveRule(milliseconds: 400)
         #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "expired", age: .milliseconds(400))) == nil)
         #expect(rule.noteDeadLetter(StormLetter(send(1), reason: "expired", age: .seconds(20))) == nil)
@@ -70,20 +70,20 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         #expect(rule.noteDeadLetter(StormLetter(send(3), reason: "maxlen", age: .seconds(20))) != nil)
     }
 
-    @Test func aQueueThatDropsHoldsItsLimit() {
+    @Test func dropHeadQueueMustStayWithinItsLimit() {
         var rule = LengthRule(limit: 60)
         #expect(rule.measure(60) == nil && rule.measure(61) != nil)
         #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "maxlen")) == nil)
         #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "expired")) != nil)
     }
 
-    @Test func aQueueThatRefusesHoldsWhatCameBackBesides() {
+    @Test func rejectPublishQueueMayExceedItsLimitByRequeuedMessages() {
         var rule = LengthRule(limit: 60, returnable: 40)
         #expect(rule.measure(100) == nil && rule.measure(101) != nil)
         #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "maxlen")) != nil)
     }
 
-    @Test func poisonIsDeliveredOnceMoreThanTheLimitSays() {
+    @Test func poisonMessageIsDeliveredAtMostLimitPlusOneTimes() {
         var rule = DeliveryLimitRule(limit: 3)
         let poison = (0..<100).map { send($0) }.filter(DeliveryLimitRule.isPoison)
         #expect(poison.count == 2)
@@ -100,18 +100,18 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         #expect(rule.deliver(StormDelivery(poison[1], consumer: 0)) != nil)
     }
 
-    @Test func nothingDiesOfTheLimitThatDidNotFailSoOften() {
+    @Test func deadLetteringBeforeTheDeliveryLimitIsAViolation() {
         var rule = DeliveryLimitRule(limit: 3)
         for _ in 0..<3 { _ = rule.deliver(StormDelivery(send(7), consumer: 0)) }
         #expect(rule.noteDeadLetter(StormLetter(send(7), reason: "delivery_limit")) != nil)
         #expect(rule.noteDeadLetter(StormLetter(send(8), reason: "delivery_limit")) != nil)
-        // A lost connection fails what was on its way, too.
+        // A lost connection also counts as a failed delivery for in-flight messages.
         rule.lost(consumer: 0)
         #expect(rule.noteDeadLetter(StormLetter(send(7), reason: "delivery_limit")) == nil)
         #expect(rule.noteDeadLetter(StormLetter(send(8), reason: "delivery_limit")) != nil)
     }
 
-    @Test func higherPrioritiesGoFirstInTheEnd() {
+    @Test func priorityOrderIsCheckedOnlyDuringTheFinalDrain() {
         // Levels are 0, 1, 2, 0 …
         var rule = PriorityRule()
         for number in 0..<6 as Range<UInt64> { #expect(rule.deliver(StormDelivery(send(number), consumer: 0)) == nil) }
@@ -123,11 +123,11 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         #expect(rule.deliver(StormDelivery(send(11), consumer: 0)) != nil)
     }
 
-    @Test func oneConsumerIsServedUntilItIsGone() {
-        func judge(losses: Int, _ taker: (UInt64) -> Int) -> String? {
+    @Test func singleActiveConsumerChangesOnlyAfterALoss() {
+        func judge(losses: Int, _ consumerOf: (UInt64) -> Int) -> String? {
             var rule = SingleActiveRule(consumers: 2)
             for number in 0..<100 as Range<UInt64> {
-                _ = rule.deliver(StormDelivery(send(number), consumer: taker(number)))
+                _ = rule.deliver(StormDelivery(send(number), consumer: consumerOf(number)))
                 _ = rule.deliver(StormDelivery(send(number), consumer: 2, redelivered: true))
             }
             for _ in 0..<losses { rule.lost(consumer: 0) }
@@ -149,24 +149,24 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         return (ledger, stamps)
     }
 
-    @Test func aDeadLetterEndsADebt() {
+    @Test func deadLetterAccountsForAConfirmedMessage() {
         var (ledger, stamps) = ledger(TimeToLiveRule(milliseconds: 1))
         #expect(ledger.owed == 3)
         for stamp in stamps { ledger.noteDeadLetter(stamp, queue: 1, reason: "expired", at: .zero + .seconds(1)) }
-        // After a failover one may come again.
+        // After a failover, a dead letter may be repeated.
         ledger.noteDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero + .seconds(1))
         #expect(ledger.owed == 0 && ledger.integrity.isClean && ledger.breaches == 0 && ledger.notes.isEmpty)
         #expect(ledger.letters == ["expired": 4])
     }
 
-    @Test func aBrokenRuleIsNoted() {
+    @Test func ruleViolationsAreRecorded() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
         ledger.noteDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero)
         ledger.measure(2, queue: 1, at: .zero)
         #expect(ledger.breaches == 2 && ledger.notes.count == 2)
     }
 
-    @Test func whatIsJudgedInTheEndIsNoted() {
+    @Test func finalChecksRecordViolations() {
         var (ledger, _) = ledger(SingleActiveRule(consumers: 2))
         let connection = ledger.open(publisher: 0, queue: 1, at: .zero)
         for number in 0..<100 {
@@ -178,14 +178,14 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         #expect(ledger.breaches == 1)
     }
 
-    @Test func nothingDiesAfterItsAck() {
+    @Test func deadLetterAfterASettledAckIsAViolation() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
         ledger.settle(send(stamps[0].sequence))
         ledger.noteDeadLetter(stamps[0], queue: 1, reason: "maxlen", at: .zero)
         #expect(ledger.undone == 1)
     }
 
-    @Test func strangeLettersAreCounted() {
+    @Test func foreignAndCorruptDeadLettersAreCounted() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
         ledger.noteDeadLetter(stamps[0], queue: nil, reason: "maxlen", at: .zero)
         ledger.noteDeadLetter(stamps[0], queue: 0, reason: "maxlen", at: .zero)
@@ -194,7 +194,7 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         #expect(ledger.corrupt == 1 && ledger.owed == 3)
     }
 
-    /// Priorities part the order: each has its own.
+    /// Order is checked separately for each priority.
     @Test func orderIsKeptWithinAPriority() {
         var (ledger, stamps) = ledger(PriorityRule())
         let connection = ledger.open(publisher: 0, queue: 1, at: .zero)

@@ -6,7 +6,7 @@ import Testing
 @Suite struct TrialLedgerTests {
     private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
 
-    /// A message a millisecond, confirmed after one and delivered after two, up to the fault at 100 ms.
+    /// One message per millisecond, confirmed after 1 ms and delivered after 2 ms, until the fault at 100 ms.
     private func untilFault() -> TrialLedger {
         var ledger = TrialLedger(run: 7)
         for time in 0..<100 as Range<UInt64> {
@@ -19,9 +19,9 @@ import Testing
         return ledger
     }
 
-    @Test func onlyWhatWasSentAfterTheFaultEndsTheOutage() {
+    @Test func onlyMessagesSentAfterTheFaultEndTheOutage() {
         var ledger = untilFault()
-        // In flight when it happened.
+        // This message was in flight at the fault.
         ledger.confirm(99, sentAt: at(99), at: at(110))
         ledger.deliver(ledger.stamp(of: 99), redelivered: false, at: at(111))
         #expect(!ledger.isRecovered && ledger.outage(takenOver: nil)?.length == nil)
@@ -36,7 +36,7 @@ import Testing
         #expect(ledger.firstDelivery == at(140) && ledger.firstConfirm == at(145))
     }
 
-    /// A node that stops serves on until others take over: what is missing then is the outage.
+    /// A stopping node keeps serving until another node takes over, so the outage is the later gap.
     @Test func aGapAfterTheFirstNewMessagesIsTheOutage() {
         var ledger = untilFault()
         for time in 100..<130 as Range<UInt64> {
@@ -50,10 +50,10 @@ import Testing
         ledger.deliver(ledger.stamp(of: 130), redelivered: false, at: at(151))
         #expect(ledger.outage(takenOver: nil)?.length == .milliseconds(21))
         #expect(ledger.outage(takenOver: nil)?.began == at(130))
-        // Others had taken over before that, or after it began.
+        // The gap counts only if the takeover happened after the gap began.
         #expect(ledger.outage(takenOver: at(129))?.length == .milliseconds(2))
         #expect(ledger.outage(takenOver: at(140))?.length == .milliseconds(21))
-        // Once the fault is over nothing is added to it.
+        // Gaps after the fault has been healed do not extend the outage.
         ledger.enter(.restored)
         _ = ledger.publish(due: at(152), at: at(152))
         ledger.confirm(131, sentAt: at(152), at: at(400))
@@ -61,7 +61,7 @@ import Testing
         #expect(ledger.outage(takenOver: nil)?.length == .milliseconds(21))
     }
 
-    /// What was missing before the fault does not count.
+    /// The part of a gap that precedes the fault does not count.
     @Test func theOutageBeginsWithTheFault() {
         var ledger = untilFault()
         _ = ledger.publish(due: at(101), at: at(101))
@@ -72,8 +72,8 @@ import Testing
         #expect(ledger.deliveryGaps[TrialLedger.Phase.outage.rawValue].length == .milliseconds(5))
     }
 
-    /// A message sent before the fault and again after it tells of the broker's confirms, not of its deliveries.
-    @Test func aResendConfirmsButItsDeliveryMayBeOld() {
+    /// If a message is sent both before and after the fault, its delivery may come from the first send.
+    @Test func resendCountsAsFirstConfirmButNotAsFirstDelivery() {
         var ledger = untilFault()
         ledger.resend(99, behind: false)
         ledger.deliver(ledger.stamp(of: 99), redelivered: false, at: at(130))
@@ -104,7 +104,7 @@ import Testing
         #expect(ledger.latenciesBefore.count == 1)
     }
 
-    @Test func completeIsConfirmedAndDelivered() {
+    @Test func completeRequiresConfirmAndDelivery() {
         var ledger = TrialLedger(run: 7)
         #expect(ledger.isComplete)
         _ = ledger.publish(due: at(1), at: at(1))

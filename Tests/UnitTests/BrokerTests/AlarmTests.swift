@@ -8,7 +8,7 @@ import Replication
 import Testing
 import Topology
 
-/// Memory and disk alarms: when they are raised, who waits, and who does not.
+/// Memory and disk alarms: when they are raised, and which clients they block.
 @Suite struct AlarmTests {
     // MARK: Measuring
 
@@ -16,7 +16,7 @@ import Topology
         ResourceReading(memoryUsed: memory, diskFree: disk)
     }
 
-    @Test func raisesAtTheLimitAndClearsSomeWayBack() {
+    @Test func alarmIsRaisedAtTheLimitAndClearsWithHysteresis() {
         var monitor = ResourceMonitor(ResourceLimits(memory: 1_000, diskFree: 100))
         #expect(monitor.observe(reading(memory: 999, disk: 101)) == [])
         #expect(monitor.observe(reading(memory: 1_000, disk: 101)) == .memory)
@@ -28,20 +28,20 @@ import Topology
         #expect(monitor.state.alarms == [])
     }
 
-    @Test func aLogWithoutSpaceIsADiskAlarmWhateverIsMeasured() {
+    @Test func lackOfLogSpaceRaisesADiskAlarmRegardlessOfReadings() {
         var monitor = ResourceMonitor(ResourceLimits(memory: 1_000, diskFree: 100))
         #expect(monitor.observe(reading(memory: 1, disk: 500)) == [])
         #expect(monitor.observe(logSpace: .short) == .disk)
         #expect(monitor.observe(logSpace: .exhausted) == [])
         #expect(monitor.observe(reading(memory: 1, disk: 500)) == [] && monitor.state.alarms == .disk)
         #expect(monitor.observe(reading(disk: 50)) == [])
-        // Both causes must go.
+        // The alarm clears only when both the log space and the disk reading have recovered.
         #expect(monitor.observe(logSpace: .sufficient) == [] && monitor.state.alarms == .disk)
         #expect(monitor.observe(logSpace: .short) == [] && monitor.observe(reading(disk: 500)) == [])
         #expect(monitor.observe(logSpace: .sufficient) == .disk && monitor.state.alarms == [])
     }
 
-    @Test func whatCannotBeMeasuredChangesNothing() {
+    @Test func missingReadingsLeaveAlarmsUnchanged() {
         var monitor = ResourceMonitor(ResourceLimits(memory: 1_000, diskFree: 100))
         #expect(monitor.observe(reading()) == [])
         #expect(monitor.observe(reading(memory: 2_000, disk: 0)) == [.memory, .disk])
@@ -49,7 +49,7 @@ import Topology
         #expect(monitor.state.reading == reading(memory: 2_000, disk: 0))
     }
 
-    @Test func takesTheExtremesOfLimits() {
+    @Test func handlesZeroAndMaximumLimits() {
         var none = ResourceMonitor(ResourceLimits())
         #expect(none.observe(reading(memory: .max - 1, disk: 1)) == [])
         // As in RabbitMQ, a watermark of 0 holds all publishers back.
@@ -58,7 +58,7 @@ import Topology
         #expect(ResourceLimit.relative(1_000).bytes(memory: .max) == .max)
     }
 
-    @Test func givesRabbitMQsReasons() {
+    @Test func alarmReasonsMatchRabbitMQ() {
         #expect(ResourceAlarms.memory.reason == "low on memory" && ResourceAlarms.disk.reason == "low on disk")
         #expect(ResourceAlarms([.memory, .disk]).reason == "low on memory & disk")
         #expect(ResourceAlarms().reason == nil)
@@ -74,7 +74,7 @@ import Topology
                     "/sys/fs/cgroup/memory.max": "max\n",
                 ], 4_096
             ),
-            // Version 2: the process's own group, one around it, and in a container.
+            // cgroup v2: a limit on the process's own group, on a parent group, and in a container.
             (
                 [
                     "/proc/meminfo": "MemTotal: 4 kB\n", "/proc/self/cgroup": "0::/a/b\n",
@@ -88,7 +88,7 @@ import Topology
                 ], 9
             ),
             (["/proc/self/cgroup": "0::/../x\n", "/sys/fs/cgroup/memory.max": "7\n"], 7),
-            // Version 1, where no limit is a very high one.
+            // cgroup v1, which represents "unlimited" as a very high limit.
             (
                 [
                     "/proc/meminfo": "MemTotal: 4 kB\n", "/proc/self/cgroup": "5:cpu:/\n4:hugetlb,memory:/d\n",
@@ -110,7 +110,7 @@ import Topology
             ),
             ([:], nil), (["/proc/meminfo": "MemTotal: many\n", "/proc/self/cgroup": "nonsense\n0::\n::"], nil),
         ] as [([String: String], UInt64?)])
-    func findsTheMemoryOfTheProcess(files: [String: String], bytes: UInt64?) {
+    func readsTheMemoryLimitFromProcAndCgroups(files: [String: String], bytes: UInt64?) {
         #expect(SystemMemory.available { files[$0] } == bytes)
     }
 
@@ -135,7 +135,7 @@ import Topology
             (["/proc/self/cgroup": "0::/\n", "/sys/fs/cgroup/cpu.max": "1 0"], 16), ([:], 16),
             (["/proc/self/status": "Name:\twarren\nCpus_allowed:\t01,000000f3\nCpus_allowed_list:\t0-1,4-7,32\n"], 7),
         ] as [([String: String], Int)])
-    func findsTheProcessorsOfTheProcess(files: [String: String], processors: Int) {
+    func readsTheProcessorCountFromProcAndCgroups(files: [String: String], processors: Int) {
         #expect(ControlGroup.processors(online: 16) { files[$0] } == processors)
     }
 
@@ -147,8 +147,8 @@ import Topology
 
     // MARK: A cluster
 
-    private static let low = ResourceReading(memoryUsed: 10, diskFree: 10)
-    private static let fine = ResourceReading(memoryUsed: 10, diskFree: 10_000)
+    private static let lowDisk = ResourceReading(memoryUsed: 10, diskFree: 10)
+    private static let healthy = ResourceReading(memoryUsed: 10, diskFree: 10_000)
 
     private func cluster(_ nodes: UInt16) -> TestCluster {
         var configuration = BrokerConfiguration()
@@ -160,28 +160,28 @@ import Topology
         TestClient.open(cluster, node: node, properties: ["capabilities": .table(["connection.blocked": true])])
     }
 
-    /// A node measures, and what it has to tell arrives.
+    /// Gives a node a resource reading, and delivers the resulting messages.
     private func observe(_ cluster: TestCluster, _ node: Int, _ reading: ResourceReading) {
         cluster[node].gateway.alarms.observe(reading)
         cluster.run()
     }
 
-    /// The reasons of the `connection.blocked` among what the client has heard.
+    /// The reasons of the `connection.blocked` methods that the client has received.
     private func reasons(_ client: TestClient) -> [String] {
         client.hearMethods().compactMap { method in
             if case .connectionBlocked(let blocked) = method { blocked.reason } else { nil }
         }
     }
 
-    @Test func holdsPublishersBackUnderAnAlarm() {
+    @Test func alarmBlocksPublishers() {
         let cluster = cluster(1)
         let client = client(cluster)
-        observe(cluster, 1, AlarmTests.low)
+        observe(cluster, 1, AlarmTests.lowDisk)
         #expect(client.hear() == [] && client.isReading)
         client.publish("a", key: "nowhere")
         #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["blocked"])
-        observe(cluster, 1, AlarmTests.fine)
+        observe(cluster, 1, AlarmTests.healthy)
         #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
         #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["running"])
         observe(cluster, 1, ResourceReading(memoryUsed: 1_000, diskFree: 1))
@@ -189,25 +189,25 @@ import Topology
         #expect(reasons(client) == ["low on memory & disk"])
     }
 
-    @Test func holdsPublishersOfAllNodesBack() {
+    @Test func alarmOnOneNodeBlocksPublishersOnAllNodes() {
         let cluster = cluster(3)
         let clients = (1...3).map { client(cluster, node: $0) }
-        observe(cluster, 2, AlarmTests.low)
+        observe(cluster, 2, AlarmTests.lowDisk)
         for client in clients {
             client.publish("a", key: "nowhere")
             #expect(reasons(client) == ["low on disk"] && client.isBlocked)
         }
         for node in 1...3 { #expect(cluster[node].gateway.alarms.alarmedNodes == [NodeID(2)]) }
-        #expect(cluster[3].gateway.alarms.resources(of: NodeID(2))?.reading == AlarmTests.low)
-        observe(cluster, 2, AlarmTests.fine)
+        #expect(cluster[3].gateway.alarms.resources(of: NodeID(2))?.reading == AlarmTests.lowDisk)
+        observe(cluster, 2, AlarmTests.healthy)
         for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
         #expect(cluster[3].gateway.alarms.alarmedNodes == [])
     }
 
-    @Test func aLogWithoutSpaceHoldsPublishersBackAtOnce() {
+    @Test func lackOfLogSpaceBlocksPublishersImmediately() {
         let cluster = cluster(3)
         let clients = (1...3).map { client(cluster, node: $0) }
-        observe(cluster, 2, AlarmTests.fine)
+        observe(cluster, 2, AlarmTests.healthy)
         cluster[2].gateway.receive(.logSpaceChanged(.short))
         cluster.run()
         for client in clients {
@@ -219,22 +219,22 @@ import Topology
         for client in clients { #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked) }
     }
 
-    @Test func waitsForTheLastAlarm() {
+    @Test func publishersStayBlockedUntilAllAlarmsClear() {
         let cluster = cluster(3)
         let client = client(cluster)
-        for node in [2, 3] { observe(cluster, node, AlarmTests.low) }
+        for node in [2, 3] { observe(cluster, node, AlarmTests.lowDisk) }
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"])
-        observe(cluster, 2, AlarmTests.fine)
+        observe(cluster, 2, AlarmTests.healthy)
         #expect(client.hear() == [] && client.isBlocked)
-        observe(cluster, 3, AlarmTests.fine)
+        observe(cluster, 3, AlarmTests.healthy)
         #expect(client.hear() == ["connection.unblocked"] && !client.isBlocked)
     }
 
-    @Test func aLostNodeTakesItsAlarmWithItAndBringsItBack() {
+    @Test func peerAlarmClearsOnDisconnectAndReturnsOnReconnect() {
         let cluster = cluster(2)
         let client = client(cluster)
-        observe(cluster, 2, AlarmTests.low)
+        observe(cluster, 2, AlarmTests.lowDisk)
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"])
         cluster.reset(1, 2)
@@ -246,42 +246,42 @@ import Topology
         #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
     }
 
-    @Test func theLastReportOfALostNodeRaisesNoAlarm() {
+    @Test func lateReportFromADisconnectedNodeRaisesNoAlarm() {
         let cluster = cluster(3)
         cluster.lose(2, at: 1)
-        observe(cluster, 2, AlarmTests.low)
+        observe(cluster, 2, AlarmTests.lowDisk)
         #expect(cluster[1].gateway.alarms.alarmedNodes == [] && cluster[3].gateway.alarms.alarmedNodes == [NodeID(2)])
     }
 
-    @Test func whatWasLostIsToldAgain() {
+    @Test func alarmStateIsResentPeriodically() {
         let cluster = cluster(2)
-        observe(cluster, 2, AlarmTests.low)
+        observe(cluster, 2, AlarmTests.lowDisk)
         cluster.reset(1, 2)
         #expect(cluster[1].gateway.alarms.alarmedNodes == [])
-        // Not with every measurement.
-        observe(cluster, 2, AlarmTests.low)
+        // The state is not resent with every reading.
+        observe(cluster, 2, AlarmTests.lowDisk)
         #expect(cluster[1].gateway.alarms.alarmedNodes == [])
         cluster.tick(1_000)
-        observe(cluster, 2, AlarmTests.low)
+        observe(cluster, 2, AlarmTests.lowDisk)
         #expect(cluster[1].gateway.alarms.alarmedNodes == [NodeID(2)])
     }
 
-    @Test func whoeverIsHeardFirstIsAnswered() {
+    @Test func nodeAnswersAPeersFirstReportWithItsOwnAlarms() {
         let cluster = cluster(2)
-        observe(cluster, 2, AlarmTests.low)
+        observe(cluster, 2, AlarmTests.lowDisk)
         cluster.reset(1, 2)
         cluster[1].gateway.receive(.nodeUp(NodeID(2)))
         cluster.run()
         #expect(cluster[1].gateway.alarms.alarmedNodes == [NodeID(2)])
     }
 
-    @Test func everythingButPublishingGoesOn() {
+    @Test func alarmBlocksOnlyPublishing() {
         let cluster = cluster(1)
         let publisher = client(cluster)
         publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         for body in ["a", "b", "c", "d"] { publisher.publish(body, key: "q") }
         let consumer = client(cluster)
-        observe(cluster, 1, AlarmTests.low)
+        observe(cluster, 1, AlarmTests.lowDisk)
         publisher.publish("e", key: "q")
         #expect(publisher.isBlocked)
 
@@ -302,30 +302,30 @@ import Topology
         #expect(consumer.isReading)
     }
 
-    @Test func messagesWaitInOrderAndWithinALimit() {
+    @Test func blockedPublishesAreBufferedUpToALimit() {
         let cluster = cluster(1)
         let client = client(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        observe(cluster, 1, AlarmTests.low)
+        observe(cluster, 1, AlarmTests.lowDisk)
         var count = 0
         while client.isReading && count < 100 {
             client.publish(String(repeating: "x", count: 50_000), key: "q")
             count += 1
         }
         #expect(count == 21 && cluster.queue("q")?.machine.messagesReady == 0)
-        observe(cluster, 1, AlarmTests.fine)
+        observe(cluster, 1, AlarmTests.healthy)
         #expect(client.isReading && cluster.queue("q")?.machine.messagesReady == 21)
     }
 
-    @Test func theMessageOfAClientThatHasLeftIsStoredAfterTheAlarm() {
+    @Test func blockedPublishOfADisconnectedClientIsStoredAfterTheAlarm() {
         let cluster = cluster(1)
         let client = client(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        observe(cluster, 1, AlarmTests.low)
+        observe(cluster, 1, AlarmTests.lowDisk)
         client.publish("a", key: "q")
         client.disconnect()
         cluster.tick(120_000)
-        observe(cluster, 1, AlarmTests.fine)
+        observe(cluster, 1, AlarmTests.healthy)
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
         #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
@@ -333,7 +333,7 @@ import Topology
     @Test func aBlockedConnectionCanBeClosed() {
         let cluster = cluster(1)
         let client = client(cluster)
-        observe(cluster, 1, AlarmTests.low)
+        observe(cluster, 1, AlarmTests.lowDisk)
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"] && client.isBlocked)
         cluster[1].gateway.shutDown()
@@ -342,9 +342,9 @@ import Topology
         #expect(client.isClosed)
     }
 
-    @Test func resourcesSurviveTheWire() throws {
+    @Test func resourceReportRoundTrips() throws {
         for resources in [
-            NodeResources(reading: AlarmTests.low, limits: ResourceLimits(memory: 5, diskFree: 6), alarms: [.disk]),
+            NodeResources(reading: AlarmTests.lowDisk, limits: ResourceLimits(memory: 5, diskFree: 6), alarms: [.disk]),
             NodeResources(reading: ResourceReading(memoryUsed: nil, diskFree: nil), limits: ResourceLimits()),
         ] {
             var writer = ByteWriter()

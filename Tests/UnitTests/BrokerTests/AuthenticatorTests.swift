@@ -4,7 +4,7 @@ import Primitives
 import Testing
 import Topology
 
-/// Logins through a backend that answers later, and whose users are not in the metadata.
+/// Logins through an asynchronous backend whose users are not in the metadata.
 @Suite struct AuthenticatorTests {
     /// Accepts the passwords `reader`, `none` and `expired`, which name what the user may do.
     private struct SlowBackend: Authenticator {
@@ -66,7 +66,7 @@ import Topology
         return client
     }
 
-    @Test func aPendingLoginHoldsBackOnlyItsOwnConnection() {
+    @Test func pendingLoginBlocksOnlyItsOwnConnection() {
         let (ann, guest, wrong) = (stompClient("ann", "reader"), stompClient("guest", "guest"), stompClient("bob", "x"))
         ann.send("SUBSCRIBE", "id:1", "destination:/amq/queue/q", "receipt:r")
         #expect([ann, guest, wrong].map { $0.hear() } == [[], ["CONNECTED"], []])
@@ -74,14 +74,14 @@ import Topology
         #expect([ann, wrong].map { $0.hear() } == [["CONNECTED", "RECEIPT r"], ["ERROR Bad CONNECT"]])
     }
 
-    @Test func aStoredUserOfTheSameNameLendsNoPermissions() {
+    @Test func backendUserDoesNotInheritPermissionsOfAStoredUserWithTheSameName() {
         let client = stompClient("guest", "reader")
         cluster.tick(300)
         client.send("SEND", "destination:/amq/queue/q")
         #expect(client.hear() == ["CONNECTED", "ERROR access_refused"])
     }
 
-    @Test func aClientMayLeaveDuringItsLogin() {
+    @Test func disconnectDuringLoginLeavesNoConnection() {
         stompClient("ann", "reader").disconnect()
         cluster.tick(300)
         #expect(cluster[1].gateway.connectionSnapshots().map(\.client.user) == ["guest"])
@@ -94,7 +94,7 @@ import Topology
             client.hear() == ["connection.close 320 CONNECTION_FORCED - the credentials of user 'ann' have expired"])
     }
 
-    @Test func aNewSecretReplacesThePermissions() {
+    @Test func updateSecretReplacesThePermissions() {
         let client = amqpClient("reader")
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c")))
         client.send(.connectionUpdateSecret(ConnectionUpdateSecret(newSecret: Bytes("none"), reason: "")), channel: 0)

@@ -5,7 +5,7 @@ import Testing
 import Topology
 
 @Suite struct CertificateTests {
-    /// A value in ASN.1's distinguished encoding.
+    /// Encodes one value in ASN.1 DER.
     private static func der(_ tag: UInt8, _ content: [UInt8]) -> [UInt8] {
         let length: [UInt8] =
             content.count < 128
@@ -17,7 +17,7 @@ import Topology
         der(0x30, der(0x06, type) + der(tag, value))
     }
 
-    /// A certificate with these sets of attributes for a subject.
+    /// A certificate whose subject consists of these attribute sets.
     private static func certificate(_ sets: [[UInt8]]) -> [UInt8] {
         let subject = der(0x30, sets.flatMap { der(0x31, $0) })
         // Ed25519 has no parameters. The subject is read without verifying the signature.
@@ -29,7 +29,7 @@ import Topology
         return der(0x30, der(0x30, body) + algorithm + der(0x03, Array(repeating: 0, count: 65)))
     }
 
-    private static let name = certificate([
+    private static let sampleCertificate = certificate([
         attribute([0x55, 4, 10], Array("Ducks, \"Inc\"".utf8)),
         attribute([0x55, 4, 3], Array("ann".utf8)) + attribute([0x55, 4, 3], [0, 0x62, 0, 0xf6], tag: 0x1e),
         attribute([0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 9, 1], Array("#a@b".utf8), tag: 0x16),
@@ -37,7 +37,7 @@ import Topology
     ])
 
     @Test func readsTheSubjectAsRabbitMQWritesIt() throws {
-        let subject = try #require(CertificateSubject(certificate: CertificateTests.name))
+        let subject = try #require(CertificateSubject(certificate: CertificateTests.sampleCertificate))
         #expect(subject.commonName == "ann,bö")
         #expect(
             subject.distinguishedName
@@ -57,13 +57,13 @@ import Topology
         #expect(commonName([], tag: 0x0c) == "")
     }
 
-    @Test func noBytesAreTooWrong() {
-        let whole = CertificateTests.name
-        for count in 0..<whole.count { _ = CertificateSubject(certificate: Array(whole[..<count])) }
+    @Test func truncatedOrCorruptCertificatesDoNotCrash() {
+        let intact = CertificateTests.sampleCertificate
+        for count in 0..<intact.count { _ = CertificateSubject(certificate: Array(intact[..<count])) }
         var random = SeededRandom(seed: 3)
         for _ in 0..<5_000 {
-            var damaged = whole
-            for _ in 0..<3 { damaged[Int(random.next(below: UInt64(whole.count)))] = UInt8(random.next(below: 256)) }
+            var damaged = intact
+            for _ in 0..<3 { damaged[Int(random.next(below: UInt64(intact.count)))] = UInt8(random.next(below: 256)) }
             _ = CertificateSubject(certificate: damaged)?.distinguishedName
         }
     }
@@ -82,7 +82,7 @@ import Topology
         return client.hear()
     }
 
-    @Test func aCertificateLogsIn() throws {
+    @Test func externalMechanismLogsInByCertificateName() throws {
         var configuration = BrokerConfiguration()
         configuration.logins.certificateName = .commonName
         configuration.logins.mechanisms = [.external]
@@ -93,7 +93,7 @@ import Topology
         #expect(
             login(configuration, CertificateSubject(certificate: ann)) == ["connection.start", "connection.tune"])
         #expect(
-            login(configuration, CertificateSubject(certificate: CertificateTests.name))
+            login(configuration, CertificateSubject(certificate: CertificateTests.sampleCertificate))
                 == ["connection.start", refusal])
         #expect(login(configuration, nil) == ["connection.start", refusal])
         configuration.logins.certificateName = .distinguishedName

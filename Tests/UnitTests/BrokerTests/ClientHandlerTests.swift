@@ -23,7 +23,7 @@ import Testing
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 5_672)).wait()
     }
 
-    /// Everything written to the socket since.
+    /// The bytes written to the socket since the last call.
     private func output() throws -> [UInt8] {
         cluster.run()
         var bytes: [UInt8] = []
@@ -31,8 +31,8 @@ import Testing
         return bytes
     }
 
-    /// What a client says from the protocol header to `count` publishes to the queue `q`.
-    private func conversation(publishes count: Int, size: Int) -> [UInt8] {
+    /// The bytes that a client sends: the handshake, then `count` publishes to the queue `q`.
+    private func clientBytes(publishes count: Int, size: Int) -> [UInt8] {
         var writer = ByteWriter()
         writer.write(ProtocolHeader.octets)
         Method.connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0guest")))
@@ -54,8 +54,8 @@ import Testing
     }
 
     @Test(arguments: [1, 3, 7, 8, 9, 100, 4_096, 65_536])
-    func takesInputHoweverItIsCut(_ size: Int) throws {
-        let bytes = conversation(publishes: 20, size: size > 9 ? 20_000 : 100)
+    func parsesInputSplitIntoChunksOfAnySize(_ size: Int) throws {
+        let bytes = clientBytes(publishes: 20, size: size > 9 ? 20_000 : 100)
         var start = 0
         while start < bytes.count {
             let end = min(start + size, bytes.count)
@@ -68,7 +68,7 @@ import Testing
         #expect(channel.isActive)
     }
 
-    @Test func closesTheSocketBehindTheLastWord() throws {
+    @Test func closesTheSocketAfterTheFinalWrite() throws {
         try channel.writeInbound(ByteBuffer(string: "HELO there"))
         #expect(try output() == ProtocolHeader.octets)
         channel.embeddedEventLoop.run()
@@ -90,7 +90,7 @@ import Testing
         }
     }
 
-    @Test func aClientThatDoesNotReadIsNotWaitedForWithoutEnd() throws {
+    @Test func closeTimesOutIfTheClientDoesNotRead() throws {
         try channel.pipeline.syncOperations.addHandler(FullSocket(), position: .first)
         try channel.writeInbound(ByteBuffer(string: "HELO there"))
         _ = try output()
@@ -103,8 +103,8 @@ import Testing
         #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
-    @Test func forgetsAClientThatHangsUp() throws {
-        try channel.writeInbound(ByteBuffer(bytes: conversation(publishes: 1, size: 10)))
+    @Test func disconnectRemovesTheConnectionAndItsChannels() throws {
+        try channel.writeInbound(ByteBuffer(bytes: clientBytes(publishes: 1, size: 10)))
         _ = try output()
         #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["running"])
         #expect(cluster[1].gateway.channelSnapshots().map(\.traffic.received) == [1])
@@ -114,11 +114,11 @@ import Testing
         #expect(cluster[1].gateway.channelSnapshots().isEmpty)
     }
 
-    /// A socket that was reset is closed by the very write that finds it out.
-    @Test func aWriteThatEndsTheConnectionIsSurvived() throws {
+    /// A write that detects a connection reset closes the socket synchronously.
+    @Test func socketClosedDuringAWriteIsCleanedUp() throws {
         let reset = ResetOnWrite()
         try channel.pipeline.syncOperations.addHandler(reset, position: .first)
-        try channel.writeInbound(ByteBuffer(bytes: conversation(publishes: 1, size: 10)))
+        try channel.writeInbound(ByteBuffer(bytes: clientBytes(publishes: 1, size: 10)))
         _ = try output()
         #expect(cluster[1].gateway.connectionSnapshots().map(\.state) == ["running"])
         reset.isReset = true

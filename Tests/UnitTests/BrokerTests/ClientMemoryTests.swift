@@ -5,9 +5,9 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// Open transactions and answers that a client does not read are counted against shares of the memory limit.
+/// Open transactions and unread replies each have a quota, which is a fraction of the memory limit.
 @Suite struct ClientMemoryTests {
-    /// One node with two loops, 24 MiB for transactions and 16 MiB for unread answers.
+    /// One node with two loops, 24 MiB for transactions and 16 MiB for unread replies.
     private let cluster: TestCluster
     private static let limit: UInt64 = 32 << 20
     private static let body = String(repeating: "x", count: 1_000_000)
@@ -59,7 +59,7 @@ import Testing
         #expect(limits.transactions >= (256 << 20) + 65_536 * 272)
     }
 
-    @Test func aLastingMemoryAlarmEndsTheLargeTransactionsThatItBlocks() {
+    @Test func prolongedMemoryAlarmAbortsLargeBlockedTransactions() {
         let (large, small, idle) = (transaction(of: 10), transaction(of: 0), transaction(of: 11))
         observe(memory: ClientMemoryTests.limit)
         for client in [large, small] { client.publish("blocked", key: "q") }
@@ -74,8 +74,8 @@ import Testing
         }
     }
 
-    @Test func theThresholdForEndingTransactionsIsNotDividedAmongTheLoops() {
-        // This is above one loop's half of the 2 MiB.
+    @Test func transactionAbortThresholdIsNotDividedAmongLoops() {
+        // The transaction exceeds half of the 2 MiB threshold, which would be one loop's quota.
         let client = transaction(of: 1, loop: 1)
         client.publish(String(repeating: "x", count: 500_000), key: "q", frameMax: 131_072)
         observe(memory: ClientMemoryTests.limit)
@@ -84,7 +84,7 @@ import Testing
         #expect(client.hear() == [])
     }
 
-    // MARK: Answers
+    // MARK: Unread replies
 
     /// A client that does not read, and that has published unroutable messages until the broker stopped reading.
     private func floodWithReturns() -> (client: TestClient, published: Int) {
@@ -98,7 +98,7 @@ import Testing
         return (client, published)
     }
 
-    @Test func aClientWithUnreadReturnsIsNotReadUntilItHasReadThem() {
+    @Test func unreadReturnsPauseReadingFromTheClient() {
         let (client, published) = floodWithReturns()
         #expect(published == 17)
         let other = TestClient.open(cluster)
@@ -120,7 +120,7 @@ import Testing
         #expect(floodWithReturns().published == 17)
     }
 
-    @Test func unreadAnswersWithinTheShareAreKeptUnlessMemoryIsShort() {
+    @Test func unreadRepliesWithinTheQuotaDisconnectOnlyUnderAMemoryAlarm() {
         let client = TestClient.open(cluster)
         client.isWritable = false
         publish(3, by: client, key: "nowhere")
@@ -131,7 +131,7 @@ import Testing
         #expect(client.isClosed)
     }
 
-    @Test func getsWaitUntilEarlierAnswersAreRead() {
+    @Test func basicGetWaitsUntilEarlierRepliesAreRead() {
         publish(25, by: TestClient.open(cluster))
         let client = TestClient.open(cluster)
         client.isWritable = false

@@ -7,7 +7,7 @@ import Replication
 import Testing
 import Topology
 
-/// What the reply to a close waits for, and for how long.
+/// When the broker sends `channel.close-ok` and `connection.close-ok`.
 @Suite struct CloseTests {
     private let close = Method.channelClose(ChannelClose(replyCode: 200, replyText: "", classID: 0, methodID: 0))
 
@@ -20,7 +20,7 @@ import Topology
         return client
     }
 
-    @Test(arguments: [0, 1]) func aPublisherDoesNotWaitForTheCommit(loop: Int) {
+    @Test(arguments: [0, 1]) func publisherCloseDoesNotWaitForTheCommit(loop: Int) {
         let cluster = TestCluster(loops: 2)
         let publisher = client(of: cluster, loop: loop, consumes: false)
         cluster.queue("q")?.losesAnswers = true
@@ -29,7 +29,7 @@ import Topology
         #expect(publisher.hear() == ["channel.close-ok"])
     }
 
-    @Test func aConsumerWaitsThroughAFailover() throws {
+    @Test func consumerCloseWaitsForAFailover() throws {
         let cluster = TestCluster(nodes: 3)
         let consumer = client(of: cluster, consumes: true)
         let group = try #require(cluster.group("q"))
@@ -44,7 +44,7 @@ import Topology
         #expect(cluster.queue(group).machine.consumerCount == 0)
     }
 
-    @Test func onlyTheFirstSecondWithoutALeaderDelaysCloses() throws {
+    @Test func leaderlessQueueDelaysClosesForOnlyOneSecond() throws {
         let cluster = TestCluster(nodes: 3)
         let (first, second) = (client(of: cluster, consumes: true), client(of: cluster, consumes: true))
         cluster.depose(try #require(cluster.group("q")))
@@ -66,7 +66,7 @@ import Topology
         #expect(consumer.hear() == [])
     }
 
-    @Test func framesThatCrossTheReplyAreIgnored() {
+    @Test func framesAfterChannelCloseAreIgnored() {
         let cluster = TestCluster()
         let consumer = client(of: cluster, consumes: true)
         cluster.queue("q")?.losesAnswers = true
@@ -103,7 +103,7 @@ import Topology
         #expect(first != nil && cluster.group("q") != first)
     }
 
-    @Test func theReplyFollowsTheDeletionOfAnAutoDeleteExchange() {
+    @Test func closeOkWaitsForTheDeletionOfAnAutoDeleteExchange() {
         let cluster = TestCluster(nodes: 3)
         let consumer = TestClient.open(cluster)
         consumer.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", type: "fanout", autoDelete: true)))

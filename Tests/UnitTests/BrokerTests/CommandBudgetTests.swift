@@ -6,7 +6,7 @@ import QuorumQueue
 import Replication
 import Testing
 
-/// After an outage all queue clients have something to send at once; the link to the leader takes so much a tick.
+/// After an outage all queue clients send at once, but the link to the leader has a byte limit per tick.
 @Suite struct CommandBudgetTests {
     private static let names = ["q1", "q2", "q3", "q4"]
 
@@ -36,10 +36,10 @@ import Testing
         CommandBudgetTests.names.map { cluster.queue($0)?.machine.messagesReady }
     }
 
-    @Test func oneTickSendsNoMoreThanTheLinkTakes() {
+    @Test func forwardedBytesPerTickAreLimited() {
         let cluster = afterOutage(isBackedUp: false)
         #expect(ready(cluster) == [4, 4, 4, 4])
-        // The limit, and the batch that reached it.
+        // A tick may exceed the limit by one batch.
         #expect(cluster[1].mostForwarded > 700_000 && cluster[1].mostForwarded < 1_701_000)
     }
 

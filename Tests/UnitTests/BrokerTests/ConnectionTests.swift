@@ -31,7 +31,7 @@ import Topology
         #expect(client.hear() == ["connection.open-ok"])
         client.send(.channelOpen(ChannelOpen()), channel: 100)
         #expect(client.hear() == ["#100 channel.open-ok"])
-        // The agreement is on how many there are, not on their numbers.
+        // `channel_max` limits the number of open channels, not the channel numbers.
         client.send(.channelOpen(ChannelOpen()), channel: 65_535)
         #expect(client.hear() == ["#65535 channel.open-ok"])
         for number in 1...98 as ClosedRange<UInt16> { client.send(.channelOpen(ChannelOpen()), channel: number) }
@@ -60,7 +60,7 @@ import Topology
         #expect(client.hear() == ["connection.start", "connection.tune"])
     }
 
-    @Test func answersAWrongProtocolHeader() {
+    @Test func wrongProtocolHeaderIsAnsweredWithTheSupportedOne() {
         let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(Array("GET / HTTP/1.1\r\n\r\n".utf8))
@@ -70,28 +70,28 @@ import Topology
 
     @Test func refusesWrongPasswords() {
         let cluster = TestCluster()
-        let quiet = TestClient(cluster)
-        quiet.sendBytes(ProtocolHeader.octets)
-        quiet.send(
+        let withoutCapability = TestClient(cluster)
+        withoutCapability.sendBytes(ProtocolHeader.octets)
+        withoutCapability.send(
             .connectionStartOk(ConnectionStartOk(clientProperties: [:], response: Bytes("\0guest\0wrong"))), channel: 0)
-        #expect(quiet.hear() == ["connection.start"])
-        #expect(quiet.isClosed)
+        #expect(withoutCapability.hear() == ["connection.start"])
+        #expect(withoutCapability.isClosed)
 
-        let told = TestClient(cluster)
-        told.sendBytes(ProtocolHeader.octets)
+        let withCapability = TestClient(cluster)
+        withCapability.sendBytes(ProtocolHeader.octets)
         let properties: FieldTable = ["capabilities": .table(["authentication_failure_close": true])]
-        told.send(
+        withCapability.send(
             .connectionStartOk(ConnectionStartOk(clientProperties: properties, response: Bytes("\0guest\0wrong"))),
             channel: 0)
         #expect(
-            told.hear() == [
+            withCapability.hear() == [
                 "connection.start",
                 "connection.close 403 ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. "
                     + "For details see the broker logfile.",
             ])
     }
 
-    @Test func keepsGuestOnThisMachine() {
+    @Test func guestIsRefusedOnNonLoopbackConnections() {
         let client = TestClient(TestCluster(), isLoopback: false)
         client.sendBytes(ProtocolHeader.octets)
         client.send(
@@ -109,7 +109,7 @@ import Topology
         #expect(client.hear().last == "connection.close 530 NOT_ALLOWED - vhost nowhere not found")
     }
 
-    @Test func takesInputByteByByte() {
+    @Test func parsesInputByteByByte() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         var writer = ByteWriter()
@@ -118,9 +118,9 @@ import Topology
         #expect(client.hear() == ["declare-ok q 0 0"])
     }
 
-    @Test func closesWithTheRightCodes() {
+    @Test func protocolErrorsCloseWithTheMatchingReplyCode() {
         let cluster = TestCluster()
-        /// What a fresh client hears after `bytes`.
+        /// The replies that a new client receives after sending `bytes`.
         func answer(to bytes: [UInt8]) -> [String] {
             let client = TestClient.open(cluster)
             client.sendBytes(bytes)
@@ -135,7 +135,7 @@ import Topology
         #expect(answer(to: [9, 0, 1, 0, 0, 0, 0, 0xCE]).first?.hasPrefix("connection.close 501") == true)
         #expect(answer(to: [1, 0, 1, 0, 0, 0, 0, 0]).first?.hasPrefix("connection.close 501") == true)
         #expect(answer(to: [1, 0, 1, 0xFF, 0xFF, 0xFF, 0xFF]).first?.hasPrefix("connection.close 501") == true)
-        // A method cut short, an unknown method, a method for channel 0 elsewhere and the other way round.
+        // A truncated method, an unknown method, a connection method on channel 1, a channel method on channel 0.
         #expect(answer(to: [1, 0, 1, 0, 0, 0, 4, 0, 60, 0, 40, 0xCE]).first?.hasPrefix("connection.close 501") == true)
         #expect(answer(to: [1, 0, 1, 0, 0, 0, 4, 0, 60, 0, 99, 0xCE]).first?.hasPrefix("connection.close 503") == true)
         #expect(
@@ -152,14 +152,14 @@ import Topology
         #expect(answer(to: publish + publish).first?.hasPrefix("connection.close 505") == true)
     }
 
-    @Test func survivesGarbage() {
+    @Test func randomInputLeaksNoConnections() {
         let cluster = TestCluster()
         var random = SeededRandom(seed: 11)
         for round in 0..<300 {
             let client = TestClient.open(cluster)
             var bytes = (0..<Int(random.next(below: 200))).map { _ in UInt8(truncatingIfNeeded: random.next()) }
             if round % 2 == 0 {
-                // A frame of the right form around it.
+                // Wrap the random bytes in a well-formed frame.
                 let size = bytes.count
                 bytes = [1, 0, 1, 0, 0, 0, UInt8(size)] + bytes + [0xCE]
                 if size >= 4 {
@@ -176,7 +176,7 @@ import Topology
         #expect(TestClient.open(cluster).isReading)
     }
 
-    @Test func endsHandshakesThatTakeTooLong() {
+    @Test func handshakeTimesOut() {
         let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(ProtocolHeader.octets)
@@ -186,7 +186,7 @@ import Topology
         #expect(client.isClosed)
     }
 
-    @Test func beatsAndListensForHeartbeats() {
+    @Test func sendsHeartbeatsAndClosesSilentConnections() {
         let cluster = TestCluster()
         let client = TestClient(cluster)
         client.sendBytes(ProtocolHeader.octets)
@@ -212,7 +212,7 @@ import Topology
         #expect(client.hear() == ["declare-ok early 0 0"])
     }
 
-    @Test func ownStallsSayNothingAboutClients() {
+    @Test func brokerStallDoesNotCountAsMissedHeartbeats() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         cluster.tick(600_000, step: .seconds(600))
@@ -223,7 +223,7 @@ import Topology
         #expect(client.isClosed)
     }
 
-    @Test func tellsClientsThatTheNodeStops() {
+    @Test func shutdownSendsConnectionForced() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         cluster[1].gateway.shutDown()
@@ -237,7 +237,7 @@ import Topology
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "none", passive: true)))
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'none' in vhost '/'"])
-        // What crosses our close is thrown away.
+        // Frames that arrive between the broker's close and the client's close-ok are discarded.
         client.publish("lost", key: "none")
         client.send(.channelCloseOk(ChannelCloseOk()))
         client.send(.channelOpen(ChannelOpen()))
@@ -248,7 +248,7 @@ import Topology
         #expect(client.hear() == ["connection.close-ok"])
     }
 
-    @Test func whoClosesTheConnectionClosesTheSocket() {
+    @Test func socketStaysOpenAfterCloseOkUntilATimeout() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)
@@ -258,12 +258,12 @@ import Topology
         #expect(client.isClosed)
     }
 
-    @Test func closingAgainDoesNotPutOffTheEnd() {
+    @Test func repeatedCloseDoesNotExtendTheCloseTimeout() {
         let cluster = TestCluster()
         let open = TestClient.open(cluster)
-        let stranger = TestClient(cluster)
-        stranger.sendBytes(ProtocolHeader.octets)
-        for client in [open, stranger] {
+        let unauthenticated = TestClient(cluster)
+        unauthenticated.sendBytes(ProtocolHeader.octets)
+        for client in [open, unauthenticated] {
             for _ in 0..<3 {
                 #expect(!client.isClosed)
                 client.send(.connectionClose(ConnectionClose(replyCode: 200, classID: 0, methodID: 0)), channel: 0)

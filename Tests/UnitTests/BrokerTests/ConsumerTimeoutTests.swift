@@ -6,10 +6,10 @@ import Testing
 import Topology
 
 @Suite struct ConsumerTimeoutTests {
-    private static let cancels: FieldTable = ["capabilities": .table(["consumer_cancel_notify": true])]
+    private static let cancelNotify: FieldTable = ["capabilities": .table(["consumer_cancel_notify": true])]
 
     private func start(
-        _ cluster: TestCluster, properties: FieldTable = ConsumerTimeoutTests.cancels, queue: FieldTable = [:],
+        _ cluster: TestCluster, properties: FieldTable = ConsumerTimeoutTests.cancelNotify, queue: FieldTable = [:],
         consumer: FieldTable = [:]
     ) -> TestClient {
         let client = TestClient.open(cluster, properties: properties)
@@ -26,7 +26,7 @@ import Topology
             (["x-consumer-timeout": .int32(2_000)], [:]), ([:], ["x-consumer-timeout": .int32(2_000)]),
             (["x-consumer-timeout": .int32(60_000)], ["x-consumer-timeout": .int32(2_000)]),
         ] as [(FieldTable, FieldTable)])
-    func cancelsTheConsumerAndReturnsItsMessage(queue: FieldTable, consumer: FieldTable) {
+    func timeoutCancelsTheConsumerAndRequeuesItsMessage(queue: FieldTable, consumer: FieldTable) {
         let cluster = TestCluster()
         let client = start(cluster, queue: queue, consumer: consumer)
         cluster.tick(1_500)
@@ -34,13 +34,13 @@ import Topology
         cluster.tick(1_500)
         #expect(client.hear() == ["cancel c"])
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
-        // Too late, but no error.
+        // An ack after the timeout is not an error.
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.send(.basicGet(BasicGet(queue: "q")))
         #expect(client.hear() == ["get-ok 2 again of 1 [a]"])
     }
 
-    @Test func closesTheChannelOfAClientThatKnowsNoCancel() {
+    @Test func timeoutClosesTheChannelOfAClientWithoutCancelNotify() {
         var configuration = BrokerConfiguration()
         configuration.consumerTimeout = .seconds(3)
         let cluster = TestCluster(configuration: configuration)
@@ -54,7 +54,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
     }
 
-    @Test func whoeverAcknowledgesInTimeGoesOn() {
+    @Test func consumerThatAcksInTimeIsNotCancelled() {
         let cluster = TestCluster()
         let client = start(cluster, consumer: ["x-consumer-timeout": .int32(2_000)])
         cluster.tick(1_500)
@@ -67,7 +67,7 @@ import Topology
         #expect(client.hear() == [])
     }
 
-    @Test func aTimeoutIsANumber() {
+    @Test func nonNumericTimeoutIsRefused() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))

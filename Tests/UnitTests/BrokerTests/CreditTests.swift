@@ -56,7 +56,7 @@ import Testing
         #expect(receiver.bodies == (1...7).map { "\($0)" })
     }
 
-    @Test func withdrawnCreditStopsMessagesThatAreOnTheirWay() throws {
+    @Test func reducingCreditStopsInFlightDeliveries() throws {
         let subscription = try subscribe(credit: 2)
         subscription.credit?.grant(7)
         subscription.credit?.grant(2)
@@ -64,7 +64,7 @@ import Testing
         #expect(receiver.bodies == ["1", "2", "3", "4"])
     }
 
-    @Test func cancellingRequeuesWhatWaitedForCredit() throws {
+    @Test func cancellingRequeuesMessagesThatWaitedForCredit() throws {
         channel.subscriptions.cancel(try subscribe(credit: 0)) {}
         cluster.run()
         #expect(receiver.bodies.isEmpty && cluster.queue("q")?.machine.messagesReady == 10)

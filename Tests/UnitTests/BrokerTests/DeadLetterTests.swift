@@ -7,13 +7,13 @@ import Replication
 import Testing
 import Topology
 
-/// Dead letters that wait for a way.
+/// Dead letters that have no route yet.
 @Suite struct DeadLetterTests {
     /// Without a cache, every body is read from the log.
     private let cluster = TestCluster { $0.cacheLimit = 0 }
     private let client: TestClient
 
-    /// The letters of `q` go to the exchange `x`, to which `dead` is not bound yet.
+    /// The dead letters of `q` go to the exchange `x`, to which `dead` is not bound yet.
     init() {
         client = TestClient.open(cluster)
         let arguments: FieldTable = [
@@ -42,7 +42,7 @@ import Topology
         return client.hear().compactMap { $0.hasPrefix("deliver") ? String($0.dropLast().suffix(1)) : nil }
     }
 
-    @Test func thoseOnTheirWayDoNotOvertakeThoseThatAreTriedAgain() throws {
+    @Test func inFlightDeadLettersDoNotOvertakeRetriedOnes() throws {
         reject(1...3)
         client.publish("4", key: "q")
         client.send(.basicGet(BasicGet(queue: "q")))
@@ -62,7 +62,7 @@ import Topology
         #expect(arrived() == ["1", "2", "3", "4"])
     }
 
-    @Test func anUnknownQueueAmongSeveralNeedsAMetadataCheck() {
+    @Test func deadLetterWithAnUnknownCCQueueWaitsForAMetadataCheck() {
         client.send(.queueDeclare(QueueDeclare(queue: "r", durable: true, arguments: ["x-dead-letter-exchange": ""])))
         client.send(.queueBind(QueueBind(queue: "r", exchange: "amq.fanout")))
         var properties = BasicProperties()
@@ -79,7 +79,7 @@ import Topology
         #expect(arrived() == ["1"])
     }
 
-    @Test func theyKeepTheirOrderWhateverTheOrderOfAnswersAboutTheMetadata() {
+    @Test func deadLettersKeepTheirOrderWhenMetadataChecksCompleteOutOfOrder() {
         cluster[1].heldRequests = []
         reject(1...3)
         bind()

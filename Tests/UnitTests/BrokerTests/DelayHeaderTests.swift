@@ -22,7 +22,7 @@ import Testing
         .bytes(Bytes("60000")), .float(60_000), .double(60_000.5), .double(1e300), .int64(.max),
         .decimal(scale: 2, value: 6_000_000), .string("99999999999999999999999"),
     ])
-    func everyKindOfNumberDelays(_ delay: FieldValue) { #expect(ready(afterDelay: delay) == 0) }
+    func positiveNumberOfAnyTypeDelaysTheMessage(_ delay: FieldValue) { #expect(ready(afterDelay: delay) == 0) }
 
     @Test(arguments: [
         FieldValue.int32(-5), .string("-60000"), .string(""), .string("soon"), .string("inf"), .string("0x10"),

@@ -26,7 +26,7 @@ import Topology
         #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
-    @Test func keepsOthersOut() throws {
+    @Test func refusesUnknownUsersMissingPermissionsAndUnknownVirtualHosts() throws {
         let cluster = TestCluster()
         cluster.change(.putUser(UserRecord(name: "eve", passwordHash: nil, tags: [])))
         #expect(throws: Refusal.forbidden("no such user")) {

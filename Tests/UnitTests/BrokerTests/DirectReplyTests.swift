@@ -6,13 +6,13 @@ import Testing
 @Suite struct DirectReplyTests {
     private static let queue = "amq.rabbitmq.reply-to"
 
-    private var asking: BasicProperties {
+    private var requestProperties: BasicProperties {
         var properties = BasicProperties()
         properties.replyTo = DirectReplyTests.queue
         return properties
     }
 
-    /// A client that takes replies under the consumer tag `r`.
+    /// A client that consumes replies under the consumer tag `r`.
     private func requester(_ cluster: TestCluster, node: Int = 1, loop: Int = 0) -> TestClient {
         let client = TestClient.open(cluster, node: node, loop: loop)
         client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue, consumerTag: "r", noAck: true)))
@@ -20,54 +20,54 @@ import Testing
         return client
     }
 
-    @Test func theNameMayHaveALineEnd() {
+    @Test func pseudoQueueNameMayEndWithANewline() {
         let client = TestClient.open(TestCluster())
         client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue + "\n", consumerTag: "r", noAck: true)))
         #expect(client.hear() == ["consume-ok r"])
     }
 
-    /// The name that the requester's messages carry: it asks itself.
+    /// Returns the requester's reply address, read from a request that it sends to its own queue.
     private func name(_ client: TestClient) -> String {
         client.send(.queueDeclare(QueueDeclare(exclusive: true)))
         _ = client.hear()
-        client.publish("?", key: recent(client), properties: asking)
+        client.publish("?", key: lastDeclaredQueue(client), properties: requestProperties)
         client.send(.basicGet(BasicGet(noAck: true)))
         let name = client.hearProperties().last?.replyTo ?? ""
         #expect(name.hasPrefix(DirectReplyTests.queue + "."))
         return name
     }
 
-    private func recent(_ client: TestClient) -> String {
+    private func lastDeclaredQueue(_ client: TestClient) -> String {
         client.send(.queueDeclare(QueueDeclare(passive: true)))
         guard case .queueDeclareOk(let ok)? = client.hearMethods().last else { return "" }
         return ok.queue
     }
 
-    @Test func repliesFindTheirRequesterEverywhere() {
+    @Test func repliesReachRequestersOnAnyNodeAndLoop() {
         let cluster = TestCluster(nodes: 2, loops: 2)
         for (node, loop) in [(1, 0), (1, 1), (2, 0), (2, 1)] {
             let caller = requester(cluster, node: node, loop: loop)
             let address = name(caller)
-            let answering = TestClient.open(cluster, node: 1, loop: 1)
-            answering.send(.confirmSelect(ConfirmSelect()))
-            answering.publish("answer", key: address, mandatory: true)
-            answering.publish("again", key: address)
-            #expect(answering.hear() == ["confirm.select-ok", "ack 1", "ack 2"])
+            let responder = TestClient.open(cluster, node: 1, loop: 1)
+            responder.send(.confirmSelect(ConfirmSelect()))
+            responder.publish("answer", key: address, mandatory: true)
+            responder.publish("again", key: address)
+            #expect(responder.hear() == ["confirm.select-ok", "ack 1", "ack 2"])
             #expect(caller.hear() == ["deliver r 2 [answer]", "deliver r 3 [again]"])
 
-            answering.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
-            #expect(answering.hear() == ["declare-ok \(address) 0 1"])
-            // Nobody else has the secret.
-            answering.publish("forged", key: String(address.dropLast()) + "~")
+            responder.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
+            #expect(responder.hear() == ["declare-ok \(address) 0 1"])
+            // An address with the wrong secret delivers nothing.
+            responder.publish("forged", key: String(address.dropLast()) + "~")
             #expect(caller.hear() == [])
 
             caller.send(.basicCancel(BasicCancel(consumerTag: "r")))
             #expect(caller.hear() == ["cancel-ok r"])
-            answering.publish("late", key: address, mandatory: true)
-            #expect(answering.hear() == ["ack 3", "ack 4"])
+            responder.publish("late", key: address, mandatory: true)
+            #expect(responder.hear() == ["ack 3", "ack 4"])
             #expect(caller.hear() == [])
-            answering.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
-            #expect(answering.hear() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
+            responder.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
+            #expect(responder.hear() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
         }
     }
 
@@ -79,7 +79,7 @@ import Testing
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
     }
 
-    @Test func refusesWhatRabbitMQRefuses() {
+    @Test func invalidUseIsRefusedAsInRabbitMQ() {
         let cluster = TestCluster()
         func refusal(_ act: (TestClient) -> Void) -> String? {
             let client = TestClient.open(cluster)
@@ -98,7 +98,7 @@ import Testing
                 consume($0, noAck: true)
             } == "channel.close 406 PRECONDITION_FAILED - reply consumer already set")
         #expect(
-            refusal { $0.publish("?", key: "q", properties: asking) }
+            refusal { $0.publish("?", key: "q", properties: requestProperties) }
                 == "channel.close 406 PRECONDITION_FAILED - fast reply consumer does not exist")
         #expect(
             refusal { $0.send(.basicGet(BasicGet(queue: DirectReplyTests.queue))) }
@@ -109,9 +109,9 @@ import Testing
                 == "declare-ok amq.rabbitmq.reply-to 0 1")
     }
 
-    /// Names come from clients: what is no address is an unknown queue.
+    /// Clients supply these names, so an invalid address must be treated as an unknown queue.
     @Test(arguments: ["", ".", ".1.2", ".1.2.3.4", ".x.1.s", ".99999.1.s", ".7.1.s", ".1.ffffffffffffffff.s"])
-    func namesThatNobodyHas(rest: String) {
+    func invalidReplyAddressIsAnUnknownQueue(rest: String) {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         let name = DirectReplyTests.queue + ".x" + rest
@@ -122,7 +122,7 @@ import Testing
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue '\(name)' in vhost '/'"])
     }
 
-    @Test func whoeverAsksForALostNodeHearsThatNobodyIsThere() {
+    @Test func remoteReplyAddressIsFoundAndPeerMessagesRoundTrip() {
         let cluster = TestCluster(nodes: 2)
         let caller = requester(cluster, node: 2)
         let address = name(caller)

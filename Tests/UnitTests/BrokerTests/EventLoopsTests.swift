@@ -10,13 +10,13 @@ import Replication
 import Testing
 import Topology
 
-/// Clients on several event loops of a node: nobody can tell on which one another is.
+/// Clients on different event loops of a node behave as if they were on the same loop.
 @Suite struct EventLoopsTests {
     private func consume(_ client: TestClient, _ queue: String, _ tag: String, noAck: Bool = false) {
         client.send(.basicConsume(BasicConsume(queue: queue, consumerTag: tag, noAck: noAck)))
     }
 
-    @Test func queuesServeAllLoops() {
+    @Test func queuesAreUsableFromAllLoops() {
         let cluster = TestCluster(nodes: 2, loops: 3)
         let clients = [(1, 0), (1, 1), (1, 2), (2, 1)].map { TestClient.open(cluster, node: $0, loop: $1) }
         clients[1].send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -30,14 +30,14 @@ import Topology
             client.send(.basicGet(BasicGet(queue: "q")))
             #expect(client.hear() == ["get-ok 1 of \(3 - number) [m\(number)]"])
         }
-        // What one loop's client does not acknowledge goes to another's.
+        // A message that one loop's client leaves unacknowledged is redelivered to a client on another loop.
         consume(clients[2], "q", "c")
         clients[1].disconnect()
         #expect(clients[2].hear() == ["consume-ok c", "deliver c 2 again [m1]"])
     }
 
-    /// A leader change, and a link that is lost, with commands and deliveries of all loops on their way.
-    @Test func nothingIsLostWithALeaderOrALink() throws {
+    /// The leader changes and a link resets while several loops have commands and deliveries in flight.
+    @Test func noMessageIsLostOnLeaderChangeOrLinkReset() throws {
         let cluster = TestCluster(nodes: 2, loops: 2)
         let publisher = TestClient.open(cluster, loop: 1)
         publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -58,7 +58,7 @@ import Topology
         #expect(publisher.hear() == ["ack 3"] && consumer.hear() == ["deliver c 3 [c]"])
     }
 
-    @Test func exclusiveQueuesAnswerAcrossLoops() {
+    @Test func exclusiveQueuesReceiveMessagesFromAllLoops() {
         let cluster = TestCluster(nodes: 2, loops: 3)
         let caller = TestClient.open(cluster, loop: 1)
         caller.send(.queueDeclare(QueueDeclare(queue: "replies", exclusive: true)))
@@ -95,7 +95,7 @@ import Topology
         for client in clients { #expect(client.hear().first?.hasPrefix("connection.close 320") == true) }
     }
 
-    @Test func theConnectionLimitIsTheNodes() {
+    @Test func connectionLimitAppliesAcrossLoops() {
         var configuration = BrokerConfiguration()
         configuration.connectionLimit = 2
         let cluster = TestCluster(loops: 3, configuration: configuration)
@@ -114,13 +114,13 @@ import Topology
         let next = TestClient.open(cluster, loop: 2)
         next.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         #expect(next.hear() == ["declare-ok q 0 0"])
-        // So many more are let in to be told, and nobody beyond them.
+        // 100 connections over the limit are accepted so that they can be sent the error. Further ones are not.
         let more = (0..<101).map { _ in TestClient(cluster) }
         #expect(more.map { $0.connection == nil } == Array(repeating: false, count: 100) + [true])
     }
 
-    /// Commands of other loops wait for a link as those of the main one do, and what they may take is bounded.
-    @Test func commandsWaitForTheLink() throws {
+    /// Commands from worker loops wait for a backed-up link, like those of the main loop, and obey its byte limit.
+    @Test func commandsFromWorkerLoopsWaitForABackedUpLink() throws {
         let cluster = TestCluster(nodes: 2, loops: 2) { $0.tickBytesLimit = 1_000_000 }
         let client = TestClient.open(cluster, loop: 1)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -148,7 +148,7 @@ import Topology
     }
 
     /// The ticks of the main loop pile up during the stall, and the client's heartbeats wait in its socket.
-    @Test func aLoopThatStallsAloneKeepsItsClients() {
+    @Test func stalledLoopDoesNotTimeOutItsClients() {
         let cluster = TestCluster(loops: 2)
         let client = TestClient.open(cluster, loop: 1)
         cluster[1].stalledLoop = 1
@@ -158,12 +158,12 @@ import Topology
         #expect(!client.isClosed)
     }
 
-    @Test func deliveriesWaitInTheirQueueWhileALoopIsBehind() throws {
+    @Test func deliveriesWaitInTheirQueueWhileALoopIsStalled() throws {
         let cluster = TestCluster(loops: 3)
-        let (publisher, behind, other) = (
+        let (publisher, stalled, other) = (
             TestClient.open(cluster), TestClient.open(cluster, loop: 1), TestClient.open(cluster, loop: 2)
         )
-        for (client, queue) in [(behind, "q"), (other, "other")] {
+        for (client, queue) in [(stalled, "q"), (other, "other")] {
             client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true)))
             consume(client, queue, "c")
             _ = client.hear()
@@ -175,11 +175,11 @@ import Topology
         publisher.publish("m", key: "other")
         #expect(other.hear() == ["deliver c 1 [m]"])
         cluster[1].stalledLoop = nil
-        #expect(behind.hear().count == 14)
+        #expect(stalled.hear().count == 14)
     }
 
-    /// Whoever hears of a new queue may use it by a connection on any loop.
-    @Test func changesAreAnsweredOnceAllLoopsKnow() {
+    /// A client that is told of a new queue may use it at once through a connection on any loop.
+    @Test func changeIsAcknowledgedAfterAllLoopsHaveAppliedIt() {
         let cluster = TestCluster(loops: 3)
         var isAnswered = false
         cluster[1].brokers.receive(.topologyStepped([]))
@@ -197,7 +197,7 @@ import Topology
 
 /// Which event loop the next connection is given to.
 @Suite struct ConnectionBalancerTests {
-    @Test func theLoopWithTheFewestIsNext() async throws {
+    @Test func picksTheLoopWithTheFewestConnections() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 3)
         let loops = Array(group.makeIterator())
         let balancer = ConnectionBalancer(group)
@@ -206,7 +206,7 @@ import Topology
             return loops.firstIndex { $0 === next }
         }
         let ends = loops.map { $0.makePromise(of: Void.self) }
-        // Without a word in between they are dealt in turn.
+        // Without any reported assignments, loops are picked round-robin.
         #expect((next(), next(), next()) == (2, 0, 1))
         for loop in [2, 1] { balancer.assigned(to: loops[loop], until: ends[loop].futureResult) }
         #expect(next() == 0)

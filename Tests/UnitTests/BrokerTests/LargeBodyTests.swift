@@ -4,7 +4,7 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// Large bodies wait for room before they are received.
+/// A large body is received only when its memory budget has space for it.
 @Suite struct LargeBodyTests {
     /// Nodes that have 16 MiB for large bodies.
     private func cluster() -> TestCluster {
@@ -44,7 +44,7 @@ import Testing
         return left
     }
 
-    /// Two clients that have reserved all room, and stop one byte before the ends of their bodies.
+    /// Returns two clients that use up the budget and stop one byte before the ends of their bodies.
     private func fill(_ cluster: TestCluster) -> [TestClient] {
         (0..<2).map { _ in
             let client = start(cluster)
@@ -71,7 +71,7 @@ import Testing
         return client
     }
 
-    @Test func aBodyTakesRoomOnlyAsItArrives() {
+    @Test func bodyUsesBudgetOnlyAsItArrives() {
         let cluster = cluster()
         for _ in 0..<16 {
             let client = start(cluster)
@@ -80,7 +80,7 @@ import Testing
         }
     }
 
-    @Test func aBodyWithoutRoomIsNotReadUntilOthersAreStored() {
+    @Test func bodyOverBudgetIsNotReadUntilOthersAreStored() {
         let cluster = cluster()
         let (large, small, stopped) = (start(cluster), start(cluster), fill(cluster))
         begin(large, size: 9 << 20)
@@ -91,7 +91,7 @@ import Testing
         #expect(send(small, 299_000) == 0 && cluster.queue("q")?.machine.messagesReady == 2)
     }
 
-    @Test func bodiesThatFillTheRoomTogetherAreAllFinished() {
+    @Test func concurrentBodiesThatExhaustTheBudgetAllComplete() {
         let cluster = cluster()
         let clients = (0..<5).map { _ in start(cluster) }
         var left = clients.map { _ in (6 << 20) - 1_000 }
@@ -104,19 +104,19 @@ import Testing
         #expect(cluster.queue("q")?.machine.messagesReady == 5)
     }
 
-    @Test func aChannelThatEndsGivesItsRoomBack() {
+    @Test func disconnectReleasesTheBudget() {
         let cluster = cluster()
         let (first, second, stopped) = (start(cluster), start(cluster), fill(cluster))
         begin(first, size: 12 << 20)
         begin(second, size: 12 << 20)
         #expect(!first.isReading && !second.isReading)
-        // One that waited gives its place up.
+        // A waiting client that disconnects leaves the wait queue.
         first.disconnect()
         stopped[0].disconnect()
         #expect(second.isReading)
     }
 
-    @Test func aConnectionDoesNotWaitForItself() {
+    @Test func twoChannelsOfOneConnectionDoNotDeadlock() {
         let cluster = cluster()
         let client = start(cluster)
         client.send(.channelOpen(ChannelOpen()), channel: 2)
@@ -126,7 +126,7 @@ import Testing
         }
     }
 
-    @Test func whatIsPublishedAndNotAnsweredTakesRoom() throws {
+    @Test func unconfirmedPublishesUseBudget() throws {
         let cluster = cluster()
         let (first, second) = (start(cluster), start(cluster))
         let group = try #require(cluster.group("q"))
@@ -140,8 +140,8 @@ import Testing
         #expect(second.isReading)
     }
 
-    /// The old leader had stored everything and did not live to say so; the new one has nothing to store.
-    @Test func aBlockedPublisherGoesOnWhenANewLeaderHasEverything() throws {
+    /// The old leader stored all messages but failed before confirming them, so nothing needs to be resent.
+    @Test func blockedPublisherResumesWhenTheNewLeaderHasAllMessages() throws {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -167,8 +167,8 @@ import Testing
         #expect(queue.machine.messagesReady == published)
     }
 
-    /// What the old leader did not store, the new one gets once.
-    @Test func aBlockedPublisherGoesOnWhenANewLeaderHasNothing() throws {
+    /// The new leader receives each message that the old leader did not store exactly once.
+    @Test func blockedPublisherResumesWhenTheNewLeaderLacksItsMessages() throws {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -189,7 +189,7 @@ import Testing
         #expect(cluster.queue("q")?.machine.messagesReady == published)
     }
 
-    @Test func aClientThatStopsDoesNotHoldTheOthersUpForEver() {
+    @Test func stalledClientBlocksOthersOnlyUntilATimeout() {
         let cluster = cluster()
         let (second, stopped) = (start(cluster), fill(cluster))
         defer { withExtendedLifetime(stopped) {} }
@@ -201,7 +201,7 @@ import Testing
         #expect(send(second, (1 << 20) - 1_000) == 0)
     }
 
-    @Test func anAlarmStopsALargeBodyAtItsBeginning() {
+    @Test func memoryAlarmPausesALargeBodyEarly() {
         let cluster = cluster()
         let client = start(cluster)
         cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: 2 << 20, diskFree: nil))

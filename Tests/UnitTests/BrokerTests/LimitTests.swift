@@ -5,7 +5,7 @@ import Primitives
 import Testing
 import Topology
 
-/// Limits of users and virtual hosts, topic permissions and default queue types, as clients meet them.
+/// Limits of users and virtual hosts, topic permissions and default queue types, as seen by clients.
 @Suite struct LimitTests {
     private func connect(_ cluster: TestCluster, node: Int = 1, loop: Int = 0) -> TestClient {
         let client = TestClient(cluster, node: node, loop: loop)
@@ -33,7 +33,7 @@ import Topology
         #expect(connect(cluster, node: 2).connection.stage == .open)
     }
 
-    @Test func theLastReportOfALostNodeTakesNoPlace() {
+    @Test func connectionsOfADisconnectedNodeDoNotCountTowardsTheLimit() {
         let cluster = TestCluster(nodes: 3)
         cluster.change(.setLimit(.connections, of: .virtualHost("/"), 1))
         let first = connect(cluster, node: 2)
@@ -43,7 +43,7 @@ import Topology
         #expect(connect(cluster).connection.stage == .open)
     }
 
-    @Test func whoClosesLeavesOnePlace() {
+    @Test func closingAConnectionAdmitsExactlyOneMore() {
         let cluster = TestCluster()
         cluster.change(.setLimit(.connections, of: .virtualHost("/"), 2))
         let clients = [connect(cluster), connect(cluster)]
@@ -71,7 +71,7 @@ import Topology
         #expect(other.hear() == ["channel.open-ok"])
     }
 
-    @Test func topicPermissionsAreAskedWhenPublishingAndBinding() {
+    @Test func topicPermissionsAreCheckedOnPublishAndBind() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -91,7 +91,7 @@ import Topology
             ])
     }
 
-    @Test func blindCopiesLeaveNoTrace() {
+    @Test func bccHeaderIsRemovedBeforeDelivery() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         for name in ["a", "b"] { client.send(.queueDeclare(QueueDeclare(queue: name, durable: true))) }

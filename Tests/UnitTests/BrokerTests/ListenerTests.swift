@@ -12,7 +12,7 @@ import Testing
     private let cluster = TestCluster()
 
     /// Sends the input one byte at a time to a port that AMQP and STOMP share, and returns the output.
-    private func exchange(_ input: [UInt8], expectsProxyHeader: Bool = false) throws -> [UInt8] {
+    private func response(_ input: [UInt8], expectsProxyHeader: Bool = false) throws -> [UInt8] {
         let channel = EmbeddedChannel()
         var listener = ListenerDescription(
             ListenAddress(host: "127.0.0.1", port: 1), ClientConnection.self, sharedWith: [STOMPConnection.self])
@@ -28,17 +28,17 @@ import Testing
     }
 
     @Test func theFirstBytesSelectTheProtocolOfASharedPort() throws {
-        #expect(try exchange(Array("CONNECT\n\n\0".utf8)).starts(with: "CONNECTED\n".utf8))
-        #expect(try exchange(ProtocolHeader.octets).starts(with: [1, 0, 0]))
-        #expect(try exchange(Array("GET / HTTP/1.1\r\n".utf8)) == ProtocolHeader.octets)
+        #expect(try response(Array("CONNECT\n\n\0".utf8)).starts(with: "CONNECTED\n".utf8))
+        #expect(try response(ProtocolHeader.octets).starts(with: [1, 0, 0]))
+        #expect(try response(Array("GET / HTTP/1.1\r\n".utf8)) == ProtocolHeader.octets)
     }
 
     @Test func aProxiedClientIsNotLocal() throws {
         let input = Array("PROXY TCP4 192.0.2.7 192.0.2.1 4000 61613\r\nCONNECT\n\n\0".utf8)
-        #expect(try exchange(input, expectsProxyHeader: true).starts(with: "ERROR\nmessage:Bad CONNECT".utf8))
+        #expect(try response(input, expectsProxyHeader: true).starts(with: "ERROR\nmessage:Bad CONNECT".utf8))
     }
 
-    @Test func aListedOriginMatchesAsABrowserSendsIt() {
+    @Test func allowedOriginsAreNormalizedBeforeMatching() {
         var options = WebSocketOptions(subprotocols: [], prefersText: true)
         options.allowedOrigins = ["HTTPS://a.example.com:443/", "http://b.example.com:8080"]
         let origins = [
@@ -53,7 +53,7 @@ import Testing
         ("https://other.example.com", "mq.example.com", false), ("https://other.example.com", "127.0.0.1:15674", false),
         ("http://127.example.com", "127.0.0.1", false), ("null", "localhost", false),
     ])
-    func onlyPagesOfTheSameHostMayConnectByDefault(origin: String?, host: String, isAllowed: Bool) {
+    func onlySameHostOriginsAreAllowedByDefault(origin: String?, host: String, isAllowed: Bool) {
         #expect(WebSocketOptions(subprotocols: [], prefersText: true).allows(origin: origin, host: host) == isAllowed)
     }
 }

@@ -6,7 +6,7 @@ import Testing
 @Suite struct LoginThrottleTests {
     private let start = Instant(nanoseconds: 1_000_000_000_000)
 
-    /// Guesses `count` passwords that nobody has, each as soon as it may be; returns the pauses behind them.
+    /// Tries `count` wrong passwords, each as early as allowed. Returns the pause after each, in seconds.
     private func guess(
         _ count: Int, _ throttle: inout LoginThrottle, user: String = "ann", host: String = "10.0.0.1"
     ) -> [UInt64] {
@@ -24,7 +24,7 @@ import Testing
         #expect(guess(14, &throttle) == [0, 0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60, 60])
     }
 
-    @Test func othersGoOn() {
+    @Test func throttleAppliesPerUserAndHost() {
         var throttle = LoginThrottle()
         _ = guess(6, &throttle)
         #expect(throttle.pause(user: "ann", host: "10.0.0.1", now: start) != nil)
@@ -32,13 +32,13 @@ import Testing
         #expect(throttle.pause(user: "bob", host: "10.0.0.1", now: start) == nil)
     }
 
-    @Test func theSamePasswordAgainIsNoGuess() {
+    @Test func repeatingOneWrongPasswordIsNotThrottled() {
         var throttle = LoginThrottle()
         for _ in 0..<100 { throttle.failed(user: "ann", host: "h", password: [1], now: start) }
         #expect(throttle.pause(user: "ann", host: "h", now: start) == nil)
     }
 
-    @Test func aRightPasswordAndTimeForgive() {
+    @Test func successfulLoginOrElapsedTimeResetsTheThrottle() {
         var throttle = LoginThrottle()
         _ = guess(6, &throttle)
         throttle.succeeded(user: "ann", host: "10.0.0.1")
@@ -49,7 +49,7 @@ import Testing
         #expect(throttle.pause(user: "ann", host: "10.0.0.1", now: later) == nil)
     }
 
-    @Test func remembersABoundedNumber() {
+    @Test func numberOfTrackedEntriesIsBounded() {
         var throttle = LoginThrottle()
         for number in 0..<UInt64(3 * LoginThrottle.limit) {
             throttle.failed(user: "\(number)", host: "h", password: [1], now: Instant(nanoseconds: number))
@@ -62,11 +62,11 @@ import Testing
         ("10.1.2.3", "10.1.2.3"), ("::ffff:10.1.2.3", "10.1.2.3"), ("2001:db8:1:2:3:4:5:6", "2001:db8:1:2"),
         ("2001:db8::1", "2001:db8:0:0"), ("::1", "0:0:0:0"), ("fe80::", "fe80:0:0:0"), ("", ""), ("unknown", "unknown"),
     ])
-    func countsAnIPv6NetworkAsOne(host: String, network: String) {
+    func addressesAreGroupedByIPv6Network(host: String, network: String) {
         #expect(LoginThrottle.network(of: host) == network)
     }
 
-    @Test func aConnectionIsHeldBack() {
+    @Test func throttledLoginIsRefusedEvenWithTheRightPassword() {
         let cluster = TestCluster()
         func logIn(_ password: String) -> Bool {
             let client = TestClient(cluster)

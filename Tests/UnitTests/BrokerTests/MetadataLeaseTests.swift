@@ -2,7 +2,8 @@ import Gateway
 import Primitives
 import Testing
 
-/// The lease protocol on five nodes, without shards.
+/// The lease protocol on five nodes, without shards. A deletion is fenced once a majority has acknowledged that every
+/// node with a lease has applied it.
 @Suite struct MetadataLeaseTests {
     private struct Nodes {
         static let ids = (1...5).map { NodeID(UInt16($0)) }
@@ -46,7 +47,7 @@ import Testing
             _ = leases[node].advance(now: now, isServing: serving.contains)
         }
 
-        mutating func exchange(among side: Range<Int>) throws {
+        mutating func renewLeases(among side: Range<Int>) throws {
             for _ in 0..<2 {
                 for node in side { for other in side where other != node { try request(from: node, to: other) } }
             }
@@ -57,15 +58,15 @@ import Testing
 
     @Test func aDeletionIsFencedAtOnceWhenAllNodesHaveAppliedIt() throws {
         var nodes = Nodes()
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 0..<5)
         for node in 0..<5 { nodes.apply(2, on: node) }
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 0..<5)
         #expect(nodes.holders.count == 5)
         #expect(nodes.leases.allSatisfy { $0.fencedThrough == LogIndex(2) })
     }
 
     @Test(arguments: [false, true])
-    func aRestartedOrNewGrantorOutwaitsTheLeaseOfALearner(isNew: Bool) {
+    func restartedOrNewGrantorWaitsForALearnersLeaseToExpire(isNew: Bool) {
         let node = NodeID(1)
         var now = Instant.zero
         var lease = MetadataLease(node: node, incarnation: Incarnation(2), failureTimeout: .zero, now: now)
@@ -82,95 +83,95 @@ import Testing
         #expect(lease.fencedThrough == LogIndex(5))
     }
 
-    @Test func formerVotersLoseTheirLeasesIfOneHasStoredTheChange() throws {
+    @Test func leasesAreNotRenewedThroughAVoterWithAPendingMembershipChange() throws {
         var nodes = Nodes()
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 0..<5)
         nodes.leases[2].setChangePending(true)
         #expect(nodes.holders.count == 5)
         nodes.now = nodes.now + .seconds(2)
-        try nodes.exchange(among: 0..<3)
+        try nodes.renewLeases(among: 0..<3)
         #expect(nodes.holders.isEmpty)
         nodes.leases[2].setChangePending(false)
-        for _ in 0..<2 { try nodes.exchange(among: 0..<3) }
+        for _ in 0..<2 { try nodes.renewLeases(among: 0..<3) }
         #expect(nodes.holders == [0, 1, 2])
     }
 
     @Test func aDeletionWaitsOnlyForLeasesThatHaveNotExpired() throws {
         var nodes = Nodes()
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 0..<5)
         for node in 2..<5 { nodes.apply(2, on: node) }
-        try nodes.exchange(among: 2..<5)
+        try nodes.renewLeases(among: 2..<5)
         #expect(nodes.leases[3].fencedThrough == LogIndex(1))
         nodes.now = nodes.now + .milliseconds(2_100)
         for node in 2..<5 { nodes.apply(3, on: node) }
-        try nodes.exchange(among: 0..<2)
-        try nodes.exchange(among: 2..<5)
+        try nodes.renewLeases(among: 0..<2)
+        try nodes.renewLeases(among: 2..<5)
         #expect(nodes.leases[3].fencedThrough == LogIndex(3))
         // After the partition, a node still has to catch up.
         nodes.apply(3, on: 0)
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 0..<5)
         #expect(nodes.holders == [0, 2, 3, 4])
     }
 
-    /// Nodes with the default failure timeout, which have run for long enough to forget their starts.
-    private func settled() throws -> Nodes {
+    /// Nodes with the default failure timeout, which have run past their start-up waiting period.
+    private func steadyStateNodes() throws -> Nodes {
         var nodes = Nodes(timeout: .milliseconds(200))
         for _ in 0..<25 {
             nodes.now = nodes.now + .milliseconds(100)
-            try nodes.exchange(among: 0..<5)
+            try nodes.renewLeases(among: 0..<5)
         }
         for node in 1..<5 { nodes.apply(2, on: node) }
         return nodes
     }
 
-    @Test(arguments: [false, true]) func aSilentNodeDelaysABarrierBrieflyUnlessItIsUp(isUp: Bool) throws {
-        var nodes = try settled()
+    @Test(arguments: [false, true]) func silentNodeDelaysFencingBrieflyUnlessConsideredUp(isUp: Bool) throws {
+        var nodes = try steadyStateNodes()
         if isUp { nodes.serving = Nodes.ids }
         nodes.now = nodes.now + .milliseconds(400)
-        try nodes.exchange(among: 1..<5)
+        try nodes.renewLeases(among: 1..<5)
         #expect(nodes.leases[1].fencedThrough == LogIndex(1) && !nodes.holders.contains(0))
         nodes.now = nodes.now + .milliseconds(20)
-        try nodes.exchange(among: 1..<5)
+        try nodes.renewLeases(among: 1..<5)
         #expect(nodes.leases[1].fencedThrough == LogIndex(isUp ? 1 : 2))
         try nodes.request(from: 0, to: 1)
         nodes.apply(2, on: 0)
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 0..<5)
         #expect(nodes.holders.count == 5 && nodes.leases[0].skippedThrough == LogIndex(isUp ? 1 : 2))
     }
 
-    @Test func aNodeThatStopsDelaysNoBarrier() throws {
-        var nodes = try settled()
+    @Test func nodeThatReleasesItsLeaseDoesNotDelayFencing() throws {
+        var nodes = try steadyStateNodes()
         nodes.serving = Nodes.ids
         nodes.leases[0].release()
         for other in 1..<5 { try nodes.request(from: 0, to: other) }
-        try nodes.exchange(among: 1..<5)
+        try nodes.renewLeases(among: 1..<5)
         #expect(nodes.leases[1].fencedThrough == LogIndex(2) && nodes.holders == [1, 2, 3, 4])
     }
 
-    @Test func aNodeThatHasStoppedIsToldWhatItsNextProcessHasMissed() throws {
-        var nodes = try settled()
+    @Test func restartedNodeLearnsWhichBarriersSkippedIt() throws {
+        var nodes = try steadyStateNodes()
         nodes.leases[0].release()
         for other in 1..<5 { try nodes.request(from: 0, to: other) }
         nodes.restart(0)
         nodes.apply(2, on: 0)
         for node in 1..<5 { nodes.apply(3, on: node) }
-        try nodes.exchange(among: 1..<5)
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 1..<5)
+        try nodes.renewLeases(among: 0..<5)
         nodes.apply(3, on: 0)
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 0..<5)
         #expect(nodes.holders.contains(0) && nodes.leases[0].skippedThrough == LogIndex(3))
     }
 
     @Test func aNodeWhoseGrantsAreLateAsksForLongerOnes() throws {
-        var nodes = try settled()
+        var nodes = try steadyStateNodes()
         nodes.apply(2, on: 0)
         nodes.now = nodes.now + .milliseconds(700)
-        try nodes.exchange(among: 0..<5)
+        try nodes.renewLeases(among: 0..<5)
         #expect(nodes.leases[0].expiry == nodes.now + .milliseconds(1_400))
     }
 
-    @Test func messagesOfTheLastReleaseMeanTheLongestGrant() throws {
-        var nodes = try settled()
+    @Test func messagesFromThePreviousReleaseImplyTheMaximumGrant() throws {
+        var nodes = try steadyStateNodes()
         let request = nodes.leases[0].request(suspectsReceiver: false, now: nodes.now).encoded()
         let old = try LeaseMessage(decoding: request[0..<request.count - 8])
         nodes.leases[1].receive(old, from: NodeID(1), now: nodes.now)

@@ -4,11 +4,11 @@ import Primitives
 import Testing
 import Topology
 
-/// What the clients of each event loop notice of their node's lease.
+/// How the clients of each event loop are affected when their node loses its metadata lease.
 @Suite struct MinorityTests {
     private let blockable: FieldTable = ["capabilities": .table(["connection.blocked": true])]
 
-    /// - Parameter wasSkipped: whether the other nodes have gone on without this one.
+    /// - Parameter wasSkipped: whether the other nodes completed metadata changes without waiting for this node.
     private func set(_ status: LeaseStatus, in cluster: TestCluster, wasSkipped: Bool = true) {
         var status = status
         if wasSkipped { status.skippedThrough = cluster[1].topology.lastApplied }
@@ -60,7 +60,7 @@ import Topology
         #expect(client.hear() == ["ack 2"])
     }
 
-    @Test(arguments: [false, true]) func aMissedNodeLocalQueueCountsBehindANewExchangeBinding(isDirect: Bool) {
+    @Test(arguments: [false, true]) func missedNodeLocalQueueCausesANackOnlyViaANewExchangeBinding(isDirect: Bool) {
         let cluster = TestCluster()
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
@@ -77,7 +77,7 @@ import Topology
         #expect(client.hear() == [isDirect ? "ack 1" : "nack 1"])
     }
 
-    @Test func aRandomExchangeRefusesNothingForABindingElsewhere() {
+    @Test func randomExchangeDoesNotNackBecauseOfAnUnrelatedBinding() {
         let cluster = TestCluster()
         let client = openBinder(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "dice", type: "x-random")))
@@ -92,7 +92,7 @@ import Topology
         #expect(!answers.isEmpty && answers.allSatisfy { $0.hasPrefix("ack") })
     }
 
-    @Test func aNewRouteThroughAHeadersExchangeIsNotJudgedWithoutTheHeaders() {
+    @Test func newRouteThroughAHeadersExchangeCausesANack() {
         let cluster = TestCluster()
         let binder = openBinder(cluster)
         binder.send(.queueBind(QueueBind(queue: "new", exchange: "amq.headers", arguments: ["kind": true])))
@@ -124,7 +124,7 @@ import Topology
         #expect(client.hear().first?.hasPrefix(hasLease ? "tx.commit-ok" : "channel.close 406") == true)
     }
 
-    @Test(arguments: ["new", "unknown"]) func anUnknownQueueAmongSeveralNeedsAMetadataCheck(copy: String) {
+    @Test(arguments: ["new", "unknown"]) func publishWithAnUnknownCCQueueNeedsAMetadataCheck(copy: String) {
         let cluster = TestCluster()
         let client = openBinder(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -185,7 +185,7 @@ import Topology
         #expect(client.hear() == [isBound ? "nack 1" : "ack 1"])
     }
 
-    @Test func aCommitThatLearnsOfABindingSettlesNothing() {
+    @Test func commitThatMissedABindingDoesNotApplyItsAcks() {
         let cluster = TestCluster()
         let binder = openBinder(cluster)
         let client = TestClient.open(cluster)
@@ -237,12 +237,12 @@ import Topology
         for client in clients { #expect(client.hear() == ["declare-ok q 0 0"]) }
     }
 
-    @Test(arguments: [0, 1]) func aConnectionStaysBlockedUntilBothTheMinorityAndAnAlarmHaveEnded(loop: Int) {
+    @Test(arguments: [0, 1]) func connectionStaysBlockedUntilQuorumReturnsAndAlarmsClear(loop: Int) {
         var configuration = BrokerConfiguration()
         configuration.resourceLimits = ResourceLimits(memory: 1_000, diskFree: 1_000)
         let cluster = TestCluster(loops: 2, configuration: configuration)
         let client = TestClient.open(cluster, loop: loop, properties: blockable)
-        let incapable = TestClient.open(cluster, loop: loop)
+        let withoutCapability = TestClient.open(cluster, loop: loop)
         set(LeaseStatus(isInMinority: true), in: cluster)
         #expect(client.hear() == ["connection.blocked"] && client.isReading)
         cluster[1].gateway.alarms.observe(ResourceReading(memoryUsed: 10, diskFree: 10))
@@ -254,17 +254,17 @@ import Topology
         cluster[1].runLoops()
         #expect(client.hear() == [])
         set(LeaseStatus(), in: cluster)
-        #expect(client.hear() == ["connection.unblocked"] && incapable.hear() == [])
+        #expect(client.hear() == ["connection.unblocked"] && withoutCapability.hear() == [])
     }
 
-    @Test func theShovelOfAnotherClusterIsDisconnected() {
+    @Test func minorityNodeDisconnectsRemoteShovels() {
         let cluster = TestCluster()
         let shovel = TestClient.open(cluster, properties: ["product": "Warren", "connection_name": "Shovel s"])
         set(LeaseStatus(isInMinority: true), in: cluster)
         #expect(shovel.hear().first?.hasPrefix("connection.close 320") == true)
     }
 
-    @Test(arguments: [false, true]) func deletingAPolicyCanUncoverAnAlternateExchange(hasAlternate: Bool) {
+    @Test(arguments: [false, true]) func deletingAPolicyCanActivateAnAlternateExchange(hasAlternate: Bool) {
         let cluster = TestCluster()
         let client = openBinder(cluster)
         func put(_ name: String, _ definition: TopologyArguments) {

@@ -8,9 +8,9 @@ import Replication
 import Testing
 import Topology
 
-/// Clients of a node whose copy of the metadata is behind what others were answered.
+/// Clients of a node whose copy of the metadata lacks changes that other nodes have already acknowledged.
 @Suite struct OldMetadataTests {
-    /// Node 2 has not heard of `q` and the exchange `x`, which are there.
+    /// The queue `q` and the exchange `x` exist, but node 2 does not know of them yet.
     private func start() -> (cluster: TestCluster, client: TestClient) {
         let cluster = TestCluster(nodes: 2)
         let other = TestClient.open(cluster, node: 1)
@@ -35,14 +35,14 @@ import Topology
         (.basicGet(BasicGet(queue: "q")), "get-empty"),
         (.queuePurge(QueuePurge(queue: "q")), "purge-ok 0"),
     ])
-    func whatIsThereIsFound(method: Method, answer: String) {
+    func staleNodeFindsNewQueuesAndExchanges(method: Method, answer: String) {
         let (_, client) = start()
         client.send(method)
         #expect(client.hear() == [answer])
     }
 
-    /// Node 2 knows a `q` that was deleted; another one has its name.
-    private func startWithSuccessor(
+    /// The queue `q` was deleted and declared again, but node 2 still has the old queue in its metadata.
+    private func startWithRecreatedQueue(
         exclusive: Bool = false
     ) -> (cluster: TestCluster, client: TestClient, old: GroupID?) {
         let cluster = TestCluster(nodes: 2)
@@ -68,28 +68,28 @@ import Topology
         (.basicGet(BasicGet(queue: "q")), "get-empty"),
         (.queuePurge(QueuePurge(queue: "q")), "purge-ok 0"),
     ])
-    func aSuccessorIsFound(method: Method, answer: String) throws {
-        let (cluster, client, old) = startWithSuccessor()
+    func staleNodeFindsARecreatedQueue(method: Method, answer: String) throws {
+        let (cluster, client, old) = startWithRecreatedQueue()
         client.send(method)
         #expect(client.hear() == [])
         cluster[2].brokers.receive(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
         #expect(client.hear() == [answer])
-        // The old one was exclusive to somebody else.
-        let (_, another, _) = startWithSuccessor(exclusive: true)
+        // The deleted queue was exclusive to another connection.
+        let (_, another, _) = startWithRecreatedQueue(exclusive: true)
         another.send(method)
         #expect(another.hear() == [answer])
     }
 
-    @Test func aSuccessorIsDeleted() {
-        let (cluster, client, _) = startWithSuccessor()
+    @Test func staleNodeDeletesARecreatedQueue() {
+        let (cluster, client, _) = startWithRecreatedQueue()
         client.send(.queueDelete(QueueDelete(queue: "q")))
         #expect(client.hear() == ["delete-ok 0"])
         #expect(cluster[1].topology.queue("q", vhost: "/") == nil)
     }
 
-    /// Its queue goes between the question and the answer, and no other comes.
-    @Test func whatIsDeletedMeanwhileIsMissing() throws {
-        let (cluster, client, old) = startWithSuccessor()
+    /// The queue is deleted during the metadata check, and is not declared again.
+    @Test func queueDeletedDuringTheMetadataCheckIsNotFound() throws {
+        let (cluster, client, old) = startWithRecreatedQueue()
         let current = try #require(cluster[2].isCurrent)
         cluster[2].isCurrent = {
             let isConfirmed = current()
@@ -101,22 +101,22 @@ import Topology
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'q' in vhost '/'"])
     }
 
-    @Test func whatIsThereIsDeleted() {
+    @Test func staleNodeDeletesANewQueue() {
         let (cluster, client) = start()
         client.send(.queueDelete(QueueDelete(queue: "q")))
         #expect(client.hear() == ["delete-ok 0"])
         #expect(cluster[1].topology.queue("q", vhost: "/") == nil)
     }
 
-    @Test func messagesFindTheirExchange() {
+    @Test func staleNodeRoutesThroughANewExchange() {
         let (cluster, client) = start()
         client.publish("one", exchange: "x", key: "k")
         #expect(client.hear() == [])
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 
-    /// What is not there is still told, and what nobody can tell is no 404.
-    @Test func whatIsMissingIsMissing() {
+    /// Without a metadata leader, the node cannot know that the queue is missing.
+    @Test func missingQueueIs404OnlyIfTheMetadataIsCurrent() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.basicGet(BasicGet(queue: "q")))
@@ -131,8 +131,8 @@ import Topology
             ])
     }
 
-    /// The first node of a new cluster serves clients before the others have said who they are.
-    @Test func newQueuesHaveCopiesOnNodesThatAreNotRegistered() {
+    /// The first node of a new cluster serves clients before the other nodes have registered.
+    @Test func newQueuesHaveReplicasOnUnregisteredNodes() {
         let cluster = TestCluster(nodes: 3, registered: 1)
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -140,8 +140,8 @@ import Topology
         #expect(cluster[1].topology.queue("q", vhost: "/")?.members == [NodeID(1), NodeID(2), NodeID(3)])
     }
 
-    /// Its queue was deleted, and the node hears nobody.
-    @Test func aDeclarationIsNotAnsweredByAnOldCopy() {
+    /// The queue was deleted while the client's node was partitioned.
+    @Test func declarationIsNotAnsweredFromStaleMetadata() {
         let cluster = TestCluster(nodes: 2)
         let client = TestClient.open(cluster, node: 2)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -163,7 +163,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 
-    @Test func aLeaseIsRenewedByTheQueuesLeader() throws {
+    @Test func redeclaringAnExpiringQueueWaitsForItsLeader() throws {
         let cluster = TestCluster(nodes: 2)
         let client = TestClient.open(cluster)
         let declare = Method.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: ["x-expires": 60_000]))

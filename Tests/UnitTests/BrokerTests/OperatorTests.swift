@@ -6,7 +6,7 @@ import QuorumQueue
 import Testing
 import Topology
 
-/// What operators ask of a broker without a connection.
+/// Operator actions, which run without a client connection.
 @Suite struct OperatorTests {
     private func start(_ cluster: TestCluster) throws -> (client: TestClient, queue: QueueRecord) {
         let client = TestClient.open(cluster)
@@ -30,7 +30,7 @@ import Topology
         cluster.run()
         #expect(answers == [2])
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
-        // Its session goes, so that nothing is kept of it.
+        // The purge closes its session, so the queue keeps no state for it.
         #expect(cluster.queue("q")?.machine.sessionCount == 1)
         operations(cluster[3]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         cluster.run()
@@ -53,8 +53,8 @@ import Topology
         #expect(answers == [1])
     }
 
-    /// Nobody waits for it any more when there is a leader again.
-    @Test func aPurgeThatCameToNothingDoesNotHappenLater() throws {
+    /// The operation has timed out by the time a new leader is elected.
+    @Test func timedOutPurgeIsNotAppliedLater() throws {
         let cluster = TestCluster(nodes: 3)
         let (client, queue) = try start(cluster)
         client.publish("one", key: "q")
@@ -73,8 +73,8 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
     }
 
-    /// The link is cut when the leader has answered and not heard the command.
-    @Test func aPurgeThatWasOnItsWayDoesNotHappenLater() throws {
+    /// The link fails after the leader has opened the session, but before it receives the command.
+    @Test func timedOutInFlightPurgeIsNotAppliedLater() throws {
         let cluster = TestCluster(nodes: 3)
         let (client, record) = try start(cluster)
         let queue = try #require(cluster.queue("q"))
@@ -94,8 +94,8 @@ import Topology
         #expect(queue.machine.sessionCount == 1)
     }
 
-    /// The same where a dead letter held it up: it was asked for when there was a leader.
-    @Test func aDeletionThatWaitedForLettersDoesNotHappenLater() throws {
+    /// The deletion starts while the queue has a leader, and times out waiting for an unconfirmed dead letter.
+    @Test func timedOutDeletionThatWaitedForDeadLettersIsNotAppliedLater() throws {
         let cluster = TestCluster(nodes: 3)
         let client = TestClient.open(cluster)
         let arguments: FieldTable = ["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "leaderless"]
@@ -121,20 +121,20 @@ import Topology
         #expect(cluster.queue("q")?.machine.isSealed == false)
     }
 
-    /// A client on a channel would wait: it counts on the lease being renewed.
-    @Test func findsASilentQueueWithALease() throws {
+    /// A client on a channel would wait, because it relies on the declaration resetting the `x-expires` timer.
+    @Test func redeclaringALeaderlessExpiringQueueDoesNotWait() throws {
         let cluster = TestCluster(nodes: 3)
-        let wish = QueueRequest("q", durable: true, arguments: ["x-expires": 60_000])
+        let request = QueueRequest("q", durable: true, arguments: ["x-expires": 60_000])
         var answers: [Bool?] = []
-        operations(cluster[2]).declare(wish) { answers.append(try? $0.get().isNew) }
+        operations(cluster[2]).declare(request) { answers.append(try? $0.get().isNew) }
         cluster.run()
         cluster.depose(try #require(cluster.group("q")))
-        operations(cluster[2]).declare(wish) { answers.append(try? $0.get().isNew) }
+        operations(cluster[2]).declare(request) { answers.append(try? $0.get().isNew) }
         cluster.tick(3_000)
         #expect(answers == [true, false])
     }
 
-    @Test func tellsWhenTheQueueIsGone() throws {
+    @Test func pendingPurgeFailsWhenTheQueueIsDeleted() throws {
         let cluster = TestCluster(nodes: 3)
         let (_, queue) = try start(cluster)
         let group = queue.group
@@ -146,7 +146,7 @@ import Topology
         #expect(answers == [nil])
     }
 
-    @Test func purgesAQueueInAnotherNodesMemory() throws {
+    @Test func purgesATransientQueueOnAnotherNode() throws {
         let cluster = TestCluster(nodes: 2)
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "t", autoDelete: true)))
@@ -159,7 +159,7 @@ import Topology
         #expect(answers == [1])
     }
 
-    @Test func checksDeclarationsAsAClientsAre() throws {
+    @Test func declarationsAreValidatedLikeThoseOfClients() throws {
         let cluster = TestCluster(nodes: 3, level: .first)
         let gateway = cluster[2].gateway
         func declare(

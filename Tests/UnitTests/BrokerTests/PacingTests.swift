@@ -8,7 +8,7 @@ import Topology
 
 /// A publisher hands its messages to the queues no faster than the loop's memory and turn budget allow.
 @Suite struct PacingTests {
-    /// Nodes with the smallest room for unanswered commands, 16 MiB.
+    /// Nodes with the minimum budget for unacknowledged commands, 16 MiB.
     private let cluster: TestCluster
     private let client: TestClient
     private static let mebibyte = String(repeating: "x", count: 1 << 20)
@@ -67,7 +67,7 @@ import Topology
         #expect(client.isReading)
     }
 
-    @Test func smallMessagesToManyQueuesShareTheSameRoom() {
+    @Test func smallMessagesToManyQueuesShareOneBudget() {
         let names = bindQueues(20)
         withholdAnswers(of: names)
         let body = String(repeating: "x", count: 10_000)
@@ -81,7 +81,7 @@ import Topology
         #expect(client.isReading && ready(names) == names.map { _ in published })
     }
 
-    @Test func queuesThatDoNotAnswerDoNotStopThePublishersOfOthers() {
+    @Test func unresponsiveQueuesDoNotBlockPublishersOfOtherQueues() {
         let names = bindQueues(20)
         withholdAnswers(of: names)
         fanOut(PacingTests.mebibyte)
@@ -91,7 +91,7 @@ import Topology
         #expect(ready(["healthy"]) == [20] && other.isReading)
     }
 
-    @Test func aCommitReachesManyQueuesAFewAtATimeAndEachInOneEntry() {
+    @Test func commitIsPacedAcrossQueuesWithOneEntryPerQueue() {
         let names = bindQueues(30)
         client.send(.txSelect(TxSelect()))
         for _ in 0..<9 { fanOut(String(repeating: "x", count: 100_000)) }
@@ -125,7 +125,7 @@ import Topology
         }
     }
 
-    @Test func aLostConnectionDoesNotWaitForQueuesWithoutEnd() {
+    @Test func disconnectedClientStopsWaitingForQueuesAfterATimeout() {
         let names = bindQueues(20)
         withholdAnswers(of: names)
         fanOut(PacingTests.mebibyte)
@@ -134,7 +134,7 @@ import Topology
         #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
-    @Test func aSessionThatIsLostWhileAMessageWaitsIsReplaced() {
+    @Test func sessionThatExpiresDuringAFanOutIsReplaced() {
         let names = bindQueues(20)
         client.send(.confirmSelect(ConfirmSelect(noWait: true)))
         withholdAnswers(of: names.dropLast())
@@ -146,7 +146,7 @@ import Topology
         #expect(ready(names) == names.map { _ in 1 })
     }
 
-    @Test(arguments: [false, true]) func oneReadIsRoutedInSeveralTurns(thenDisconnects: Bool) {
+    @Test(arguments: [false, true]) func largeSocketReadIsRoutedOverSeveralTurns(thenDisconnects: Bool) {
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         client.send(.queueBind(QueueBind(queue: "q", exchange: "amq.topic", routingKey: "#")))
         var writer = ByteWriter()

@@ -10,14 +10,14 @@ import Topology
 @Suite struct PartsTests {
     // MARK: Confirms
 
-    @Test func ledgerAnswersEveryPublishOnce() {
+    @Test func confirmLedgerAnswersEveryPublishOnce() {
         var random = SeededRandom(seed: 5)
         for _ in 0..<200 {
             var ledger = ConfirmLedger()
             var waiting: [UInt64] = []
             var expected: [UInt64: PublishOutcome] = [:]
             var outcomes: [UInt64: PublishOutcome] = [:]
-            // What a client concludes that gets only acks and nacks.
+            // The results as seen by a client that receives only acks and nacks.
             var acks: [UInt64: Bool] = [:]
             func drain() {
                 ledger.drain { answer in
@@ -78,7 +78,7 @@ import Topology
         #expect(frames.allSatisfy { $0.multiple })
     }
 
-    @Test func publishRunsFindTheirTags() {
+    @Test func publishRunsMapSequenceNumbersToTags() {
         var runs = PublishRuns()
         for sequence in 1...5 as ClosedRange<UInt64> { runs.append(sequence: sequence, tag: sequence + 10) }
         runs.append(sequence: 9, tag: 16)
@@ -93,7 +93,7 @@ import Topology
 
     // MARK: Acknowledgements
 
-    @Test func unackedRingMatchesANaiveOne() {
+    @Test func unackedRingMatchesAReferenceModel() {
         var random = SeededRandom(seed: 9)
         var ring = UnackedRing()
         var naive: [UInt64: (UInt32, UInt64)] = [:]
@@ -134,7 +134,7 @@ import Topology
         }
     }
 
-    @Test func unackedRingGivesBackWhatATransactionHeld() {
+    @Test func unackedRingRestoresTagsHeldByATransaction() {
         var ring = UnackedRing()
         for number in 1...5 as ClosedRange<UInt64> { _ = ring.append(source: 0, number: number, time: 7) }
         func take(_ tag: UInt64, multiple: Bool = false, isHeld: Bool = false) -> [ClosedRange<UInt64>]? {
@@ -169,7 +169,7 @@ import Topology
 
     // MARK: Formats
 
-    @Test func gatewayMessagesSurviveTheWire() throws {
+    @Test func gatewayMessagesRoundTrip() throws {
         let resources = NodeResources(
             reading: ResourceReading(memoryUsed: 300, diskFree: nil), limits: ResourceLimits(memory: 7, diskFree: 900),
             alarms: [.memory])
@@ -201,7 +201,7 @@ import Topology
         }
     }
 
-    @Test func garbageFromABrokerIsIgnored() {
+    @Test func malformedGatewayMessagesAreIgnored() {
         let cluster = TestCluster(nodes: 2)
         // Node 1 forgets the resources that node 2 reported at its start.
         cluster.reset(1, 2)

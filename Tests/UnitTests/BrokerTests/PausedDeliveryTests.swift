@@ -36,29 +36,29 @@ import Topology
         }
     }
 
-    /// Empties the socket again and again; each time the node fills it anew.
+    /// Drains the socket repeatedly. The node refills it each time.
     private func readSlowly() -> [String] {
-        var heard: [String] = []
+        var received: [String] = []
         for _ in 0..<30 {
             #expect(slow.waitingBytes < 180_000)
-            heard += slow.hear()
+            received += slow.hear()
             slow.connection.becameWritable()
             cluster.run()
         }
-        return heard
+        return received
     }
 
     @Test(arguments: [false, true], [false, true])
-    func eachBodyIsSentOnceAndIsNotFlagged(noAck: Bool, isLimited: Bool) throws {
+    func eachBodyIsSentOnceWithoutTheRedeliveredFlag(noAck: Bool, isLimited: Bool) throws {
         let queue = try start(noAck: noAck, arguments: isLimited ? ["x-max-length": .int64(1_000_000)] : [:])
         #expect(queue.sentBytes < 50_000)
-        let heard = readSlowly()
-        #expect(numbers(heard) == Array(1...200))
-        #expect(!heard.contains { $0.contains("again") })
+        let received = readSlowly()
+        #expect(numbers(received) == Array(1...200))
+        #expect(!received.contains { $0.contains("again") })
         #expect(queue.sentBytes < 210_000)
     }
 
-    @Test func aPauseOutlastsAFailover() throws {
+    @Test func pausedDeliveryStaysPausedAfterAFailover() throws {
         let queue = try start()
         cluster.elect(NodeID(2), try #require(cluster.group("q")))
         cluster.run()
@@ -73,7 +73,7 @@ import Topology
         #expect(numbers(publisher.hear()).suffix(10) == Array(201...210))
     }
 
-    @Test func theChannelOfAPausedConsumerIsStillConfirmed() throws {
+    @Test func pausedConsumersChannelStillReceivesConfirms() throws {
         let queue = try start()
         slow.send(.confirmSelect(ConfirmSelect()))
         slow.publish("201 x", key: "q")
@@ -81,7 +81,7 @@ import Topology
         #expect(slow.hear().contains("ack 1"))
     }
 
-    @Test(arguments: [false, true]) func whatWasNotSentReturnsWhenTheConsumerEnds(disconnects: Bool) throws {
+    @Test(arguments: [false, true]) func unsentMessagesAreRequeuedWhenTheConsumerEnds(disconnects: Bool) throws {
         let queue = try start()
         if disconnects { slow.disconnect() } else { slow.send(.basicCancel(BasicCancel(consumerTag: "slow"))) }
         #expect(queue.sentBytes < 50_000)

@@ -43,7 +43,7 @@ import Topology
             ])
     }
 
-    @Test func confirmsInOneAnswer() {
+    @Test func batchOfPublishesGetsOneMultipleAck() {
         let cluster = TestCluster()
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -64,7 +64,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 3)
     }
 
-    @Test func confirmsOnlyWhatIsCommitted() {
+    @Test func confirmsOnlyCommittedMessages() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -98,7 +98,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 
-    @Test func autoAcknowledgesWhatTheSocketTook() {
+    @Test func autoAckSettlesOnlyAfterTheSocketWrite() {
         let cluster = TestCluster()
         let client = start(cluster)
         consume(client, noAck: true)
@@ -114,7 +114,7 @@ import Topology
         #expect(client.hear() == ["channel.close 406 PRECONDITION_FAILED - unknown delivery tag 1"])
     }
 
-    @Test func keepsToThePrefetch() {
+    @Test func respectsThePrefetchCount() {
         let cluster = TestCluster()
         let client = start(cluster)
         client.send(.basicQos(BasicQos(prefetchCount: 2)))
@@ -129,7 +129,7 @@ import Topology
         #expect(client.hear() == ["basic.qos-ok", "deliver c 4 [d]"])
     }
 
-    @Test func returnsWhatWasRejected() {
+    @Test func rejectNackAndRecoverRequeueMessages() {
         let cluster = TestCluster()
         let client = start(cluster)
         client.send(.basicQos(BasicQos(prefetchCount: 1)))
@@ -169,7 +169,7 @@ import Topology
         #expect(second.correlationID == "id")
     }
 
-    @Test func returnsTheMessagesOfAClosedConnection() {
+    @Test func requeuesTheMessagesOfAClosedConnection() {
         let cluster = TestCluster()
         let first = start(cluster)
         first.publish("a", key: "q")
@@ -182,7 +182,7 @@ import Topology
         #expect(second.hear() == ["deliver d 1 again [a]"])
     }
 
-    @Test func getsOneByOne() {
+    @Test func basicGetReturnsOneMessageAtATime() {
         let cluster = TestCluster()
         let client = start(cluster)
         client.publish("a", key: "q")
@@ -198,7 +198,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
     }
 
-    @Test func keepsFramesBackWhileAnOperationWaits() {
+    @Test func laterFramesWaitForAPendingOperation() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         guard let group = cluster.group("q") else {
@@ -215,8 +215,8 @@ import Topology
         #expect(client.hear() == ["get-empty", "get-ok 1 of 0 [late]", "basic.qos-ok"])
     }
 
-    /// The queue has given up this node's sessions. Only who had something there hears of it.
-    @Test func whoHoldsNothingGoesOnWhenItsSessionIsOver() {
+    /// The queue expires this node's sessions. Only a client with a consumer or unsettled messages gets an error.
+    @Test func sessionExpiryIsInvisibleToAnIdleClient() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -234,8 +234,8 @@ import Topology
         #expect(client.hear().first?.contains("lost contact with this node for too long") == true)
     }
 
-    /// The queue of an earlier one is deleted meanwhile.
-    @Test func aGetWaitsForItsOwnQueue() throws {
+    /// The queue of an earlier `basic.get` is deleted while a second `basic.get` is pending.
+    @Test func pendingGetIsUnaffectedByTheDeletionOfAnotherQueue() throws {
         let cluster = TestCluster(nodes: 2) { $0.cacheLimit = 0 }
         let client = TestClient.open(cluster)
         for name in ["one", "two"] {
@@ -255,7 +255,7 @@ import Topology
         #expect(client.hear() == ["get-ok 2 of 0 [two]", "basic.qos-ok"])
     }
 
-    @Test func givesUpOnAQueueWithoutALeader() {
+    @Test func operationsOnALeaderlessQueueTimeOut() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         if let group = cluster.group("q") { cluster.depose(group) }
@@ -283,7 +283,7 @@ import Topology
         #expect(client.hear() == ["channel.open-ok", "delete-ok 1", "delete-ok 0"])
     }
 
-    @Test func tellsConsumersThatTheirQueueIsGone() {
+    @Test func queueDeletionCancelsItsConsumers() {
         let cluster = TestCluster()
         let client = start(
             cluster, properties: ["capabilities": .table(["consumer_cancel_notify": true])])
@@ -295,13 +295,13 @@ import Topology
         other.send(.queueDelete(QueueDelete(queue: "q")))
         #expect(other.hear() == ["delete-ok 0"])
         #expect(client.hear() == ["cancel c"])
-        // The message is acknowledged all the same, and a publish goes nowhere.
+        // The ack for the deleted queue is accepted, and a new publish is unroutable.
         client.send(.basicAck(BasicAck(deliveryTag: 1)))
         client.publish("b", key: "q", mandatory: true)
         #expect(client.hear() == ["return 312 /q [b]", "ack 2"])
     }
 
-    @Test func confirmsWhatADeletedQueueHadNotAnswered() {
+    @Test func pendingPublishesAreConfirmedWhenTheQueueIsDeleted() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -313,7 +313,7 @@ import Topology
         #expect(client.hear() == ["ack 1"])
     }
 
-    @Test func consumersGoOnThroughALeaderChange() {
+    @Test func consumersSurviveALeaderChange() {
         let cluster = TestCluster(nodes: 3)
         let publisher = start(cluster, node: 1)
         publisher.send(.confirmSelect(ConfirmSelect()))
@@ -345,7 +345,7 @@ import Topology
             client.hear() == ["deliver one 1 [a]", "deliver two 2 [b]", "deliver one 3 [c]", "deliver two 4 [d]"])
     }
 
-    @Test func guardsConsumerTagsAndExclusiveUse() {
+    @Test func refusesDuplicateConsumerTagsAndConflictingExclusiveUse() {
         let cluster = TestCluster()
         let client = start(cluster)
         consume(client)
@@ -377,8 +377,8 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 9)
     }
 
-    /// Nobody has seen what they took.
-    @Test func getsWhoseClientsGaveUpFailNothing() {
+    /// No client received the message, so the attempts must not count as failed deliveries.
+    @Test func abandonedGetsDoNotCountTowardsTheDeliveryLimit() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         let policy = PolicyRecord(
@@ -396,8 +396,8 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
     }
 
-    /// The counts of a channel are right, and can be asked for, whoever answers first.
-    @Test func countsWhileOneQueueRefusesAndAnotherIsSilent() {
+    /// The confirm count can be read at any time, and does not depend on which queue replies first.
+    @Test func confirmCountIsCorrectWhenOneQueueNacksAndAnotherIsLeaderless() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "full", durable: true)))
@@ -414,7 +414,7 @@ import Topology
         #expect(cluster[1].gateway.traffic.confirmed == 1)
     }
 
-    @Test func takesBodiesInManyFramesAndRefusesTooLargeOnes() {
+    @Test func acceptsMultiFrameBodiesAndRefusesOversizedOnes() {
         var configuration = BrokerConfiguration()
         configuration.maxMessageSize = 100_000
         let cluster = TestCluster(configuration: configuration)
@@ -432,8 +432,9 @@ import Topology
             ])
     }
 
-    /// Two declarations give up on their counts in one tick, and a publish to the first queue waits behind the second.
-    @Test func aPublishBehindADeclarationWithoutCountsIsStored() throws {
+    /// Two declarations time out waiting for their message counts in the same tick. A publish to the first queue is
+    /// queued after the second declaration.
+    @Test func publishQueuedAfterATimedOutDeclarationIsStored() throws {
         let cluster = TestCluster(nodes: 2)
         let clients = ["a": TestClient.open(cluster), "b": TestClient.open(cluster)].sorted { $0.key < $1.key }
         for (queue, client) in clients { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }

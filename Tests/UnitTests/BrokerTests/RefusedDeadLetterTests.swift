@@ -65,18 +65,19 @@ import Topology
         for number in numbers { client.publish("\(number)", exchange: "amq.fanout", key: key) }
     }
 
-    @Test(arguments: ["missing", "full", "leaderless"]) func blockedLettersDelayNoOthers(trouble: String) throws {
+    @Test(arguments: ["missing", "full", "leaderless"])
+    func blockedDeadLettersDoNotDelayOtherTargets(targetState: String) throws {
         let source = try declareDelay()
         _ = try declareTarget("healthy")
-        if trouble != "missing" { _ = try declareTarget("sick", length: trouble == "full" ? 0 : nil) }
-        if trouble == "leaderless" { cluster.depose(try #require(cluster.group("sick"))) }
+        if targetState != "missing" { _ = try declareTarget("sick", length: targetState == "full" ? 0 : nil) }
+        if targetState == "leaderless" { cluster.depose(try #require(cluster.group("sick"))) }
         delay(1...1_100, key: "sick")
         delay(1...1, key: "healthy")
         #expect(consume("healthy") == ["1"])
         let blocked = source.machine.contents.blockedLetters
-        #expect(blocked.count == 1_100 && (trouble == "missing" ? blocked.routingKey : blocked.queue) == "sick")
+        #expect(blocked.count == 1_100 && (targetState == "missing" ? blocked.routingKey : blocked.queue) == "sick")
 
-        switch trouble {
+        switch targetState {
         case "missing": _ = try declareTarget("sick")
         case "full": cluster.configure("sick") { $0.maxLength = nil }
         default: cluster.elect(NodeID(1), try #require(cluster.group("sick")))
@@ -87,7 +88,7 @@ import Topology
     }
 
     /// Targets fill and empty, the source changes its leader, and the topology changes.
-    @Test(arguments: 0..<UInt64(8)) func everyTargetGetsItsLettersOnceAndInOrder(seed: UInt64) throws {
+    @Test(arguments: 0..<UInt64(8)) func everyTargetGetsItsDeadLettersOnceAndInOrder(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let source = try declareDelay()
         let group = try #require(cluster.group("delay"))
@@ -121,7 +122,7 @@ import Topology
         #expect(source.machine.isEmpty)
     }
 
-    @Test func unrelatedChangesDoNotRereadBlockedLetters() throws {
+    @Test func unrelatedChangesDoNotRereadBlockedDeadLetters() throws {
         let source = try declareDelay()
         delay(1...3, key: "missing")
         cluster.tick(2_000)
@@ -135,7 +136,7 @@ import Topology
         #expect(source.sentBytes == sent && source.machine.contents.blockedLetters.count == 3)
     }
 
-    @Test func aQueueWithoutALeaderIsSentOneLetter() throws {
+    @Test func leaderlessTargetIsSentOnlyOneDeadLetter() throws {
         _ = try declareDelay()
         let target = try declareTarget("sick", length: 0)
         let group = try #require(cluster.group("sick"))
@@ -147,7 +148,7 @@ import Topology
         #expect((1...2).contains(target.machine.traffic.published))
     }
 
-    @Test func aFullQueueIsOfferedOneLetterASecond() throws {
+    @Test func fullTargetIsOfferedOneDeadLetterPerSecond() throws {
         let target = try declareTarget("dead", length: 1)
         let names = ["a", "b", "c"]
         for name in names {
@@ -164,7 +165,7 @@ import Topology
         for name in names { #expect(arrived.filter { $0.hasPrefix(name) } == (1...500).map { "\(name)\($0)" }) }
     }
 
-    @Test func lettersWithoutARouteAreNotRoutedAgainUntilTheTopologyChanges() throws {
+    @Test func unroutableDeadLettersAreNotRetriedUntilTheTopologyChanges() throws {
         declare("a", key: "dead", ttl: 0)
         for number in 1...3 { client.publish("\(number)", key: "a") }
         cluster.tick(2_000)
@@ -176,7 +177,7 @@ import Topology
         #expect(consume("dead") == ["1", "2", "3"])
     }
 
-    @Test func lettersLeaveAFullQueueForANewRoute() throws {
+    @Test func blockedDeadLettersFollowANewRoute() throws {
         _ = try declareTarget("dead", length: 0)
         _ = try declareTarget("other")
         for name in ["a", "b"] { declare(name, key: "for \(name)", ttl: 0) }
@@ -191,7 +192,7 @@ import Topology
         #expect(cluster.queue("b")?.machine.messagesUnacknowledged == 0)
     }
 
-    @Test func aLetterThatCanNeverFitDoesNotBlockOthers() throws {
+    @Test func oversizedDeadLetterDoesNotBlockOthers() throws {
         _ = try declareTarget("dead", bytes: 10)
         declare("a", key: "dead", ttl: 0)
         for body in ["longer than the whole queue", "1", "2"] { client.publish(body, key: "a") }
@@ -199,12 +200,12 @@ import Topology
         #expect(cluster.queue("a")?.machine.messagesUnacknowledged == 1)
     }
 
-    @Test func aSmallLetterDoesNotLiftTheByteLimit() throws {
+    @Test func smallDeadLetterDoesNotLiftTheInFlightByteLimit() throws {
         let target = try declareTarget("dead", length: 0)
         declare("a", key: "dead")
         cluster.configure("a") { ($0.overflow, $0.maxLength) = (.dropHead, 0) }
         let source = try #require(cluster.queue("a"))
-        // Until the target answers, every letter that the source has sent is in memory.
+        // Until the target replies, every dead letter that the source has sent is in memory.
         let group = try #require(cluster.group("dead"))
         cluster.depose(group)
         client.publish("small", key: "a")
@@ -224,12 +225,12 @@ import Topology
         #expect(target.machine.messagesReady == 31 && source.machine.messagesUnacknowledged == 0)
     }
 
-    /// Queues that still follow older rules block each other, until their leaders upgrade them.
-    @Test(arguments: [true, false]) mutating func aWorkQueueAndItsRetryQueueDrain(isUpgraded: Bool) {
+    /// At the first feature level the two queues deadlock, until their leaders upgrade them.
+    @Test(arguments: [true, false]) mutating func fullQueuesInADeadLetterCycleDrain(isUpgraded: Bool) {
         if !isUpgraded { self = Self(level: .first) }
         declare("work", key: "retry", length: 200)
         declare("retry", key: "work", ttl: 0, length: 200)
-        // The worker rejects more messages than both queues and their letters under way have room for.
+        // The worker rejects more messages than fit into both queues and their in-flight dead letters.
         let worker = TestClient.open(cluster)
         worker.send(.basicConsume(BasicConsume(queue: "work", consumerTag: "w")))
         for number in 1...1_800 { client.publish("\(number)", key: "work") }

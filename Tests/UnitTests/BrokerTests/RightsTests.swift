@@ -4,10 +4,10 @@ import Primitives
 import Testing
 import Topology
 
-/// What users with few rights may do, and what they learn.
+/// What users with limited permissions may do, and what the errors reveal to them.
 @Suite struct RightsTests {
-    /// `ann` may do everything to what begins with her name.
-    private func start() -> (cluster: TestCluster, operators: TestClient, ann: TestClient) {
+    /// `ann` has all permissions on resources whose names begin with "ann".
+    private func start() -> (cluster: TestCluster, admin: TestClient, ann: TestClient) {
         let cluster = TestCluster(nodes: 2)
         let hash = PasswordHash(password: "a", salt: 7)
         cluster.change(.putUser(UserRecord(name: "ann", passwordHash: hash, tags: [])))
@@ -24,39 +24,39 @@ import Topology
         return client
     }
 
-    @Test func whoMayNotIsNotToldWhatIsThere() {
-        let (cluster, operators, _) = start()
-        operators.send(.queueDeclare(QueueDeclare(queue: "there", durable: true)))
-        operators.send(.exchangeDeclare(ExchangeDeclare(exchange: "there", durable: true)))
-        _ = operators.hear()
+    @Test func accessRefusalDoesNotRevealWhetherAResourceExists() {
+        let (cluster, admin, _) = start()
+        admin.send(.queueDeclare(QueueDeclare(queue: "there", durable: true)))
+        admin.send(.exchangeDeclare(ExchangeDeclare(exchange: "there", durable: true)))
+        _ = admin.hear()
         func answers(_ name: String) -> [String] {
             let methods: [Method] = [
                 .queueDeclare(QueueDeclare(queue: name, passive: true)), .basicGet(BasicGet(queue: name)),
                 .exchangeDeclare(ExchangeDeclare(exchange: name, passive: true)),
                 .basicConsume(BasicConsume(queue: name)), .queuePurge(QueuePurge(queue: name)),
             ]
-            var heard = methods.flatMap { method in
+            var received = methods.flatMap { method in
                 let ann = logIn(cluster)
                 ann.send(method)
                 return ann.hear()
             }
             let ann = logIn(cluster)
             ann.publish("x", exchange: name, key: "k")
-            heard += ann.hear()
-            return heard.map { $0.replacing("'\(name)'", with: "NAME") }
+            received += ann.hear()
+            return received.map { $0.replacing("'\(name)'", with: "NAME") }
         }
-        let there = answers("there")
-        #expect(there == answers("missing"))
-        #expect(there.count == 6 && there.allSatisfy { $0.hasPrefix("channel.close 403") })
+        let existing = answers("there")
+        #expect(existing == answers("missing"))
+        #expect(existing.count == 6 && existing.allSatisfy { $0.hasPrefix("channel.close 403") })
     }
 
-    /// Applications declare at their start what somebody with more rights has made for them.
-    @Test func whatIsThereIsDeclaredAgainWithoutTheRightToMakeIt() {
-        let (cluster, operators, ann) = start()
+    /// At start-up, applications redeclare resources that a more privileged user has created for them.
+    @Test func redeclaringNeedsNoPermissionOnTheDeadLetterOrAlternateExchange() {
+        let (cluster, admin, ann) = start()
         let queue = QueueDeclare(queue: "ann-q", durable: true, arguments: ["x-dead-letter-exchange": .string("dead")])
         let exchange = ExchangeDeclare(
             exchange: "ann-x", durable: true, arguments: ["alternate-exchange": .string("dead")])
-        for client in [operators, ann] {
+        for client in [admin, ann] {
             client.send(.queueDeclare(queue))
             client.send(.exchangeDeclare(exchange))
             #expect(client.hear() == ["declare-ok ann-q 0 0", "exchange.declare-ok"])
@@ -72,21 +72,21 @@ import Topology
         #expect(cluster[1].topology.queue("ann-new", vhost: "/") == nil)
     }
 
-    @Test func aRightThatIsTakenAwayEndsItsConsumers() {
-        let (cluster, operators, ann) = start()
-        operators.send(.queueDeclare(QueueDeclare(queue: "ann-q", durable: true)))
+    @Test func revokingPermissionsCancelsConsumers() {
+        let (cluster, admin, ann) = start()
+        admin.send(.queueDeclare(QueueDeclare(queue: "ann-q", durable: true)))
         ann.send(.basicConsume(BasicConsume(queue: "ann-q", consumerTag: "c")))
-        _ = (operators.hear(), ann.hear())
+        _ = (admin.hear(), ann.hear())
         cluster.change(.clearPermissions(user: "ann", vhost: "/"))
-        operators.publish("secret", key: "ann-q")
+        admin.publish("secret", key: "ann-q")
         #expect(ann.hear() == ["cancel c"])
     }
 
-    /// The queue has no leader when the right goes.
-    @Test func aConsumerThatBeginsWithoutItsRightEndsAlone() throws {
-        let (cluster, operators, ann) = start()
-        operators.send(.queueDeclare(QueueDeclare(queue: "ann-q", durable: true)))
-        _ = operators.hear()
+    /// The queue has no leader when the permission is revoked.
+    @Test func revocationDuringAPendingConsumeCancelsOnlyThatConsumer() throws {
+        let (cluster, admin, ann) = start()
+        admin.send(.queueDeclare(QueueDeclare(queue: "ann-q", durable: true)))
+        _ = admin.hear()
         let group = try #require(cluster.group("ann-q"))
         cluster.depose(group)
         ann.send(.basicConsume(BasicConsume(queue: "ann-q", consumerTag: "c")))
@@ -98,8 +98,8 @@ import Topology
         #expect(ann.hear() == ["tx.select-ok"])
     }
 
-    /// As two ways to write an accent are.
-    @Test func namesAreTheSameByteByByte() {
+    /// Composed and decomposed accents are equal as Swift strings, but name different users.
+    @Test func userNamesAreComparedByteByByte() {
         let (cluster, _, _) = start()
         let (composed, decomposed) = ("caf\u{e9}", "cafe\u{301}")
         for name in [composed, decomposed] {
@@ -116,8 +116,8 @@ import Topology
         #expect(UsageOwner.user(composed) != .user(decomposed))
     }
 
-    /// That is how RabbitMQ's users are locked out.
-    @Test func anEmptyPasswordLogsNobodyIn() {
+    /// RabbitMQ operators lock a user out by clearing the password.
+    @Test func emptyPasswordNeverAuthenticates() {
         let cluster = TestCluster()
         let user = UserRecord(name: "old", passwordHash: PasswordHash(password: "", salt: 7), tags: ["administrator"])
         cluster.change(.putUser(user))

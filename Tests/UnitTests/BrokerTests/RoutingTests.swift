@@ -22,7 +22,7 @@ import Topology
         return line.split(separator: "[").last.map { String($0.dropLast()) }
     }
 
-    @Test func routesByTopicAndForgetsOldRoutes() {
+    @Test func topicRoutingFollowsBindAndUnbind() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "logs", type: "topic", durable: true)))
@@ -42,8 +42,8 @@ import Topology
         #expect(get(client, "errors") == nil)
     }
 
-    /// The snapshot's topology numbers the virtual hosts anew, here in another order.
-    @Test func aConnectionKeepsToItsVirtualHostWhenASnapshotIsInstalled() throws {
+    /// Loading the snapshot renumbers the virtual hosts, here in a different order.
+    @Test func connectionKeepsItsVirtualHostAfterASnapshotInstall() throws {
         let cluster = TestCluster()
         for name in ["b", "a"] {
             cluster.change(.putVirtualHost(VirtualHostRecord(name: name)))
@@ -88,7 +88,7 @@ import Topology
         #expect(client.hear() == ["ack 2"])
     }
 
-    @Test func returnsWhatCannotBeRouted() {
+    @Test func returnsUnroutableMandatoryMessages() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         client.send(.confirmSelect(ConfirmSelect()))
@@ -99,7 +99,7 @@ import Topology
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no exchange 'missing' in vhost '/'"])
     }
 
-    @Test func routesByHeadersAndExtraKeys() {
+    @Test func routesByHeadersAndCCKeys() {
         let cluster = TestCluster()
         let client = TestClient.open(cluster)
         declare(client, "a")
@@ -137,7 +137,7 @@ import Topology
         #expect(client.hear() == ["exchange.unbind-ok", "exchange.delete-ok"])
     }
 
-    @Test func guardsReservedNamesAndTypes() {
+    @Test func refusesReservedNamesUnknownResourcesAndInvalidArguments() {
         let cluster = TestCluster()
         func refusal(_ method: Method) -> String? {
             let client = TestClient.open(cluster)
@@ -178,12 +178,12 @@ import Topology
             .setPermissions(user: "reader", vhost: "/", configure: "^mine", write: "^mine", read: "^(mine|shared)"))
         let admin = TestClient.open(cluster)
         declare(admin, "shared")
-        func refusal(_ speak: (TestClient) -> Void) -> String? {
+        func refusal(_ action: (TestClient) -> Void) -> String? {
             let client = TestClient(cluster)
             client.shakeHands(user: "reader", password: "x")
             client.send(.channelOpen(ChannelOpen()))
             _ = client.hear()
-            speak(client)
+            action(client)
             return client.hear().last
         }
         #expect(
@@ -196,7 +196,7 @@ import Topology
                 + "user 'reader'")
         #expect(refusal { $0.send(.basicConsume(BasicConsume(queue: "shared", consumerTag: "c"))) } == "consume-ok c")
         #expect(refusal { $0.send(.queueDeclare(QueueDeclare(queue: "mine"))) } == "declare-ok mine 0 0")
-        // Rights that are taken away count at once, cached routes or not.
+        // Revoking a permission takes effect immediately, even for a cached route.
         let client = TestClient(cluster)
         client.shakeHands(user: "reader", password: "x")
         client.send(.channelOpen(ChannelOpen()))
@@ -207,7 +207,7 @@ import Topology
         cluster.change(.setPermissions(user: "reader", vhost: "/", configure: "", write: "", read: ""))
         client.publish("2", key: "shared")
         #expect(client.hear().first?.hasPrefix("channel.close 403") == true)
-        // The reader above consumed before.
+        // The consumer above lost its read permission, so the message stays ready.
         #expect(cluster.queue("shared")?.machine.messagesReady == 1)
     }
 

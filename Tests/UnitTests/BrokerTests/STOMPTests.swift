@@ -5,7 +5,7 @@ import QuorumQueue
 import STOMP
 import Testing
 
-/// The timing of STOMP that real processes cannot control. `Tests/Conformance` covers the protocol itself.
+/// STOMP timing cases that tests with real processes cannot control. `Tests/Conformance` covers the protocol itself.
 @Suite struct STOMPTests {
     private let cluster = TestCluster(nodes: 3)
 
@@ -18,7 +18,7 @@ import Testing
         for body in bodies { client.send("SEND", "destination:/amq/queue/\(queue)", "receipt:\(body)", body: body) }
     }
 
-    @Test func aReceiptWaitsForItsQueueAndKeepsTheOrder() throws {
+    @Test func receiptsWaitForTheirQueuesAndStayInOrder() throws {
         declare("slow", "fast")
         let (client, group) = (STOMPTestClient.open(cluster), try #require(cluster.group("slow")))
         cluster.depose(group)
@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test(arguments: [1, 2, 5, 64, 10_000])
-    func inputMayBeCutAnywhere(_ size: Int) {
+    func parsesInputSplitIntoChunksOfAnySize(_ size: Int) {
         let client = STOMPTestClient(cluster)
         let frames = [
             STOMPTestClient.frame("STOMP", ["accept-version:1.1,1.2"]),
@@ -55,7 +55,7 @@ import Testing
         #expect(cluster[1].gateway.connectionSnapshots().isEmpty)
     }
 
-    @Test func aClosedSocketAcknowledgesNothing() {
+    @Test func messagesAreNotAutoAckedAfterTheSocketCloses() {
         let client = STOMPTestClient.open(cluster)
         client.send("SEND", "destination:/queue/q")
         let frames = ["SUBSCRIBE", "UNSUBSCRIBE"].map { STOMPTestClient.frame($0, ["destination:/queue/q"]) }
@@ -73,7 +73,7 @@ import Testing
         #expect(client.hear() == ["RECEIPT r"] && cluster.queue("q")?.machine.messagesReady == 1)
     }
 
-    @Test func receiptsBehindAnUnconfirmedMessageAreBounded() throws {
+    @Test func receiptsQueuedAfterAnUnconfirmedMessageAreBounded() throws {
         declare("slow")
         let (client, group) = (STOMPTestClient.open(cluster), try #require(cluster.group("slow")))
         cluster.depose(group)
@@ -85,7 +85,7 @@ import Testing
         #expect(client.frames().map(\.command) == Array(repeating: .receipt, count: 71) && client.isReading)
     }
 
-    @Test func aCumulativeAcknowledgementLeavesOtherSubscriptionsAlone() throws {
+    @Test func cumulativeAckDoesNotAffectOtherSubscriptions() throws {
         declare("p", "q")
         let client = STOMPTestClient.open(cluster, node: 2)
         for queue in ["p", "q"] {
@@ -107,7 +107,7 @@ import Testing
         #expect(client.frames().map { [$0.summary, $0.headers["receipt-id"]] } == [["ERROR internal_error", "r"]])
     }
 
-    @Test func inputBehindAPendingOperationIsBounded() throws {
+    @Test func inputQueuedAfterAPendingOperationIsBounded() throws {
         declare("q")
         let (client, group) = (STOMPTestClient.open(cluster), try #require(cluster.group("q")))
         cluster.depose(group)
@@ -120,14 +120,14 @@ import Testing
         #expect(client.isReading && cluster.queue("q")?.machine.messagesReady == 10)
     }
 
-    @Test func silenceClosesOnlyAConnectionThatPromisedHeartbeats() {
-        let (promising, idle) = (STOMPTestClient.open(cluster, "heart-beat:1000,0"), STOMPTestClient.open(cluster))
+    @Test func silenceClosesOnlyConnectionsThatNegotiatedHeartbeats() {
+        let (withHeartbeats, idle) = (STOMPTestClient.open(cluster, "heart-beat:1000,0"), STOMPTestClient.open(cluster))
         for _ in 0..<10 {
-            promising.sendBytes([10])
+            withHeartbeats.sendBytes([10])
             cluster.tick(500)
         }
-        #expect(!promising.isClosed)
+        #expect(!withHeartbeats.isClosed)
         for _ in 0..<6 { cluster.tick(500) }
-        #expect(promising.hear() == ["ERROR Missed heart-beats"] && promising.isClosed && !idle.isClosed)
+        #expect(withHeartbeats.hear() == ["ERROR Missed heart-beats"] && withHeartbeats.isClosed && !idle.isClosed)
     }
 }

@@ -15,7 +15,7 @@ import Topology
         _ = client.hear()
     }
 
-    @Test(arguments: [false, true]) func whatIsNotReadWaitsInTheQueue(noAck: Bool) {
+    @Test(arguments: [false, true]) func messagesWaitInTheQueueWhileTheClientDoesNotRead(noAck: Bool) {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
         let cluster = TestCluster(nodes: 2, level: .first, configuration: configuration)
@@ -25,7 +25,7 @@ import Topology
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: noAck)))
         cluster.run()
         let waiting = cluster.queue("q")?.machine.messagesReady ?? 0
-        // A burst comes before the broker has looked at the socket.
+        // The queue delivers one burst before the broker notices that the socket is full.
         #expect(waiting >= 50)
 
         client.isWritable = true
@@ -36,8 +36,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
     }
 
-    /// Who reads gets what the other one leaves.
-    @Test func othersGetWhatIsNotRead() {
+    @Test func otherConsumersGetTheMessagesThatASlowClientDoesNotRead() {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 20_000
         let cluster = TestCluster(nodes: 2, level: .first, configuration: configuration)

@@ -4,7 +4,7 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// Readers whose frames are too small for the headers of a message.
+/// Clients whose `frame_max` is too small for the headers of a message.
 @Suite struct SmallFrameTests {
     private func start(_ cluster: TestCluster) -> TestClient {
         let client = TestClient.open(cluster)
@@ -17,7 +17,7 @@ import Testing
         return client
     }
 
-    @Test func aConsumerGetsTheOthers() {
+    @Test func consumerSkipsAnOversizedMessageAndGetsTheOthers() {
         let cluster = TestCluster()
         _ = start(cluster)
         let small = TestClient.open(cluster, frameMax: 8_192)
@@ -26,7 +26,7 @@ import Testing
         #expect(small.hear().last == "deliver c 1 [1]")
         small.send(.basicAck(BasicAck(deliveryTag: 1)))
         #expect(small.hear() == ["deliver c 2 [2]"])
-        // It holds as many as it wants: what comes back is there for others.
+        // The consumer is at its prefetch limit, so the requeued message stays ready for other consumers.
         cluster.tick(2_000)
         #expect(small.hear() == [])
         #expect(cluster.queue("q")?.machine.messagesReady == 1)
@@ -35,7 +35,7 @@ import Testing
         #expect(large.hear().last == "deliver large 1 again [large]")
     }
 
-    @Test func whatCannotBeReadComesBackLessAndLessOften() {
+    @Test func oversizedMessageIsRetriedWithBackoff() {
         let cluster = TestCluster()
         _ = start(cluster)
         let small = TestClient.open(cluster, frameMax: 8_192)
@@ -49,7 +49,7 @@ import Testing
         #expect((12...20).contains(count))
     }
 
-    @Test func aGetPassesItOver() {
+    @Test func basicGetSkipsAnOversizedMessage() {
         let cluster = TestCluster()
         _ = start(cluster)
         let small = TestClient.open(cluster, frameMax: 8_192)

@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 @Suite struct StragglerTests {
-    @Test func unansweredPublishesDoNotKeepLaterOnes() {
+    @Test func unconfirmedPublishesDoNotDelayLaterConfirms() {
         var ledger = ConfirmLedger()
         var waiting: [UInt64] = []
         var answered: Set<UInt64> = []

@@ -3,18 +3,18 @@ import AMQPServer
 import Gateway
 import Primitives
 
-/// An AMQP client without a socket: what it says goes straight into its connection, what it hears is read as text.
+/// An AMQP client without a socket. Its frames go directly to its connection, and replies are returned as text.
 final class TestClient: ConnectionTransport {
     private let cluster: TestCluster
     private(set) var connection: ClientConnection!
     private var received: [UInt8] = []
-    /// What is left of the broker's frames when a method needs its content.
+    /// Parses the frames that the broker sends.
     private var parser = FrameParser(maximumFrameSize: 0)
     var isWritable = true
     var waitingBytes: Int { received.count }
     private(set) var isReading = true
     private(set) var isClosed = false
-    /// Whether a message of the client waits for the end of an alarm.
+    /// Whether an alarm is blocking a publish of this client.
     var isBlocked: Bool { connection.gatewayConnection.isAlarmed }
 
     let certificateSubject: CertificateSubject?
@@ -59,7 +59,7 @@ final class TestClient: ConnectionTransport {
         _ = hear()
     }
 
-    // MARK: Speaking
+    // MARK: Sending
 
     func send(_ method: Method, channel: UInt16 = 1) {
         var writer = ByteWriter()
@@ -83,7 +83,7 @@ final class TestClient: ConnectionTransport {
         sendBytes(writer.take().toArray())
     }
 
-    /// Bytes that did not make a frame yet.
+    /// Sent bytes that do not form a complete frame yet.
     private var unconsumed: [UInt8] = []
 
     func sendBytes(_ bytes: [UInt8]) {
@@ -93,42 +93,42 @@ final class TestClient: ConnectionTransport {
         cluster.run()
     }
 
-    /// Says nothing more and lets the socket end.
+    /// Closes the socket without a close handshake.
     func disconnect() {
         connection.disconnected()
         cluster.run()
     }
 
-    // MARK: Hearing
+    // MARK: Receiving
 
-    /// What the broker has sent since, a line per method; contents in brackets behind their methods.
+    /// The frames that the broker has sent since the last read: one line per method, followed by its body in brackets.
     func hear() -> [String] {
         cluster.run()
         return frames().map(\.text)
     }
 
-    /// The methods that the broker has sent since.
+    /// The methods that the broker has sent since the last read.
     func hearMethods() -> [Method] {
         cluster.run()
         return frames().compactMap(\.method)
     }
 
-    /// The properties of the contents that the broker has sent since.
+    /// The message properties that the broker has sent since the last read.
     func hearProperties() -> [BasicProperties] {
         cluster.run()
         return frames().compactMap(\.properties)
     }
 
-    private struct Heard {
+    private struct ReceivedFrame {
         var text: String
         var method: Method?
         var properties: BasicProperties?
     }
 
-    private func frames() -> [Heard] {
-        var heard: [Heard] = []
+    private func frames() -> [ReceivedFrame] {
+        var parsed: [ReceivedFrame] = []
         if received.starts(with: ProtocolHeader.octets) {
-            heard.append(Heard(text: "protocol header"))
+            parsed.append(ReceivedFrame(text: "protocol header"))
             received.removeFirst(8)
         }
         var offset = 0
@@ -138,20 +138,20 @@ final class TestClient: ConnectionTransport {
                 switch frame.type {
                 case .method:
                     guard let method = try? Method(payload: payload) else { continue }
-                    heard.append(Heard(text: describe(method, frame.channel), method: method))
+                    parsed.append(ReceivedFrame(text: describe(method, frame.channel), method: method))
                 case .header:
                     guard let header = try? ContentHeader(payload: payload) else { continue }
-                    heard[heard.count - 1].properties = try? BasicProperties(decoding: header.properties)
-                    heard[heard.count - 1].text += " []"
+                    parsed[parsed.count - 1].properties = try? BasicProperties(decoding: header.properties)
+                    parsed[parsed.count - 1].text += " []"
                 case .body:
-                    heard[heard.count - 1].text.removeLast()
-                    heard[heard.count - 1].text += String(decoding: payload, as: UTF8.self) + "]"
-                case .heartbeat: heard.append(Heard(text: "heartbeat"))
+                    parsed[parsed.count - 1].text.removeLast()
+                    parsed[parsed.count - 1].text += String(decoding: payload, as: UTF8.self) + "]"
+                case .heartbeat: parsed.append(ReceivedFrame(text: "heartbeat"))
                 }
             }
         }
         received.removeFirst(offset)
-        return heard
+        return parsed
     }
 
     private func describe(_ method: Method, _ channel: UInt16) -> String {
@@ -162,7 +162,7 @@ final class TestClient: ConnectionTransport {
                 + (deliver.redelivered ? " again" : "")
         case .basicAck(let ack): return prefix + "ack \(ack.deliveryTag)" + (ack.multiple ? " multiple" : "")
         case .basicNack(let nack): return prefix + "nack \(nack.deliveryTag)" + (nack.multiple ? " multiple" : "")
-        case .basicReturn(let back): return prefix + "return \(back.replyCode) \(back.exchange)/\(back.routingKey)"
+        case .basicReturn(let ret): return prefix + "return \(ret.replyCode) \(ret.exchange)/\(ret.routingKey)"
         case .basicGetOk(let get):
             return prefix + "get-ok \(get.deliveryTag)" + (get.redelivered ? " again" : "") + " of \(get.messageCount)"
         case .basicGetEmpty: return prefix + "get-empty"

@@ -13,7 +13,7 @@ import Topology
 
 /// Real nodes in one thread, on a virtual clock and a network that loses only what a test tells it to.
 final class TestCluster {
-    /// A view of a queue, and the faults of its traffic.
+    /// Inspects one queue, and injects faults into its traffic.
     final class Queue {
         fileprivate let group: GroupID
         private unowned let cluster: TestCluster
@@ -43,7 +43,7 @@ final class TestCluster {
         }
     }
 
-    /// How long gateways and leaders defer a command, so that it can share an entry with later ones.
+    /// How long gateways and leaders defer a command, so that it can be batched into one entry with later commands.
     private static let deferral = Interval.milliseconds(4)
     private(set) var nodes: [TestNode] = []
     private(set) var now = Instant(nanoseconds: 1_000_000_000_000)
@@ -62,7 +62,7 @@ final class TestCluster {
         shards adjust: (inout ShardConfiguration) -> Void = { _ in }
     ) {
         self.registered = registered
-        // Elections take almost no time, and the leader that a test has chosen stays.
+        // Elections take almost no time, and leadership never moves back to the preferred leader by itself.
         var limits = ShardConfiguration()
         limits.rankStep = .milliseconds(1)
         limits.campaignRetry = .milliseconds(1)
@@ -103,20 +103,20 @@ final class TestCluster {
 
     // MARK: Running
 
-    /// Works until nothing is left to do. The clock advances only for the work that a shard has deferred.
+    /// Runs until all nodes are idle. The clock advances only for work that a shard has deferred.
     func run() {
         for _ in 0..<10_000 {
-            settle()
+            runUntilIdle()
             if nodes.contains(where: { $0.shard.nextDeadline <= now + Self.deferral }) { advance(Self.deferral, nodes) }
             for node in nodes { node.runLoops(for: Self.deferral) }
             let isBusy = nodes.contains(where: \.wantsFlush)
-            settle()
+            runUntilIdle()
             if !isBusy { return }
         }
         Issue.record("the cluster does not come to rest")
     }
 
-    private func settle() {
+    private func runUntilIdle() {
         for _ in 0..<10_000 where nodes.count(where: { $0.turn() }) == 0 { return }
         Issue.record("the cluster does not come to rest")
     }
@@ -127,7 +127,7 @@ final class TestCluster {
         for node in awake { node.shard.tick(now: now) }
     }
 
-    /// Lets time pass, with a tick after each `step`. A long step is a pause of all processes.
+    /// Advances the clock, with a tick after each `step`. A long step simulates a pause of all processes.
     func tick(_ milliseconds: UInt64, step: Interval = .milliseconds(100)) {
         let end = now + .milliseconds(milliseconds)
         while now < end {
@@ -159,7 +159,7 @@ final class TestCluster {
         commit(to: name) { $0.configure(rules, asOf: nodes[0].topology.lastApplied) }
     }
 
-    /// Makes a queue close the sessions of a node, as it does when that node has been silent for long.
+    /// Makes a queue expire the sessions of a node, as it does when that node has been unreachable for too long.
     func expire(_ node: NodeID, at name: String) {
         commit(to: name) {
             $0.gatewayDown(node)
@@ -188,14 +188,14 @@ final class TestCluster {
         precondition(nodes.count > 1, "a single replica always leads")
         // Every follower needs the whole log to be electable.
         advance(ShardConfiguration.spareDelay, nodes)
-        settle()
+        runUntilIdle()
         leaderless.insert(group)
         var outbox = PeerOutbox()
         let resignation = RaftMessage.leaderGone(nodes[0].leader(of: group).term.next)
         outbox.append(.raft, group: group) { resignation.encode(into: &$0) }
         let payload = outbox.take()[0]
         for node in nodes { deliver(payload, from: NodeID(node === nodes[0] ? 2 : 1), to: node.nodeID) }
-        settle()
+        runUntilIdle()
     }
 
     /// Holds an election that `node` wins, because the timers of the other nodes do not run.
@@ -204,7 +204,7 @@ final class TestCluster {
         leaderless.remove(group)
         for _ in 0..<1_000 where leader(of: group) == nil {
             advance(.milliseconds(1), [self[Int(node.rawValue)]])
-            settle()
+            runUntilIdle()
         }
         #expect(leader(of: group)?.nodeID == node, "\(node) was not elected")
     }
@@ -246,7 +246,7 @@ final class TestCluster {
         }
     }
 
-    /// Tells a node that its link to another is closed. What the other node sends still arrives.
+    /// Tells `node` that its link to `lost` is closed. Messages from `lost` still arrive.
     func lose(_ lost: Int, at node: Int) {
         self[node].shard.peerLinkDown(self[lost].nodeID, now: now)
         self[node].wiring.handle(.peerLinkReset(self[lost].nodeID))

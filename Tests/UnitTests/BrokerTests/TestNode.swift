@@ -28,9 +28,9 @@ final class TestNode: WiredNode {
     /// The most metadata changes that were applied in one turn.
     private(set) var mostChangesAtOnce = 0
 
-    /// Whether reads from the log wait, as on a disk that does not answer.
+    /// Whether reads from the log are held back, as on a stalled disk.
     var holdsReads = false
-    /// The number of an event loop that runs nothing.
+    /// The index of an event loop that is stalled.
     var stalledLoop: Int?
     /// If set, the main gateway sees this copy of the metadata instead of the shard's.
     var pinnedTopology: Topology?

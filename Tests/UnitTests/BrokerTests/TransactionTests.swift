@@ -40,7 +40,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 2)
     }
 
-    @Test func acknowledgementsAreTakenBackByARollback() {
+    @Test func rollbackDiscardsAcknowledgements() {
         let cluster = TestCluster()
         let client = start(cluster)
         let other = TestClient.open(cluster)
@@ -63,8 +63,8 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesReady == 3)
     }
 
-    /// What goes to one queue is stored whole or not at all, also when others fill the batch before it.
-    @Test func aQueuesShareIsOneEntry() {
+    /// A transaction's part for one queue is stored atomically, even if other publishers have partly filled the batch.
+    @Test func transactionPartForOneQueueIsOneLogEntry() {
         let cluster = TestCluster(nodes: 2)
         let client = start(cluster)
         let other = TestClient.open(cluster)
@@ -118,7 +118,7 @@ import Topology
         #expect(client.hear() == ["tx.commit-ok"])
     }
 
-    /// Lets the client consume one job from `q`, and put its result for `r` into the transaction.
+    /// Returns a client that has consumed one job from `q`, and has published its result to `r` in a transaction.
     private func startJob(_ cluster: TestCluster, arguments: FieldTable = [:]) -> TestClient {
         let client = start(cluster)
         TestClient.open(cluster).publish("job", key: "q")
@@ -197,8 +197,8 @@ import Topology
         #expect(readyCounts(cluster) == [1, 0])
     }
 
-    /// The queue's rules change although the metadata that the commit has checked do not show that yet.
-    @Test(arguments: [false, true]) func aLimitThatOvertakesACommitDoesNotLoseItsJob(isUpgraded: Bool) {
+    /// The queue's length limit changes before the metadata that the commit checked reflects the change.
+    @Test(arguments: [false, true]) func limitAppliedDuringACommitDoesNotLoseItsJob(isUpgraded: Bool) {
         let cluster = TestCluster(nodes: 2, level: isUpgraded ? .newest : .first)
         let client = start(cluster)
         let other = TestClient.open(cluster)
@@ -216,7 +216,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
     }
 
-    @Test func aTagSetAgreesWithASetOfTags() {
+    @Test func tagSetMatchesAReferenceModel() {
         var random = SeededRandom(seed: 1)
         var (tags, model) = (TagSet(), Set<UInt64>())
         for _ in 0..<200 {
@@ -231,7 +231,7 @@ import Topology
         #expect(tags.ranges.count == model.count { !model.contains($0 + 1) })
     }
 
-    @Test func modesDoNotMix() {
+    @Test func confirmAndTransactionModesAreMutuallyExclusive() {
         let cluster = TestCluster()
         let confirming = TestClient.open(cluster)
         confirming.send(.confirmSelect(ConfirmSelect()))
@@ -253,7 +253,7 @@ import Topology
         }
     }
 
-    /// What is routed fails at once.
+    /// Routing happens at publish time, so the error does not wait for the commit.
     @Test func anUnknownExchangeFailsThePublish() {
         let client = start(TestCluster())
         client.publish("a", exchange: "none", key: "q")

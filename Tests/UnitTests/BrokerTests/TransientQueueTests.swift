@@ -19,16 +19,16 @@ import Topology
         let cluster = TestCluster(nodes: 2)
         let owner = TestClient.open(cluster)
         let name = declareExclusive(owner)
-        let stranger = TestClient.open(cluster, node: 2)
-        stranger.send(.basicConsume(BasicConsume(queue: name)))
-        #expect(stranger.hear().first?.hasPrefix("channel.close 405 RESOURCE_LOCKED - cannot obtain exclusive") == true)
+        let other = TestClient.open(cluster, node: 2)
+        other.send(.basicConsume(BasicConsume(queue: name)))
+        #expect(other.hear().first?.hasPrefix("channel.close 405 RESOURCE_LOCKED - cannot obtain exclusive") == true)
         owner.disconnect()
         let late = TestClient.open(cluster, node: 2)
         late.send(.queueDeclare(QueueDeclare(queue: name, passive: true)))
         #expect(late.hear() == ["channel.close 404 NOT_FOUND - no queue '\(name)' in vhost '/'"])
     }
 
-    @Test func answersComeBackFromAnotherNode() {
+    @Test func exclusiveQueueReceivesRepliesFromAnotherNode() {
         let cluster = TestCluster(nodes: 2)
         let caller = TestClient.open(cluster, node: 1)
         let name = declareExclusive(caller)
@@ -44,29 +44,29 @@ import Topology
         #expect(server.hear() == ["return 312 /\(name) [too late]", "ack 2"])
     }
 
-    @Test func farOperationsWork() {
+    @Test func transientQueueCanBeUsedFromAnotherNode() {
         let cluster = TestCluster(nodes: 2)
-        let near = TestClient.open(cluster, node: 1)
-        near.send(.queueDeclare(QueueDeclare(queue: "temp", autoDelete: true)))
-        let far = TestClient.open(cluster, node: 2)
-        for body in ["a", "b", "c"] { far.publish(body, key: "temp") }
-        far.send(.basicGet(BasicGet(queue: "temp")))
-        #expect(far.hear() == ["get-ok 1 of 2 [a]"])
-        far.send(.basicNack(BasicNack(deliveryTag: 1, requeue: true)))
-        far.send(.queueDeclare(QueueDeclare(queue: "temp", passive: true)))
-        #expect(far.hear() == ["declare-ok temp 3 0"])
-        far.send(.basicQos(BasicQos(prefetchCount: 1)))
-        far.send(.basicConsume(BasicConsume(queue: "temp", consumerTag: "c")))
-        #expect(far.hear() == ["basic.qos-ok", "consume-ok c", "deliver c 2 again [a]"])
-        far.send(.basicAck(BasicAck(deliveryTag: 2)))
-        #expect(far.hear() == ["deliver c 3 [b]"])
-        far.send(.queuePurge(QueuePurge(queue: "temp")))
-        #expect(far.hear() == ["purge-ok 1"])
-        far.send(.queueDelete(QueueDelete(queue: "temp")))
-        #expect(far.hear() == ["delete-ok 0"])
+        let local = TestClient.open(cluster, node: 1)
+        local.send(.queueDeclare(QueueDeclare(queue: "temp", autoDelete: true)))
+        let remote = TestClient.open(cluster, node: 2)
+        for body in ["a", "b", "c"] { remote.publish(body, key: "temp") }
+        remote.send(.basicGet(BasicGet(queue: "temp")))
+        #expect(remote.hear() == ["get-ok 1 of 2 [a]"])
+        remote.send(.basicNack(BasicNack(deliveryTag: 1, requeue: true)))
+        remote.send(.queueDeclare(QueueDeclare(queue: "temp", passive: true)))
+        #expect(remote.hear() == ["declare-ok temp 3 0"])
+        remote.send(.basicQos(BasicQos(prefetchCount: 1)))
+        remote.send(.basicConsume(BasicConsume(queue: "temp", consumerTag: "c")))
+        #expect(remote.hear() == ["basic.qos-ok", "consume-ok c", "deliver c 2 again [a]"])
+        remote.send(.basicAck(BasicAck(deliveryTag: 2)))
+        #expect(remote.hear() == ["deliver c 3 [b]"])
+        remote.send(.queuePurge(QueuePurge(queue: "temp")))
+        #expect(remote.hear() == ["purge-ok 1"])
+        remote.send(.queueDelete(QueueDelete(queue: "temp")))
+        #expect(remote.hear() == ["delete-ok 0"])
     }
 
-    @Test func cleanUpWaitsForTheTopology() {
+    @Test func exclusiveQueueDeletionIsRetriedUntilTheMetadataHasALeader() {
         let cluster = TestCluster(nodes: 2)
         let owner = TestClient.open(cluster)
         let name = declareExclusive(owner)

@@ -16,7 +16,7 @@ import Testing
         return client.hear().last
     }
 
-    @Test func aClientMayAskForNoLimitWhereTheNodeHasNone() {
+    @Test func unlimitedTuningIsAcceptedOnlyIfTheNodeHasNoLimit() {
         var configuration = BrokerConfiguration()
         configuration.channelMax = 65_535
         #expect(open(configuration, channelMax: 0, frameMax: 8_192) == "channel.open-ok")

@@ -2,9 +2,9 @@ import Gateway
 import Primitives
 import Testing
 
-/// Deliveries that stay unacknowledged while many later ones come and go.
+/// Deliveries that stay unacknowledged while many later deliveries are settled.
 @Suite struct UnackedRingTests {
-    @Test(arguments: [false, true]) func aForgottenDeliveryDoesNotKeepLaterOnes(isExpired: Bool) {
+    @Test(arguments: [false, true]) func oldUnackedDeliveryDoesNotRetainLaterEntries(isExpired: Bool) {
         var ring = UnackedRing()
         let forgotten = ring.append(source: 0, number: 1)
         if isExpired { ring.expire(now: 10, least: 1, { _, _ in true }, { _, _ in }) }

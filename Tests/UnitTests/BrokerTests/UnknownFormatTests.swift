@@ -40,7 +40,7 @@ import Topology
         return seen.map(\.message)
     }
 
-    @Test(arguments: [false, true]) func aConsumerLeavesItInTheQueue(noAck: Bool) throws {
+    @Test(arguments: [false, true]) func consumerLeavesAnUnknownFormatInTheQueue(noAck: Bool) throws {
         _ = try fill(["x-queue-type": "quorum"])
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: noAck)))
         #expect(client.hear().filter { $0.hasPrefix("deliver") } == ["deliver c 1 [readable]"])
@@ -53,14 +53,14 @@ import Topology
         #expect(try contents(of: "q") == [Self.unknown])
     }
 
-    @Test func aGetSkipsIt() throws {
+    @Test func basicGetSkipsAnUnknownFormat() throws {
         _ = try fill()
         for _ in 1...2 { client.send(.basicGet(BasicGet(queue: "q", noAck: true))) }
         #expect(client.hear() == ["get-ok 1 of 0 [readable]", "get-empty"])
         #expect(try contents(of: "q") == [Self.unknown])
     }
 
-    @Test func itsDeadLetterStaysInTheSourceQueue() throws {
+    @Test func deadLetterOfAnUnknownFormatStaysInTheSourceQueue() throws {
         client.send(.queueDeclare(QueueDeclare(queue: "target", durable: true)))
         let source = try fill(["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target"])
         cluster.configure("q") { $0.maxLength = 0 }
@@ -69,7 +69,7 @@ import Topology
         #expect(source.machine.messagesDead + source.machine.deadLettersInFlight == 1)
     }
 
-    @Test func aRecentHistoryExchangeKeepsAndReplaysIt() throws {
+    @Test func recentHistoryExchangeKeepsAndReplaysAnUnknownFormat() throws {
         client.send(.exchangeDeclare(ExchangeDeclare(exchange: "h", type: "x-recent-history", durable: true)))
         let history = try #require(cluster[1].topology.exchange("h", vhost: "/")?.historyQueue)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
@@ -80,7 +80,7 @@ import Topology
         #expect(try contents(of: history) == [Self.unknown])
     }
 
-    @Test mutating func itIsNotRestoredWhileOlderNodesMightDiscardIt() throws {
+    @Test mutating func unknownFormatIsNotRestoredWhileOlderNodesMightDiscardIt() throws {
         cluster = TestCluster(nodes: 2, level: .first)
         client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))

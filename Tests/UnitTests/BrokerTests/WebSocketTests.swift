@@ -32,10 +32,10 @@ import Testing
             "GET /ws HTTP/1.1", "Host: \(host)", "Origin: http://\(host)", "Upgrade: websocket",
             "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==", "", "",
         ]
-        try #require(try exchange(Array(lines.joined(separator: "\r\n").utf8)).hasPrefix("HTTP/1.1 101"))
+        try #require(try response(Array(lines.joined(separator: "\r\n").utf8)).hasPrefix("HTTP/1.1 101"))
     }
 
-    private func exchange(_ bytes: [UInt8]) throws -> String {
+    private func response(_ bytes: [UInt8]) throws -> String {
         try channel.writeInbound(ByteBuffer(bytes: bytes))
         channel.embeddedEventLoop.run()
         cluster.run()
@@ -44,16 +44,16 @@ import Testing
         return output
     }
 
-    /// Sends one short frame, whose mask changes nothing.
+    /// Sends one short frame with an all-zero mask.
     private func send(_ text: String, opcode: UInt8 = 1) throws -> String {
-        try exchange([0x80 | opcode, 0x80 | UInt8(text.utf8.count), 0, 0, 0, 0] + text.utf8)
+        try response([0x80 | opcode, 0x80 | UInt8(text.utf8.count), 0, 0, 0, 0] + text.utf8)
     }
 
     @Test(arguments: [
         ("localhost", [], "CONNECTED"), ("rebound.example", [], "Bad CONNECT"),
         ("app.example", ["http://app.example"], "CONNECTED"),
     ])
-    func onlyALocalOrListedPageMayUseALoopbackUser(host: String, allowed: [String], answer: String) throws {
+    func onlyALocalOrListedOriginMayUseALoopbackUser(host: String, allowed: [String], answer: String) throws {
         try open(host: host, allowedOrigins: allowed)
         #expect(try send("CONNECT\n\n\0").contains(answer))
     }

@@ -2,7 +2,7 @@ import Discovery
 import PeerLink
 import Testing
 
-/// Nodes that each have a name of one letter, and answer at an address with that host.
+/// Simulated nodes. Each has a one-letter name, which is also its host name.
 private struct Network {
     var searches: [String: ClusterSearch] = [:]
     private var processes: UInt64 = 0
@@ -28,7 +28,7 @@ private struct Network {
         return searches[host]?.decide(listed: listed, answers: answers)
     }
 
-    mutating func settle(_ hosts: String, dns: String) {
+    mutating func converge(_ hosts: String, dns: String) {
         for _ in 0..<4 { for host in hosts { round("\(host)", dns: dns) } }
     }
 }
@@ -46,14 +46,14 @@ private struct Generator: RandomNumberGenerator {
 struct ClusterSearchTests {
     @Test func formsAClusterWithNumbersInTheOrderOfNames() {
         var network = Network("abc")
-        network.settle("cab", dns: "bca")
+        network.converge("cab", dns: "bca")
         for (host, number) in [("a", UInt16(1)), ("b", 2), ("c", 3)] {
             #expect(network.record(host)?.stage == .agreed)
             #expect(network.record(host)?.number(of: host) == number)
         }
     }
 
-    @Test func saysWhatItWaitsFor() {
+    @Test func waitDecisionsStateTheirReason() {
         var network = Network("abcd")
         #expect(network.round("a", dns: "ab") == .wait("DNS shows 2 nodes, and a new cluster needs exactly 3"))
         #expect(network.round("a", dns: "abcd") == .wait("DNS shows 4 nodes, and a new cluster needs exactly 3"))
@@ -64,7 +64,7 @@ struct ClusterSearchTests {
         #expect(network.record("a") == nil)
     }
 
-    @Test func neverAgreesOnTwoListsWhateverDNSSays() {
+    @Test func neverAgreesOnTwoMemberListsUnderChangingDNS() {
         var formed = 0
         for seed in 0..<UInt64(200) {
             var generator = Generator(state: seed)
@@ -90,20 +90,20 @@ struct ClusterSearchTests {
 
     @Test func aNodeThatHasSeenAClusterNeverFormsAnother() {
         var network = Network("abcdef")
-        network.settle("abc", dns: "abc")
+        network.converge("abc", dns: "abc")
         #expect(network.round("d", dns: "ad") == .wait("a, b, c are still forming the cluster"))
-        network.settle("def", dns: "def")
+        network.converge("def", dns: "def")
         #expect(["d", "e", "f"].allSatisfy { network.record($0) == nil })
     }
 
     @Test func joinsAFormedClusterAndKeepsItsNumberWithoutItsDisk() throws {
         var network = Network("abcd")
-        network.settle("abc", dns: "abc")
+        network.converge("abc", dns: "abc")
         var formed = try #require(network.record("a"))
         formed.stage = .formed
         network.start("a", record: formed)
         network.start("b")
-        network.settle("bd", dns: "abd")
+        network.converge("bd", dns: "abd")
         #expect(network.record("b")?.number(of: "b") == 2)
         #expect(network.record("d")?.members.keys.sorted() == ["a", "b", "c", "d"])
         #expect(network.record("d")?.number(of: "d") == 14_463)
@@ -111,8 +111,8 @@ struct ClusterSearchTests {
 
     @Test func restartsWithoutDNSAndFollowsNewAddresses() throws {
         var network = Network("abcxyz")
-        network.settle("abc", dns: "abc")
-        network.settle("xyz", dns: "xyz")
+        network.converge("abc", dns: "abc")
+        network.converge("xyz", dns: "xyz")
         let record = try #require(network.record("a"))
         network.start("a", record: record)
         #expect(network.round("a", dns: "", silent: "abc") == .start(record))
@@ -124,15 +124,15 @@ struct ClusterSearchTests {
 
     @Test func trackerNamesOnlyTheNodesOfAnotherCluster() throws {
         var network = Network("abcdxyz")
-        network.settle("abc", dns: "abc")
-        network.settle("xyz", dns: "xyz")
+        network.converge("abc", dns: "abc")
+        network.converge("xyz", dns: "xyz")
         let tracker = MemberTracker(try #require(network.searches["a"]).report)
         #expect(tracker.foreignNodes(among: network.searches.values.map(\.report)) == ["x", "y", "z"])
     }
 
     @Test func aTruncatedRecordIsNotRead() throws {
         var network = Network("abc")
-        network.settle("abc", dns: "abc")
+        network.converge("abc", dns: "abc")
         let record = try #require(network.record("a"))
         #expect(DiscoveryRecord(text: record.text) == record)
         for length in 0..<record.text.count - 1 {
@@ -142,7 +142,7 @@ struct ClusterSearchTests {
 
     @Test func trackerFollowsAMovedMemberAndDropsARemovedOne() throws {
         var network = Network("abc")
-        network.settle("abc", dns: "abc")
+        network.converge("abc", dns: "abc")
         var tracker = MemberTracker(try #require(network.searches["a"]).report)
         let answers = [Network.address("m"): try #require(network.searches["b"]).report]
         tracker.update(answers: answers, members: [1, 2, 3])

@@ -2,12 +2,12 @@ import Foundation
 import FuzzTargets
 import Testing
 
-/// Every input that the fuzzers kept, and every one that once broke a promise, goes through the same reader again.
+/// Replays the fuzzers' corpus, including past failures, through the fuzz targets.
 @Suite struct CorpusTests {
     private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appending(path: "Corpus")
 
     @Test(arguments: FuzzTarget.all.map(\.name))
-    func theCorpusKeepsItsPromises(_ name: String) throws {
+    func corpusPassesItsFuzzTarget(_ name: String) throws {
         let target = try #require(FuzzTarget.all.first { $0.name == name })
         let folder = CorpusTests.folder.appending(path: name)
         let files = try FileManager.default.contentsOfDirectory(at: folder, includingPropertiesForKeys: nil)
@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test(arguments: FuzzTarget.all.map(\.name))
-    func theSeedsKeepTheirPromises(_ name: String) throws {
+    func seedsPassTheirFuzzTarget(_ name: String) throws {
         let target = try #require(FuzzTarget.all.first { $0.name == name })
         let seeds = target.seeds()
         #expect(seeds.count > 5)

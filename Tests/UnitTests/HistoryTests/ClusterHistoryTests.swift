@@ -3,15 +3,15 @@ import Primitives
 import Testing
 
 @Suite struct ClusterHistoryTests {
-    private static let dawn = 1_800_000_000
+    private static let startTime = 1_800_000_000
     private let queue = Subject.queue(GroupID(7))
     private var history = ClusterHistory(limit: 64 << 20)
-    private var now = dawn
+    private var now = startTime
 
-    /// An interval in which the nodes report this.
-    private mutating func pass(_ entries: Report.Entry..., marks: [Mark] = []) { pass(entries, marks: marks) }
+    /// Advances by one interval, in which the nodes report these entries.
+    private mutating func advance(_ entries: Report.Entry..., marks: [Mark] = []) { advance(entries, marks: marks) }
 
-    private mutating func pass(_ entries: [Report.Entry], marks: [Mark] = []) {
+    private mutating func advance(_ entries: [Report.Entry], marks: [Mark] = []) {
         now += ClusterHistory.interval
         history.record(Report(entries, marks: marks))
         history.close(at: now)
@@ -22,10 +22,10 @@ import Testing
     }
 
     @Test mutating func aRestartedNodeKnowsTheRecentDropsOfAnAdoptedHistory() {
-        pass(.init(.queue(GroupID(8)), Readings([.dropped: 1])))
-        for _ in 0..<12 { pass() }
+        advance(.init(.queue(GroupID(8)), Readings([.dropped: 1])))
+        for _ in 0..<12 { advance() }
         let drops = Report.Entry(queue, Readings([.dropped: 5]))
-        pass(drops)
+        advance(drops)
         // The peer has closed the interval that is still open on the restarted node.
         var restarted = ClusterHistory(limit: 64 << 20)
         restarted.record(Report([drops]))
@@ -36,41 +36,41 @@ import Testing
         #expect(restarted.recentDrops(of: GroupID(7)) == 5)
     }
 
-    @Test mutating func countsAddUpAndLevelsStay() {
-        pass(.init(queue, Readings([.ready: 10, .published: 10])))
-        pass()
-        pass(.init(queue, Readings([.ready: 4, .published: 5])), .init(queue, Readings([.ready: 2, .published: 15])))
+    @Test mutating func countersAccumulateAndGaugesKeepTheirLastValue() {
+        advance(.init(queue, Readings([.ready: 10, .published: 10])))
+        advance()
+        advance(.init(queue, Readings([.ready: 4, .published: 5])), .init(queue, Readings([.ready: 2, .published: 15])))
         #expect(values(.ready, of: queue, ago: 15, 10, 5, 0) == [0, 10, 10, 2])
         #expect(values(.published, of: queue, ago: 15, 10, 5, 3, 0) == [0, 10, 10, 18, 30])
         #expect(history[queue].points.rate(of: .published, at: now) == 2)
         #expect(history.times == now - 15...now)
     }
 
-    @Test mutating func whatDoesNotChangeTakesNoMemory() {
-        pass(.init(queue, Readings([.consumers: 1])))
+    @Test mutating func unchangedReadingsUseNoMemory() {
+        advance(.init(queue, Readings([.consumers: 1])))
         let size = history.size
-        for _ in 0..<50 { pass(.init(queue, Readings([.consumers: 1])), .init(.queue(GroupID(8)), Readings())) }
+        for _ in 0..<50 { advance(.init(queue, Readings([.consumers: 1])), .init(.queue(GroupID(8)), Readings())) }
         #expect(history.size == size)
     }
 
-    @Test mutating func theClusterHoldsWhatItsQueuesLastHeld() {
+    @Test mutating func clusterGaugesSumTheLatestQueueValues() {
         let other = Subject.queue(GroupID(8))
-        pass(.init(queue, Readings([.ready: 10])), .init(other, Readings([.ready: 5, .unacknowledged: 1])))
-        pass(.init(queue, Readings([.ready: 20])))
+        advance(.init(queue, Readings([.ready: 10])), .init(other, Readings([.ready: 5, .unacknowledged: 1])))
+        advance(.init(queue, Readings([.ready: 20])))
         history.forget { $0 == other }
-        pass()
+        advance()
         #expect(values(.ready, of: .cluster, ago: 10, 5, 0) == [15, 25, 20])
         #expect(values(.unacknowledged, of: .cluster, ago: 10, 5, 0) == [1, 1, 0])
     }
 
     @Test mutating func aNodeThatIsDownLeavesAGap() {
         let node = Report.Entry(.node(NodeID(2)), Readings([.memoryUsed: 9]))
-        for isUp in [true, false, false, false, true] { pass(isUp ? [node] : []) }
+        for isUp in [true, false, false, false, true] { advance(isUp ? [node] : []) }
         let times = [20, 15, 10, 5, 0].map { now - $0 }
         #expect(history[node.subject].points.covered(times, slack: 0) == [now - 20, now])
     }
 
-    @Test mutating func aBusyDayIsKeptAtFallingResolutionAndNothingIsLost() {
+    @Test mutating func olderPointsAreDownsampledWithoutLosingCounts() {
         var (random, sums) = (SeededRandom(seed: 1), [UInt64(0)])
         for _ in 0..<(ClusterHistory.span + 7_200) / ClusterHistory.interval {
             let count = random.next(below: 1_000)
@@ -79,7 +79,7 @@ import Testing
                 .published: count, .delivered: count, .acknowledged: count, .ready: count, .unacknowledged: 50,
                 .consumers: 2,
             ]
-            pass(.init(queue, Readings(flow)))
+            advance(.init(queue, Readings(flow)))
         }
         for ago in [0, 5, 595, 660, 7_140, 7_800, 85_800] {
             let exact = sums[sums.count - 1 - ago / ClusterHistory.interval]
@@ -90,56 +90,56 @@ import Testing
         #expect(history.size < 6_400, "ten thousand such queues are to fit into the default limit")
     }
 
-    @Test mutating func memoryThatIsShortCostsResolutionAndNoCounts() {
+    @Test mutating func memoryPressureReducesResolutionButKeepsCounts() {
         history = ClusterHistory(limit: 20_000)
         let queues = (1...20).map { Subject.queue(GroupID($0)) }
         for _ in 0..<300 {
-            pass(queues.map { .init($0, Readings([.published: 100_000, .ready: 100_000])) })
+            advance(queues.map { .init($0, Readings([.published: 100_000, .ready: 100_000])) })
             #expect(history.size <= history.limit)
         }
         #expect(queues.allSatisfy { values(.published, of: $0, ago: 0) == [30_000_000] })
     }
 
-    @Test mutating func beyondTheLimitNoSeriesBegins() {
+    @Test mutating func noNewSeriesIsCreatedAboveTheMemoryLimit() {
         history = ClusterHistory(limit: 10_000)
-        pass((1...1_000).map { .init(.queue(GroupID($0)), Readings([.published: 1])) })
+        advance((1...1_000).map { .init(.queue(GroupID($0)), Readings([.published: 1])) })
         #expect(history.size < 10_500)
     }
 
-    @Test mutating func aNodeThatStartsGathersWhatWasBefore() throws {
+    @Test mutating func restartedNodeAdoptsAPeersHistory() throws {
         let exchange = Subject.exchange(vhost: Bytes("/"), name: Bytes("x"))
         let entries = [queue, exchange, .connection("c")].map {
             Report.Entry($0, Readings([.ready: 3, .published: 1]))
         }
-        pass(entries, marks: [Mark(.lost, at: now, node: NodeID(1))])
-        pass(entries)
-        let elder = history
+        advance(entries, marks: [Mark(.lost, at: now, node: NodeID(1))])
+        advance(entries)
+        let peer = history
         history = ClusterHistory(limit: 1 << 20)
-        pass(.init(queue, Readings([.ready: 8, .published: 4])))
-        for part in 0..<3 { history.adopt(try Extract(decoding: Bytes(elder.extract(part: part, of: 3).encoded))) }
-        history.reach(backTo: Self.dawn)
-        pass()
-        #expect(history.times == Self.dawn...now)
+        advance(.init(queue, Readings([.ready: 8, .published: 4])))
+        for part in 0..<3 { history.adopt(try Extract(decoding: Bytes(peer.extract(part: part, of: 3).encoded))) }
+        history.reach(backTo: Self.startTime)
+        advance()
+        #expect(history.times == Self.startTime...now)
         #expect(values(.published, of: queue, ago: 15, 10, 5) == [1, 2, 6])
         #expect(values(.published, of: exchange, ago: 0) == [2])
         #expect(values(.ready, of: .cluster, ago: 10, 0) == [3, 8])
         #expect(history[.connection("c")].points.isEmpty)
-        #expect(history.marks == elder.marks)
+        #expect(history.marks == peer.marks)
     }
 
-    @Test mutating func whatSeveralNodesSawIsMarkedOnceAndWhatRepeatsAgain() {
+    @Test mutating func duplicateMarksAreMergedButRecurrencesAreKept() {
         let marks = [(Mark.Kind.lost, 0), (.lost, 1), (.started, 2), (.lost, 4), (.lost, 60)]
-        pass(marks: marks.map { Mark($0, at: now + $1, node: NodeID(1)) })
-        #expect(history.marks.map { $0.time - Self.dawn } == [0, 2, 4, 60])
+        advance(marks: marks.map { Mark($0, at: now + $1, node: NodeID(1)) })
+        #expect(history.marks.map { $0.time - Self.startTime } == [0, 2, 4, 60])
     }
 
-    @Test mutating func clocksThatAreSetBackDoNotStopIt() {
-        pass(.init(queue, Readings([.published: 1])))
+    @Test mutating func recordingContinuesAfterTheClockIsSetBack() {
+        advance(.init(queue, Readings([.published: 1])))
         now -= 10
-        for _ in 0..<3 { pass(.init(queue, Readings([.published: 1]))) }
+        for _ in 0..<3 { advance(.init(queue, Readings([.published: 1]))) }
         #expect(values(.published, of: queue, ago: 0) == [4])
         now -= 3_600
-        pass()
+        advance()
         #expect(history.times == now - 5...now)
     }
 
@@ -154,19 +154,19 @@ import Testing
         let later = Report.Entry(.virtualHost(Bytes("later")), Readings([.unroutable: 2]), lostKey: "k")
         let known = Report.Entry(queue, Readings([.ready: 3]))
         #expect(try Report(decoding: relabelled(Report([later, known]).encoded)).entries == [known])
-        for _ in 0..<3 { pass([later, known]) }
+        for _ in 0..<3 { advance([later, known]) }
         let extract = try Extract(decoding: relabelled(history.extract([later.subject, queue]).encoded))
         #expect(Array(extract.series.keys) == [queue])
     }
 
-    @Test(arguments: 1...4) mutating func anyBytesOfAPeerAreTakenOrRefused(_ seed: Int) throws {
+    @Test(arguments: 1...4) mutating func corruptPeerMessagesAreDecodedOrRefused(_ seed: Int) throws {
         let exchange = Subject.exchange(vhost: Bytes("/"), name: Bytes("x"))
         let report = Report(
             [.init(queue, Readings([.ready: .max])), .init(exchange, Readings([.unroutable: 2]), lostKey: "k")],
             marks: [Mark(.policySet, at: now, vhost: "/", name: "cap")])
         let again = try Report(decoding: Bytes(report.encoded))
         #expect(again.entries == report.entries && again.marks == report.marks)
-        for _ in 0..<3 { pass(report.entries, marks: report.marks) }
+        for _ in 0..<3 { advance(report.entries, marks: report.marks) }
         var (random, refused) = (SeededRandom(seed: UInt64(seed)), 0)
         for valid in [report.encoded, history.extract(part: 0, of: 1).encoded] {
             for _ in 0..<500 {
@@ -183,10 +183,10 @@ import Testing
         #expect(refused > 0)
     }
 
-    @Test mutating func aNodeThatStoodStillShowsNoPeak() {
-        pass()
+    @Test mutating func nodeStallCausesNoRateSpike() {
+        advance()
         now += 55
-        pass(.init(queue, Readings([.published: 600])))
+        advance(.init(queue, Readings([.published: 600])))
         #expect(history[queue].points.rate(of: .published, at: now) == 10)
     }
 }

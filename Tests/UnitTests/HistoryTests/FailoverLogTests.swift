@@ -40,7 +40,7 @@ import Testing
         #expect(history.failovers.incidents == Array(all[50...]))
     }
 
-    @Test func aLogIsDecodedOrRefused() throws {
+    @Test func logRoundTripsAndMalformedInputIsRefused() throws {
         let log = FailoverLog(observed: [failover(), failover(of: 2)])
         #expect(try FailoverLog(decoding: Bytes(log.encoded)) == log)
         let huge = FailoverLog(observed: [failover(election: 1 << 60)]).encoded

@@ -2,12 +2,12 @@ import History
 import Primitives
 import Testing
 
-/// Three nodes exchange dated reports. The second one leads a queue.
+/// Three nodes exchange timestamped reports. The second node leads a queue.
 @Suite struct PartitionTests {
-    private static let dawn = 1_800_000_000
+    private static let start = 1_800_000_000
     private let queue = Subject.queue(GroupID(7))
     private var histories = [ClusterHistory](repeating: ClusterHistory(limit: 64 << 20), count: 3)
-    private var now = dawn
+    private var now = start
 
     private func report(of index: Int, dropped: UInt64) throws -> DatedReport {
         let node = NodeID(rawValue: UInt16(index + 1))
@@ -20,7 +20,7 @@ import Testing
     }
 
     /// - Parameter cut: the nodes that have no connection to the first one.
-    private mutating func pass(_ rounds: Int, cut: Set<Int> = [], dropped: UInt64 = 0) throws {
+    private mutating func advance(_ rounds: Int, cut: Set<Int> = [], dropped: UInt64 = 0) throws {
         let links = (0..<9).map { ($0 / 3, $0 % 3) }.filter { min($0, $1) > 0 || !cut.contains(max($0, $1)) }
         for _ in 0..<rounds {
             now += ClusterHistory.interval
@@ -34,7 +34,7 @@ import Testing
         }
     }
 
-    private func times(step: Int = 5) -> [Int] { Array(stride(from: Self.dawn, through: now, by: step)) }
+    private func times(step: Int = 5) -> [Int] { Array(stride(from: Self.start, through: now, by: step)) }
 
     private func expectAgreement(step: Int = 5) {
         let times = times(step: step)
@@ -47,49 +47,49 @@ import Testing
         for history in histories { #expect(history.witnessed(times) == times) }
     }
 
-    @Test(arguments: [1, 6, 160]) mutating func allNodesAgreeAfterAHeal(rounds: Int) throws {
-        try pass(2)
+    @Test(arguments: [1, 6, 160]) mutating func allNodesAgreeAfterAPartitionHeals(rounds: Int) throws {
+        try advance(2)
         let before = times()
-        try pass(rounds, cut: [1, 2])
+        try advance(rounds, cut: [1, 2])
         #expect(histories[0].witnessed(times()) == before)
         #expect(histories[1].witnessed(times()) == times())
-        try pass(1 + rounds / 30)
+        try advance(1 + rounds / 30)
         expectAgreement(step: rounds > 100 ? 60 : 5)
         #expect(histories[1].reports.reports(filling: histories[0].gaps(through: now), byteLimit: 1).isEmpty)
     }
 
-    @Test mutating func reportsTravelAroundACutConnection() throws {
-        try pass(4, cut: [1])
+    @Test mutating func reportsAreRelayedAroundABrokenLink() throws {
+        try advance(4, cut: [1])
         expectAgreement()
     }
 
     @Test mutating func adoptedReportsAreNotCountedAgain() throws {
-        try pass(4)
+        try advance(4)
         histories[0] = ClusterHistory(limit: 64 << 20)
         try histories[0].record(report(of: 1, dropped: 0))
         let extract = histories[1].extract(part: 0, of: 1)
         histories[0].adopt(extract)
-        histories[0].reach(backTo: Self.dawn)
-        try pass(2)
+        histories[0].reach(backTo: Self.start)
+        try advance(2)
         expectAgreement()
     }
 
     @Test mutating func aPartitionThatOutlastsTheLogLeavesAGap() throws {
         histories = histories.map { _ in ClusterHistory(limit: 16_000) }
-        try pass(1)
-        try pass(20, cut: [1, 2])
-        try pass(1)
-        #expect(histories[0].witnessed([Self.dawn + 5, Self.dawn + 10, now - 5]) == [Self.dawn + 5, now - 5])
+        try advance(1)
+        try advance(20, cut: [1, 2])
+        try advance(1)
+        #expect(histories[0].witnessed([Self.start + 5, Self.start + 10, now - 5]) == [Self.start + 5, now - 5])
     }
 
     @Test mutating func dropsAreReportedForAMinute() throws {
-        try pass(1)
-        try pass(2, cut: [1, 2], dropped: 3)
-        try pass(1)
+        try advance(1)
+        try advance(2, cut: [1, 2], dropped: 3)
+        try advance(1)
         for history in histories {
             #expect(history.droppingQueues == [GroupID(7)] && history.recentDrops(of: GroupID(7)) == 6)
         }
-        try pass(11)
+        try advance(11)
         for history in histories { #expect(history.droppingQueues.isEmpty) }
     }
 

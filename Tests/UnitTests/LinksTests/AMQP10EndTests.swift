@@ -41,7 +41,7 @@ import Topology
         (["dest-application-properties": .table(["a": .list([])])], "strings, numbers or booleans"),
     ]
 
-    @Test(arguments: refusals) func refuses(changes: TopologyArguments, reason: String) throws {
+    @Test(arguments: refusals) func refusesInvalidDefinitions(changes: TopologyArguments, reason: String) throws {
         let error = try #require(throws: InvalidDefinition.self) { try shovel(changes) }
         #expect(error.description.contains(reason) && !error.description.contains("secret"))
     }
@@ -75,7 +75,7 @@ import Topology
         #expect(try apply(changes, to: [1, 2], header + bare) == [[1, 2], header + annotations + bare])
     }
 
-    @Test func mergesPropertiesIntoTheMessagesOwn() throws {
+    @Test func mergesConfiguredPropertiesIntoTheMessage() throws {
         let changes: TopologyArguments = [
             "dest-properties": .table(["subject": .string("s")]),
             "dest-application-properties": .table(["b": .bool(true)]),

@@ -3,7 +3,7 @@ import Primitives
 import Testing
 import Topology
 
-/// Which links the policies and upstreams of a cluster ask for.
+/// Which federation links result from a cluster's policies and upstreams.
 @Suite struct FederationPlanTests {
     private struct Metadata {
         var topology = Topology()

@@ -87,7 +87,7 @@ import Topology
         #expect(headers["CC"] == nil && headers["x-original-cc"] == .array(["other"]))
     }
 
-    @Test func aBindingTravelsAsFarAsMessagesCan() {
+    @Test func bindingPropagatesOnlyWithinTheHopLimit() {
         let propagation = BindingPropagation(to: west, maxHops: 3)
         #expect(propagation.hops(of: [:]) == 3)
         #expect(propagation.hops(of: boundFrom(("a", 9))) == 3)

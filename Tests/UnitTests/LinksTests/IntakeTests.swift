@@ -18,9 +18,9 @@ import Testing
         intake.update(load, isOpen: isOpen, mayBorrow: true, at: now)
     }
 
-    /// Each link takes all that it is allowed to, and its target confirms nothing.
+    /// Each link receives as much as it is allowed to, and its target confirms nothing.
     @Test(arguments: [LinkIntake.Control.fixedPrefetch, .prefetch, .credit, .localCredit])
-    func stalledLinksStayWithinTheBudgetAndLeaveEachItsShare(control: LinkIntake.Control) {
+    func stalledLinksStayWithinTheBudgetAndEachGetsItsQuota(control: LinkIntake.Control) {
         let all = intakes(100, control)
         for intake in all {
             var load = LinkIntake.Load()
@@ -48,7 +48,7 @@ import Testing
         all[0].received(count: 1, bytes: 20 << 20, at: now)
         update(all[0], .init(count: 1, bytes: 20 << 20))
         #expect(woken.isEmpty)
-        // The link's next message has begun to arrive, and must wait behind the others.
+        // The link's next message has begun to arrive, but must wait for the other links' turns.
         update(all[0], .init(partial: 5 << 20))
         all[1].close()
         #expect(woken == [4, 5] && !all[0].isReading)
@@ -75,7 +75,7 @@ import Testing
         #expect(!all[4].isStarved(at: later))
     }
 
-    @Test func anAlarmStopsTheSourceOrElseTheReading() {
+    @Test func alarmWithdrawsCreditOrPausesReading() {
         let all = [LinkIntake.Control.fixedPrefetch, .prefetch, .credit, .localCredit].flatMap { intakes(1, $0) }
         for intake in all { update(intake, isOpen: false) }
         #expect(all.map(\.isReading) == [false, false, true, true] && all.map(\.prefetch) == [1_000, 1, 0, 0])

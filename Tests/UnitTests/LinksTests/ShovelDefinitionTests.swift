@@ -61,7 +61,7 @@ import Topology
         #expect(definition.publishProperties.priority == 4)
     }
 
-    @Test func boundsNumbers() throws {
+    @Test func numericOptionsAreClamped() throws {
         #expect(try shovel(["src-prefetch-count": .int(0)]).prefetch == 1_000)
         #expect(try shovel(["src-prefetch-count": .int(.max)]).prefetch == 65_535)
         #expect(try shovel(["src-delete-after": .double(bits: 7.0.bitPattern)]).deleteAfter == .count(7))
@@ -70,7 +70,7 @@ import Topology
         #expect(try shovel(["reconnect-delay": .int(.max)]).reconnectDelay == .seconds(100 * 365 * 86_400))
     }
 
-    @Test func allowsTheSameQueueIfItIsNoEndlessLoop() throws {
+    @Test func allowsTheSameQueueUnlessItWouldLoopForever() throws {
         let same = TopologyValue.string("a")
         #expect(try shovel(["dest-queue": same, "src-delete-after": .int(1)]).target == .queue("a"))
         #expect(try shovel(["dest-queue": same, "dest-uri": .string("amqp:///other")]).target == .queue("a"))
@@ -110,7 +110,7 @@ import Topology
         (["dest-publish-properties": .table(["priority": .int(256)])], "at most 255"),
     ]
 
-    @Test(arguments: refusals) func refuses(changes: TopologyArguments, reason: String) throws {
+    @Test(arguments: refusals) func refusesInvalidDefinitions(changes: TopologyArguments, reason: String) throws {
         let error = try #require(throws: InvalidDefinition.self) { try shovel(changes) }
         #expect(error.description.contains(reason) && !error.description.contains("secret"))
     }

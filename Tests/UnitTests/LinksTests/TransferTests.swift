@@ -60,7 +60,7 @@ import Testing
 }
 
 @Suite struct RetryScheduleTests {
-    @Test func retriesThatMakeCopiesBackOffToMinutes() {
+    @Test func retriesThatMayDuplicateBackOffToMinutes() {
         var (schedule, now, attempts) = (RetrySchedule(), Instant.zero, 0)
         while now < Instant.zero + .seconds(3_600) {
             now = now + schedule.plan(mayCopy: true, at: now)
@@ -73,7 +73,7 @@ import Testing
 }
 
 @Suite struct TransferLimitTests {
-    @Test func aCountSurvivesANewSourceConnection() {
+    @Test func countLimitSurvivesASourceReconnect() {
         var limit = TransferLimit(.count(3))
         limit.sourceOpened(length: 10)
         #expect((0..<4).map { _ in limit.admit(isRedelivered: false) } == [true, true, true, false])
@@ -99,7 +99,7 @@ import Testing
         numbers.map { (NodeID($0), Incarnation(incarnation)) }
     }
 
-    @Test func onlyTheSlotsOfAFailedNodeMoveAndTheirEpochsGrow() {
+    @Test func onlyTheLinksOfAFailedNodeMoveAndTheirEpochsGrow() {
         let slots = Array(0..<6)
         var placement = LinkPlacement()
         placement.assign(slots, to: nodes(1, 2, 3), now: WallTime(milliseconds: 50)) { _ in nil }

@@ -16,7 +16,7 @@ struct ClientTapTests {
     private let opening = ProtocolHeader.octets + frames(ChannelOpen(), ConfirmSelect())
     private let publish = frames(BasicPublish(exchange: "", routingKey: "q"))
 
-    @Test func bytesPassUnchangedHoweverTheyAreCutOrDamaged() {
+    @Test func bytesPassUnchangedWhenSplitOrCorrupted() {
         for seed in 1...300 as ClosedRange<UInt64> {
             var random = SeededRandom(seed: seed)
             var input = opening + publish + frames(BasicAck(deliveryTag: .max, multiple: true)) + publish
@@ -35,7 +35,7 @@ struct ClientTapTests {
         }
     }
 
-    @Test func aLossBeginsWithTheNextConfirm() {
+    @Test func injectedLossBeginsAtTheNextConfirm() {
         var tap = ClientTap()
         _ = tap.read((opening + publish + publish + publish + publish)[...], from: .client, at: 1)
         _ = tap.read(
@@ -54,7 +54,7 @@ struct ClientTapTests {
     }
 }
 
-@Test(arguments: 1...5 as ClosedRange<UInt64>) func aListOfNodeFaultsGivesTheSequenceOfAStorm(seed: UInt64) {
+@Test(arguments: 1...5 as ClosedRange<UInt64>) func planOfNodeFaultsMatchesTheStormPlan(seed: UInt64) {
     let kinds: [StormFaultKind] = [.kill, .cutPair, .killAll, .pause]
     var storm = StormPlan(seed: seed, kinds: kinds, nodes: 3)
     var plan = FaultPlan(seed: seed, kinds: kinds.map(RunFaultKind.node), nodes: 3)

@@ -23,7 +23,7 @@ import Testing
         #expect(measured(faults: [1_000], waits: [1_000..<1_002], at: 1_010).entries[0].outage == nil)
     }
 
-    @Test func anOutageShowsWhileItLastsAndOnlyForTheFaultThatCausedIt() {
+    @Test func ongoingOutageIsAttributedOnlyToItsFault() {
         var log = measured(faults: [1_000, 2_000], waits: [1_000..<1_003], since: 1_998, at: 60_000)
         #expect(log.entries.map(\.outage) == [3_000, 58_000_000])
         #expect(log.entries.map(\.isOngoing) == [false, true])

@@ -54,7 +54,7 @@ import Testing
         #expect([totals.confirmed, totals.delivered, totals.repeated] == [1, 1, 1])
     }
 
-    @Test func aCheckpointKeepsTheMessagesThatAreOnTheirWay() {
+    @Test func checkpointPreservesInFlightMessages() {
         var first = LoadLedger()
         let (confirmed, delivered) = (first.send(at: .zero), first.send(at: .zero))
         first.confirm(confirmed, at: .zero)
@@ -68,7 +68,7 @@ import Testing
         #expect(ledger.isSettled && ledger.send(at: at(9_001)) == 3)
     }
 
-    @Test func aWaitShowsWhileItLastsAndIsRecentForTwoSeconds() {
+    @Test func waitCountsAsRecentWhileOngoingAndForTwoSecondsAfter() {
         var ledger = LoadLedger()
         let number = ledger.send(at: at(1_000))
         #expect(ledger.totals(at: at(1_200)).recentWait == 200_000)

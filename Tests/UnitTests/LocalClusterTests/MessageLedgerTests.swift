@@ -3,7 +3,7 @@ import ClientObserver
 import Primitives
 import Testing
 
-/// A connection that publishes with confirms to the queue `q`, or takes messages from it.
+/// A connection that publishes with confirms to the queue `q`, or consumes from it.
 private struct Client {
     private var tap: ClientTap
     private var published: UInt64 = 0
@@ -50,7 +50,7 @@ struct MessageLedgerTests {
         Dictionary(ledger.summary().missing.map { ($0.reason, $0.count) }, uniquingKeysWith: +)
     }
 
-    /// Confirms messages 0 to 9, and loses 10 and 11 on their way to the node.
+    /// Confirms messages 0 to 9, and loses 10 and 11 before they reach the node.
     private func loseTwo(body: (Int) -> String, id: (Int) -> String? = { _ in nil }) {
         var client = Client(1, ledger)
         for number in 0..<10 { client.publish(body(number), id: id(number)) }
@@ -59,14 +59,14 @@ struct MessageLedgerTests {
         client.end()
     }
 
-    private func goOn(from first: Int, body: (Int) -> String, id: (Int) -> String? = { _ in nil }) {
+    private func resume(from first: Int, body: (Int) -> String, id: (Int) -> String? = { _ in nil }) {
         var client = Client(2, ledger)
         for number in first..<20 { client.publish(body(number), id: id(number)) }
     }
 
-    @Test(arguments: [(10, 0), (11, 1), (12, 2)]) func onlyWhatIsNotResentIsLost(resumed: Int, lost: Int) {
+    @Test(arguments: [(10, 0), (11, 1), (12, 2)]) func onlyMessagesThatAreNotResentAreLost(resumed: Int, lost: Int) {
         loseTwo { "order \($0)" }
-        goOn(from: 12) { "order \($0)" }
+        resume(from: 12) { "order \($0)" }
         var late = Client(3, ledger)
         for number in resumed..<12 { late.publish("order \(number)") }
         #expect(missing == (lost > 0 ? [.unstored: lost] : [:]))
@@ -74,15 +74,15 @@ struct MessageLedgerTests {
         #expect(queue.published == 22 - lost && queue.stored == 20 - lost)
     }
 
-    @Test(arguments: [10, 12]) func identicalBodiesDecideNothing(resumed: Int) {
+    @Test(arguments: [10, 12]) func identicalBodiesAreUnrecognizable(resumed: Int) {
         loseTwo { _ in "tick" }
-        goOn(from: resumed) { _ in "tick" }
+        resume(from: resumed) { _ in "tick" }
         #expect(missing == [.unrecognizable: 2])
     }
 
-    @Test(arguments: [10, 12]) func anIDTellsIdenticalBodiesApart(resumed: Int) {
+    @Test(arguments: [10, 12]) func messageIDDistinguishesIdenticalBodies(resumed: Int) {
         loseTwo(body: { _ in "tick" }, id: { "id-\($0)" })
-        goOn(from: resumed, body: { _ in "tick" }, id: { "id-\($0)" })
+        resume(from: resumed, body: { _ in "tick" }, id: { "id-\($0)" })
         #expect(missing == (resumed == 10 ? [:] : [.unstored: 2]))
     }
 
@@ -92,7 +92,7 @@ struct MessageLedgerTests {
     ])
     func aBodyThatChangesWithEachAttemptIsNotLost(first: String, second: String) {
         loseTwo { "order \($0) \(first)" }
-        goOn(from: 10) { "order \($0) \(second)" }
+        resume(from: 10) { "order \($0) \(second)" }
         #expect(missing == [.unrecognizable: 2])
     }
 
@@ -101,21 +101,21 @@ struct MessageLedgerTests {
     }
     private static let names = (0..<20).map { "job" + String(repeating: "x", count: $0) }
 
-    @Test func aNewRandomIDForEachAttemptDecidesNothing() {
+    @Test func newRandomIDPerAttemptIsUnrecognizable() {
         loseTwo(body: { _ in "tick" }, id: { _ in Self.random() })
-        goOn(from: 10, body: { _ in "tick" }, id: { _ in Self.random() })
+        resume(from: 10, body: { _ in "tick" }, id: { _ in Self.random() })
         #expect(missing == [.unrecognizable: 2])
     }
 
     @Test(arguments: ["id", "trace_id"]) func aRandomValueIdentifiesAMessageUnlessItIsANonce(label: String) {
         loseTwo { _ in "{'\(label)': '\(Self.random())'}" }
-        goOn(from: 12) { _ in "{'\(label)': '\(Self.random())'}" }
+        resume(from: 12) { _ in "{'\(label)': '\(Self.random())'}" }
         #expect(missing == [label == "id" ? .unstored : .unrecognizable: 2])
     }
 
     @Test(arguments: [10, 12]) func wordsIdentifyAMessageWithoutNumbers(resumed: Int) {
         loseTwo { "\(Self.names[$0]) \(Self.random())" }
-        goOn(from: resumed) { "\(Self.names[$0]) again \(Self.random())" }
+        resume(from: resumed) { "\(Self.names[$0]) again \(Self.random())" }
         #expect(missing == [resumed == 10 ? .unrecognizable : .unstored: 2])
     }
 
@@ -126,10 +126,10 @@ struct MessageLedgerTests {
         #expect(missing == [.unrecognizable: 1, .unstored: 1])
     }
 
-    @Test func aResendThatOvertakesTheEndOfItsConnectionCounts() {
+    @Test func resendBeforeTheOldConnectionEndsIsRecognized() {
         var silent = Client(1, ledger)
         silent.publish("order 10", answer: nil)
-        goOn(from: 10) { "order \($0)" }
+        resume(from: 10) { "order \($0)" }
         silent.end()
         #expect(missing.isEmpty)
     }

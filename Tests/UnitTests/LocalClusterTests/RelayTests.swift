@@ -5,7 +5,7 @@ import Testing
 @Suite struct RelayTests {
     private func at(_ milliseconds: UInt64) -> Instant { Instant.zero + .milliseconds(milliseconds) }
 
-    @Test func nothingLeavesEarlyOrOvertakes() {
+    @Test func delayLineKeepsOrderAndReleasesNothingEarly() {
         var line = DelayLine()
         line.append(.bytes([1, 2, 3]), due: at(20))
         line.append(.bytes([4]), due: at(10))
@@ -21,7 +21,7 @@ import Testing
         #expect(items == [.bytes([3]), .bytes([4]), .end] && line.isFinished)
     }
 
-    @Test func aFullLineTakesNoInputUntilSomeHasLeft() {
+    @Test func fullDelayLineRefusesInputUntilItDrains() {
         var line = DelayLine()
         var count = 0
         while line.acceptsInput {
@@ -33,7 +33,7 @@ import Testing
         #expect(line.acceptsInput)
     }
 
-    @Test func rulesForOneDirectionAddUp() {
+    @Test func conditionsForOneDirectionAreCombined() {
         let (out, back) = (Direction(from: 1, to: 2), Direction(from: 2, to: 1))
         let slow = NetworkCondition(delay: 10, jitter: 2, loss: 0.5)
         let text = slow.line(for: out) + "1 2 open -1 0 0\n1 2 open 1 0 7\nx\n" + slow.line(for: out)
@@ -50,7 +50,7 @@ import Testing
         #expect(clipped.contains(.zero) && clipped.allSatisfy { $0 <= .milliseconds(51) })
     }
 
-    @Test func aLossIsADelayThatDoubles() {
+    @Test func packetLossIsModelledAsExponentialBackoff() {
         var random = SeededRandom(seed: 2)
         let delays = (0..<10_000).map { _ in NetworkCondition(loss: 0.1).drawDelay(using: &random) }
         #expect((800...1_000).contains(delays.count { $0 == .milliseconds(200) }))
@@ -69,7 +69,7 @@ import Testing
         }
     }
 
-    @Test func portsBeyondTheLastOneAreLower() {
+    @Test func portOffsetNeverExceedsTheMaximumPort() {
         #expect(Ports(offset: 3_900)[.stomp, 3] == 65_515)
         #expect(Ports(offset: 30_000)[.stomp, 1] == 61_613)
     }

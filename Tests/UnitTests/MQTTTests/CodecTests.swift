@@ -60,7 +60,7 @@ import Testing
         #expect(read.packetID == 10 && read.subscriptions == expected)
     }
 
-    @Test func subscriptionOptionsHaveTheirBits() throws {
+    @Test func subscriptionOptionsMapToTheirBits() throws {
         let options = try #require(SubscriptionOptions(byte: 0x16))
         #expect(options.qos == .exactlyOnce && options.noLocal && !options.retainAsPublished)
         #expect(options.wantsRetained(isNew: true) && !options.wantsRetained(isNew: false))
@@ -69,7 +69,7 @@ import Testing
         #expect(valid.map { SubscriptionOptions(byte: $0)?.byte } == valid)
     }
 
-    @Test func answersHaveTheFormOfTheirVersion() {
+    @Test func repliesAreEncodedForTheirProtocolVersion() {
         func check(_ v5: String, _ v311: String, _ write: (inout ByteWriter, MQTTVersion) -> Void) {
             #expect(written { write(&$0, .v5) } == wire(v5))
             #expect(written { write(&$0, .v311) } == wire(v311))
@@ -93,7 +93,7 @@ import Testing
         #expect(refusals.compactMap(\.legacyConnectCode) == wire("01 02 03 04 05"))
     }
 
-    @Test func aDeliveryHasItsReceiversPropertiesAndForwardsThePublishers() throws {
+    @Test func deliveryHasTheReceiversPropertiesAndForwardsThePublishers() throws {
         let sent = try message("t", .exactlyOnce, properties: "0200000009 0101", payload: [7])
         var header = PublishHeader(qos: .atLeastOnce)
         (header.packetID, header.expiry, header.topicAlias, header.omitsTopic) = (5, 4, 2, true)
@@ -120,7 +120,7 @@ import Testing
     }
 
     @Test(arguments: MQTTVersion.allCases, 0..<20 as Range<UInt64>)
-    func writtenPacketsAreParsedBackHoweverTheyAreCut(version: MQTTVersion, seed: UInt64) throws {
+    func packetsRoundTripInChunksOfAnySize(version: MQTTVersion, seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let packets = try (0..<12).map { _ in try randomPacket(version, &random) }
         let stream = packets.flatMap(\.self)

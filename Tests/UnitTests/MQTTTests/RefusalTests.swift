@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 @Suite struct RefusalTests {
-    /// Each line has the expected reason code (00 for a valid packet), a packet without its length, and what it shows.
+    /// Each line has the expected reason code (00 for a valid packet), a packet without its length, and a description.
     private func check(_ version: MQTTVersion, _ table: String) {
         for line in table.split(separator: "\n") {
             let bytes = wire(String(line.prefix { $0 != ";" }))
@@ -11,7 +11,7 @@ import Testing
         }
     }
 
-    @Test func connectPackets() {
+    @Test func validatesConnectPackets() {
         check(
             .v5,
             """
@@ -38,7 +38,7 @@ import Testing
             """)
     }
 
-    @Test func publishPackets() {
+    @Test func validatesPublishPackets() {
         check(
             .v5,
             """
@@ -63,7 +63,7 @@ import Testing
             """)
     }
 
-    @Test func otherPackets() {
+    @Test func validatesOtherPackets() {
         check(
             .v5,
             """

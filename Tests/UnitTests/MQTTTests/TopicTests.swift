@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 @Suite struct TopicTests {
-    /// Section 4.7 of MQTT 5.0, written without regard to speed.
+    /// A simple reference implementation of section 4.7 of MQTT 5.0.
     private func naiveMatch(_ filter: String, _ name: String) -> Bool {
         func match(_ filter: ArraySlice<Substring>, _ name: ArraySlice<Substring>) -> Bool {
             guard let wanted = filter.first else { return name.isEmpty }
@@ -53,7 +53,7 @@ import Testing
     }
 
     @Test(arguments: [true, false], 0..<8 as Range<UInt64>)
-    func aMapFindsWhatTheNaiveMatcherFinds(holdsFilters: Bool, seed: UInt64) {
+    func topicMapMatchesTheReferenceMatcher(holdsFilters: Bool, seed: UInt64) {
         var random = SeededRandom(seed: seed)
         func path(isFilter: Bool) -> String {
             let words = ["a", "b", "", "$s", "+", "+"].prefix(isFilter ? 6 : 4)

@@ -11,13 +11,13 @@ import Testing
     }
 
     @Test(arguments: ["", "https://b:15671/"])
-    func theLoginIsForItsOwnNodes(node: String) {
+    func loginFromTheEnvironmentIsUsedForItsListedNodes(node: String) {
         let found = environment(node: node)
         #expect(found.user == "ops" && found.passwordFile == "file" && !found.withholdsLogin)
     }
 
     @Test(arguments: ["https://c", "https://a,https://c", "http://a:15671", "https://a:1"])
-    func otherNodesDoNotGetIt(node: String) {
+    func loginFromTheEnvironmentIsWithheldFromOtherNodes(node: String) {
         let found = environment(node: node)
         #expect(found.user == nil && found.passwordFile == nil && found.withholdsLogin)
     }

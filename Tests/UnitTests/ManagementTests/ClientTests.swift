@@ -15,14 +15,14 @@ import Testing
         "", "http://", "https://", "host:", "host:0", "host:65536", "host:http", "::1", "[::1", "host/path", "a b",
         ":80", "ftp://host",
     ])
-    func refusesWhatIsNoAddress(text: String) { #expect(NodeAddress(text) == nil) }
+    func refusesInvalidAddresses(text: String) { #expect(NodeAddress(text) == nil) }
 
-    @Test func tellsHTTPSFromHTTP() {
+    @Test func distinguishesHTTPSFromHTTP() {
         #expect(["https://h", "http://h", "h"].map { NodeAddress($0)?.isEncrypted } == [true, false, false])
         #expect(NodeAddress("https://h")?.description == "https://h:15671")
     }
 
-    @Test func readsLists() {
+    @Test func parsesAddressLists() {
         #expect(NodeAddress.list("a,b:2")?.map(\.authority) == ["a:15672", "b:2"])
         #expect(NodeAddress.list("a,") == nil)
         #expect(NodeAddress.list("") == nil)
@@ -36,7 +36,7 @@ import Testing
         #expect(table.text == "name       n\na          1\nlänger\ntwo lines  22")
     }
 
-    @Test func listsMembers() {
+    @Test func listsObjectFieldsAsColumns() {
         let objects: [JSON] = [["name": "a", "durable": true, "arguments": ["x": .integer(1)]], ["name": "b"]]
         #expect(
             ObjectListing.table(objects, ["name", "durable", "arguments"])
@@ -58,7 +58,7 @@ import Testing
             })
     }
 
-    @Test func isHealthyWhenAllNodesAreUpAndAllQueuesAreLed() {
+    @Test func isHealthyWhenAllNodesAreUpAndAllQueuesHaveLeaders() {
         let healthy = report(nodes: [("a", true), ("b", true)], queues: [("q", "quorum", "b"), ("t", "classic", nil)])
         #expect(healthy.isHealthy)
         #expect(healthy.verdict == "2 nodes are up and every queue has a leader")
@@ -66,15 +66,15 @@ import Testing
         #expect(!report(nodes: [], queues: []).isHealthy)
     }
 
-    @Test func namesWhatIsWrong() {
+    @Test func verdictNamesDownNodesAndLeaderlessQueues() {
         let down = report(nodes: [("a", true), ("b", false)], queues: [("p", "quorum", "a")])
         #expect(!down.isHealthy && down.verdict == "b is down")
-        // A leader on a node that is down leads nothing.
+        // A queue whose leader is on a down node counts as leaderless.
         let stale = report(nodes: [("a", true), ("b", false)], queues: [("p", "quorum", "b"), ("q", "classic", nil)])
         #expect(!stale.isHealthy && stale.verdict == "b is down; 2 without a leader: p, q")
     }
 
-    @Test func tellsWhoIsOutOfService() {
+    @Test func verdictReportsDrainedNodes() {
         func report(drained: [Bool]) -> ClusterReport {
             ClusterReport(
                 overview: [:],
@@ -88,10 +88,10 @@ import Testing
         #expect(!all.isHealthy && all.verdict == "every node is drained")
     }
 
-    /// Heard is not enough: a node that is not linked or has not its copies of the queues may not be counted on.
-    @Test func aNodeThatDoesNotDoItsPartIsNotWell() {
+    /// A running node is not necessarily healthy: it may lack peer links or replicas.
+    @Test func disconnectedOrRejoiningNodeMakesTheClusterUnhealthy() {
         func report(_ nodes: JSON...) -> ClusterReport { ClusterReport(overview: [:], nodes: nodes, queues: []) }
-        /// The states in the table, which is aligned by two spaces at least.
+        /// The `state` column of the node table, whose cells are separated by at least two spaces.
         func states(_ report: ClusterReport) -> [String] {
             report.nodeTable.split(separator: "\n").dropFirst().map { line in
                 let cells = line.split(separator: "  ")
@@ -116,8 +116,8 @@ import Testing
         #expect(states(report(["name": "warren-1", "running": true, "not_ready": "why"])) == ["not ready"])
     }
 
-    /// Nothing is wrong with it, and somebody has to delete it one day.
-    @Test func tellsOfOlderCopiesThatWereSetAside() {
+    /// A set-aside data directory is not a fault, but the operator must delete it eventually.
+    @Test func reportsSetAsideDataDirectories() {
         let report = ClusterReport(
             overview: [:],
             nodes: [
@@ -143,7 +143,7 @@ import Testing
                 "\nWarning: 2 nodes are up and there are no queues; memory alarm on a; disk alarm on a."))
     }
 
-    @Test func printsTablesAndTheSameForPrograms() throws {
+    @Test func rendersTheReportAsTextAndJSON() throws {
         let report = report(nodes: [("a", true)], queues: [("q", "quorum", "a")])
         #expect(report.text.hasPrefix("Cluster local, as seen by a\n\nnode"))
         #expect(report.text.hasSuffix("\nHealthy: 1 node is up and every queue has a leader."))
@@ -169,7 +169,7 @@ import Testing
         return .object(row)
     }
 
-    @Test func showsWhatAStartRead() throws {
+    @Test func showsStartUpRecoveryProgress() throws {
         let store: JSON = [
             "segments": .integer(3), "sealed_segments": .integer(2), "bytes_read": .integer(4_096), "clean_stop": false,
         ]

@@ -6,17 +6,17 @@ import Testing
 @Suite struct ClusterViewTests {
     private func name(_ number: Int) -> JSON { .string("warren-\(number)@127.0.0.\(number)") }
 
-    /// A node that the observer reaches, with the microseconds since it last heard each of its peers.
+    /// A node that the queried node can reach. `hears` maps each peer to the microseconds since its last heartbeat.
     private func up(_ number: Int, hears: [Int: Int64] = [:], _ more: [String: JSON] = [:]) -> JSON {
         let links: [JSON] = hears.map { ["name": name($0.key), "silence_microseconds": .integer($0.value)] }
         let members: [String: JSON] = ["name": name(number), "running": true, "cluster_links": .array(links)]
         return .object(members.merging(more) { $1 })
     }
 
-    private func lost(_ number: Int) -> JSON { ["name": name(number), "running": false] }
+    private func unreachable(_ number: Int) -> JSON { ["name": name(number), "running": false] }
 
     private var isolated: [JSON] {
-        [up(1, ["not_ready": "no leader", "clock_error": .integer(3_000)]), lost(2), lost(3)]
+        [up(1, ["not_ready": "no leader", "clock_error": .integer(3_000)]), unreachable(2), unreachable(3)]
     }
 
     private func queue(on members: [Int], name: String = "q") -> JSON {
@@ -39,26 +39,26 @@ import Testing
         #expect(report.json["isolated"] == true && report.json["fault_tolerance"] == .null)
     }
 
-    @Test func topSaysWhoseViewItShows() {
+    @Test func topReportsThatItsNodeIsIsolated() {
         var view = TopView()
         view.update(TopSample(overview: ["node": name(1)], nodes: isolated, queues: [], time: 1))
         let lines = view.lines(width: 100, height: 50).map(\.text)
         #expect(lines[1].hasPrefix("warren-1 cannot reach") && lines.count { $0.hasPrefix("unreachable") } == 2)
     }
 
-    @Test func aNodeThatOthersHearIsNotDown() {
-        let cut = report([up(1), up(2, hears: [3: 20_000]), lost(3)])
+    @Test func nodeReachableFromAnotherNodeIsNotReportedDown() {
+        let cut = report([up(1), up(2, hears: [3: 20_000]), unreachable(3)])
         #expect(!cut.isHealthy && cut.verdict == "warren-3 is reachable from warren-2 but not from warren-1")
-        let paused = report([up(1), up(2, hears: [3: 400_000]), lost(3)])
+        let paused = report([up(1), up(2, hears: [3: 400_000]), unreachable(3)])
         #expect(paused.verdict == "warren-3 is down" && paused.caveat == nil)
     }
 
-    @Test func countsTheFailuresThatCanStillBeTolerated() {
+    @Test func computesRemainingFaultTolerance() {
         let five = (1...5).map { up($0) }
         #expect(report(five).faultTolerance == 2)
         #expect(report(five, [queue(on: [1, 2, 3])]).faultTolerance == 1)
-        #expect(report(five.dropLast() + [lost(5)], [queue(on: [1, 2, 3])]).faultTolerance == 1)
-        #expect(report(five.dropLast() + [lost(5)], [queue(on: [1, 2, 5])]).faultTolerance == 0)
+        #expect(report(five.dropLast() + [unreachable(5)], [queue(on: [1, 2, 3])]).faultTolerance == 1)
+        #expect(report(five.dropLast() + [unreachable(5)], [queue(on: [1, 2, 5])]).faultTolerance == 0)
         #expect(report([up(1), up(2), up(3, ["rejoining": ["queues": .integer(2)]])]).faultTolerance == 0)
         let cut = [up(1), up(2, ["not_linked": [name(3)]]), up(3, ["not_linked": [name(2)]])]
         #expect(report(cut).faultTolerance == 0 && report(cut).text.contains("\nFault tolerance: none."))
@@ -76,7 +76,7 @@ import Testing
         ManagementClient(nodes: nodes.compactMap { NodeAddress("127.0.0.1:\($0.port)") }, user: "u", password: "p")
     }
 
-    @Test func asksANodeThatIsReady() async throws {
+    @Test func prefersAReadyNode() async throws {
         let unready = try await ScriptedNode(status: 503, body: #"{"reason":"no leader"}"#)
         let ready = try await ScriptedNode(status: 200, body: "[]")
         let client = client(unready, ready)

@@ -24,9 +24,9 @@ import Topology
         nil, "", "Basic", "Basic ", "Bearer Z3Vlc3Q6Z3Vlc3Q=", "BasicZ3Vlc3Q6Z3Vlc3Q=", "Basic !!!!",
         "Basic Z3Vlc3Q=", "Basic /zph",
     ])
-    func refusesEverythingElse(header: String?) { #expect(parts(header) == nil) }
+    func refusesMalformedAndNonBasicHeaders(header: String?) { #expect(parts(header) == nil) }
 
-    @Test func letsTagsIn() {
+    @Test func tagsDetermineManagementAccess() {
         #expect(!Principal(name: "u", tags: []).mayEnter)
         #expect(!Principal(name: "u", tags: ["impersonator"]).mayEnter)
         #expect(Principal(name: "u", tags: ["management"]).mayEnter)
@@ -36,7 +36,7 @@ import Topology
         #expect(Principal(name: "u", tags: ["management", "administrator"]).seesEverything)
     }
 
-    @Test func showsVirtualHostsToThoseWithPermissions() {
+    @Test func virtualHostIsVisibleWithPermissionsOrTheMonitoringTag() {
         var topology = Topology()
         let guest = UserRecord(name: "guest", passwordHash: nil, tags: ["management"])
         var writer = ByteWriter()

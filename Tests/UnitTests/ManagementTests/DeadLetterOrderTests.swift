@@ -2,7 +2,7 @@ import ManagementClient
 import ManagementFormat
 import Testing
 
-/// In which order a backup copies queues.
+/// The order in which a backup copies queues.
 @Suite struct DeadLetterOrderTests {
     private func queue(_ name: String, _ arguments: [String: JSON] = [:], policy: [String: JSON] = [:]) -> JSON {
         [
@@ -23,14 +23,14 @@ import Testing
         #expect(order(["a", "c", "b"].map { queue($0) }) == ["a", "c", "b"])
     }
 
-    @Test func aQueueIsCopiedBeforeThoseThatGetItsDeadLetters() {
+    @Test func queueIsCopiedBeforeItsDeadLetterTargets() {
         let bindings = [binding("dead", to: "more", "exchange"), binding("more", to: "a")]
         let first = queue("b", policy: ["dead-letter-exchange": "dead"])
         let second = queue("a", ["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "0"])
         #expect(order([queue("0"), second, first], bindings) == ["b", "a", "0"])
     }
 
-    @Test func whatNoBindingTakesGoesToTheAlternateExchange() {
+    @Test func orderFollowsAlternateExchanges() {
         let queues = [queue("a"), queue("b"), queue("z", ["x-dead-letter-exchange": "dead"])]
         func order(_ exchanges: JSON, policies: JSON = []) -> [String] {
             let bindings: JSON = [binding("other", to: "a")]
@@ -46,7 +46,7 @@ import Testing
         #expect(order(exchange([:]), policies: [policy]) == ["b", "z", "a"])
     }
 
-    @Test func queuesThatSendEachOtherTheirDeadLettersAreCopiedOnce() {
+    @Test func queuesInADeadLetterCycleAreCopiedOnce() {
         let work = queue("work", ["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "retry"])
         let retry = queue("retry", ["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"])
         #expect(order([work, retry]).sorted() == ["retry", "work"])

@@ -4,7 +4,7 @@ import Primitives
 import Testing
 import Topology
 
-/// Which files of definitions a start takes in.
+/// Which definitions files a node imports at start-up.
 @Suite struct DefinitionsRecordTests {
     private typealias File = DefinitionsRecord.File
 
@@ -32,7 +32,7 @@ import Topology
 
         func record(of node: UInt16) -> DefinitionsRecord { DefinitionsRecord(of: NodeID(node), in: topology) }
 
-        /// A node starts with a file, and takes it in or leaves it alone.
+        /// Starts a node with a definitions file, which the node either imports or skips.
         mutating func start(_ node: UInt16, _ file: File, isPartlyThere: Bool = true) -> DefinitionsRecord.Verdict {
             let verdict = record(of: node).verdict(on: file, isPartlyThere: isPartlyThere)
             if verdict == .new { apply(record(of: node).changes(beginning: file)) }
@@ -45,7 +45,7 @@ import Topology
     private let second = File(path: "/etc/d.json", checksum: "2")
     private let other = File(path: "/etc/rescue.json", checksum: "3")
 
-    @Test func whatWasLoadedStaysAlone() {
+    @Test func unchangedFileIsNotLoadedAgain() {
         var cluster = Cluster()
         #expect(cluster.start(1, first, isPartlyThere: false) == .new)
         for node: UInt16 in [2, 3, 1] { #expect(cluster.start(node, first) == .known) }
@@ -59,16 +59,16 @@ import Topology
         var cluster = Cluster()
         for node: UInt16 in 1...3 { _ = cluster.start(node, first, isPartlyThere: false) }
         #expect(cluster.start(1, second) == .new)
-        // One that starts before it has the new file brings the old one back to nobody.
+        // A node that starts with the old file does not revert the change.
         #expect(cluster.start(2, first) == .known)
         #expect(cluster.start(2, second) == .known)
         #expect(cluster.start(3, second) == .known)
-        // The change is taken back.
+        // Reverting the file on a node that had the new version counts as a change.
         #expect(cluster.start(1, first) == .new)
         #expect(cluster.start(2, first) == .known)
     }
 
-    @Test func anotherFileForOneStartBringsNothingBack() {
+    @Test func temporarilyUsingAnotherFileDoesNotReloadTheOriginal() {
         var cluster = Cluster()
         for node: UInt16 in 1...3 { _ = cluster.start(node, first, isPartlyThere: false) }
         #expect(cluster.start(1, other, isPartlyThere: false) == .new)
@@ -76,20 +76,20 @@ import Topology
         #expect(cluster.start(2, first) == .known)
     }
 
-    @Test func withoutARecordWhatIsThereCounts() {
+    @Test func withoutARecordExistingObjectsDecideWhetherToLoad() {
         var upgraded = Cluster()
         #expect(upgraded.start(3, first) == .unclear)
         #expect(upgraded.start(2, first) == .known)
         #expect(upgraded.start(3, second) == .new)
-        var strange = Cluster()
-        #expect(strange.start(1, first, isPartlyThere: false) == .new)
-        // As an older release noted it when it was told to.
-        var noted = Cluster(.setParameter(name: "internal_definitions_checksum", .string("1")))
-        #expect(noted.start(1, first) == .known)
-        #expect(noted.start(1, second) == .new)
+        var unrelated = Cluster()
+        #expect(unrelated.start(1, first, isPartlyThere: false) == .new)
+        // An older release recorded only a checksum, and only if configured to.
+        var withLegacyChecksum = Cluster(.setParameter(name: "internal_definitions_checksum", .string("1")))
+        #expect(withLegacyChecksum.start(1, first) == .known)
+        #expect(withLegacyChecksum.start(1, second) == .new)
     }
 
-    @Test func anInterruptedLoadIsMadeAgain() {
+    @Test func interruptedLoadIsRepeated() {
         var cluster = Cluster()
         cluster.apply(cluster.record(of: 1).changes(beginning: first))
         #expect(cluster.record(of: 1).verdict(on: first, isPartlyThere: true) == .new)
@@ -106,7 +106,7 @@ import Topology
         #expect(cluster.start(1, File(path: "3", checksum: "3")) == .new)
     }
 
-    @Test func anItemOfTheFileIsFoundByItsName() throws {
+    @Test func existingItemsAreDetectedByName() throws {
         let cluster = Cluster(
             .putVirtualHost(VirtualHostRecord(name: "v")), .putUser(UserRecord(name: "ann", passwordHash: nil)))
         func isThere(_ document: String) throws -> Bool {

@@ -7,20 +7,20 @@ import Primitives
 import Testing
 import Topology
 
-/// Definitions in and out of the metadata, without a cluster: `Tests/Clients/test_definitions.py` has one.
+/// Import and export of definitions without a cluster. `Tests/Clients/test_definitions.py` tests them with one.
 @Suite struct DefinitionsTests {
     private func read(_ text: String, into vhost: String? = nil) throws -> ImportedDefinitions {
         try ImportedDefinitions(Data(text.utf8), into: vhost, by: "alice")
     }
 
-    /// The changes without what they are about.
+    /// The changes of each import stage, without their item descriptions.
     private func changes(_ text: String, into vhost: String? = nil) throws -> [[DefinitionStep.Change]] {
         try read(text, into: vhost).stages.map { $0.map(\.change) }
     }
 
     private func refusals(_ text: String) throws -> [String] { try read(text).refusals.map(\.description) }
 
-    /// Brings the definitions about as the commands of one node.
+    /// Applies the definitions as metadata commands from one node.
     private func apply(_ definitions: ImportedDefinitions, to topology: inout Topology) throws {
         for step in definitions.stages.joined() {
             let command: TopologyCommand
@@ -84,7 +84,7 @@ import Topology
             {"vhost":"v","source":"e","destination":"amq.gen-1","destination_type":"queue","routing_key":"#"}]}
         """#
 
-    @Test func whatComesInGoesOutTheSame() throws {
+    @Test func importAndExportRoundTrip() throws {
         let first = try topology(DefinitionsTests.everything)
         let document = DefinitionsDocument.cluster(first, name: "c")
         #expect(document["users"]?.array?.first?["limits"] == .object(["max-channels": .integer(7)]))
@@ -97,14 +97,14 @@ import Topology
             #expect(document[section]?.array?.compactMap { $0["name"]?.string } == names)
         }
         #expect(document["bindings"]?.array?.count == 2)
-        // In another cluster, and in the same one again.
+        // Import the export into a new cluster, then into that cluster again.
         var second = try topology("\(document)")
         #expect(DefinitionsDocument.cluster(second, name: "c") == document)
         try apply(read("\(document)"), to: &second)
         #expect(DefinitionsDocument.cluster(second, name: "c") == document)
     }
 
-    @Test func oneVirtualHostCanBeTakenIntoAnother() throws {
+    @Test func virtualHostExportCanBeImportedIntoAnother() throws {
         var topology = try topology(DefinitionsTests.everything)
         let record = try #require(topology.virtualHost("v"))
         let document = DefinitionsDocument.virtualHost(record, topology)
@@ -121,20 +121,20 @@ import Topology
         #expect(try refusals("\(document)").allSatisfy { $0.contains("no virtual host is given") })
     }
 
-    /// Otherwise a policy that it kept away would begin to apply.
-    @Test func aPolicyThatOnlyMirroredStaysEmpty() throws {
+    /// If the policy were dropped, a lower-priority policy that it overrode would begin to apply.
+    @Test func mirroringOnlyPolicyIsImportedWithAnEmptyDefinition() throws {
         let text = #"{"policies":[{"vhost":"v","name":"ha","pattern":"^","definition":{"ha-mode":"all"}}]}"#
         let record = PolicyRecord(kind: .user, vhost: "v", name: "ha", pattern: "^", definition: [:])
         #expect(try changes(text) == [[.put(.putPolicy(record))]])
     }
 
-    @Test func aVirtualHostKeepsWhatIsNotSaid() throws {
+    @Test func virtualHostKeepsFieldsThatTheImportOmits() throws {
         let item: JSON = ["name": "v", "metadata": ["default_queue_type": "undefined"]]
         let current = VirtualHostRecord(name: "v", text: "ours", defaultQueueType: "classic")
         #expect(try VirtualHostRecord("v", definition: item, current) == current)
     }
 
-    @Test func theFirstWhoMayEnterFoundsACluster() throws {
+    @Test func firstUserWithPermissionsBecomesTheInitialUser() throws {
         let founder = try #require(try read(DefinitionsTests.everything).founder)
         #expect(founder.vhost == "v" && founder.user.name == "u" && founder.write == "^a")
         #expect(try read(#"{"users":[{"name":"u","password_hash":"","tags":[]}]}"#).founder == nil)
@@ -176,9 +176,9 @@ import Topology
             "binding from exchange 'e' to stone 'q' in vhost 'v': unknown destination_type 'stone'"
         ),
     ])
-    func namesWhatItDoesNotTake(text: String, reason: String) throws { #expect(try refusals(text) == [reason]) }
+    func refusesInvalidItems(text: String, reason: String) throws { #expect(try refusals(text) == [reason]) }
 
-    @Test func namesAllThatItDoesNotTakeAndReadsTheRest() throws {
+    @Test func reportsAllInvalidItemsAndImportsTheRest() throws {
         let text = #"""
             {"users":[{"name":"u","password_hash":"AAAA","hashing_algorithm":"mine","tags":["a"]}],
              "vhosts":[{"name":"v","default_queue_type":"stone","description":"ours"}],
@@ -200,8 +200,8 @@ import Topology
             ])
     }
 
-    /// What other plugins and other versions know comes out as it came in.
-    @Test func whatHasNoEffectIsKept() throws {
+    /// Items of other plugins and other versions are exported as they were imported.
+    @Test func unsupportedItemsArePreserved() throws {
         let text = #"""
             {"vhosts":[{"name":"v","metadata":{"description":"","tags":["a"],"protected_from_deletion":true}}],
              "parameters":[{"vhost":"v","component":"backup","name":"s","value":{"src-uri":"amqp://","n":[1,null,{}]}},
@@ -232,7 +232,7 @@ import Topology
         #expect(removals.count == 2)
     }
 
-    @Test func linksComeAfterAllStagesAndAnInvalidOneIsNoRefusal() throws {
+    @Test func linksAreImportedLastAndAnInvalidLinkIsKeptWithANote() throws {
         let read = try read(
             #"""
             {"parameters":[
@@ -248,7 +248,7 @@ import Topology
         #expect(!note.contains("secret"))
     }
 
-    @Test func namesAndValuesMayBeWrittenInOtherWays() throws {
+    @Test func acceptsAlternativeSpellingsOfFieldsAndValues() throws {
         let plain = #"""
             {"queues":[{"vhost":"v","name":"1","durable":false,"auto_delete":true}],
              "policies":[
@@ -267,7 +267,7 @@ import Topology
         )
     }
 
-    @Test func findsTheFileInAForm() throws {
+    @Test func findsTheFileInAMultipartForm() throws {
         let form = try #require(MultipartForm(contentType: "multipart/form-data; boundary=\"--x y\""))
         let body = Data(
             """

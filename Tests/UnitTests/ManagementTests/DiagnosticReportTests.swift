@@ -17,7 +17,7 @@ import Testing
         return await DiagnosticReport(ManagementClient(nodes: addresses, user: "guest", password: "guest"))
     }
 
-    @Test func namesWhatIsMissingAndLeavesFreeTextOut() async throws {
+    @Test func reportsMissingSectionsAndOmitsFreeText() async throws {
         let alone = try await node("a", peer: "b")
         let found = await report(of: [alone])
         #expect(found.failure == nil)
@@ -26,7 +26,7 @@ import Testing
         try await alone.stop()
     }
 
-    @Test func joinsTheSidesOfAPartitionAndThenAsksNobodyElse() async throws {
+    @Test func mergesBothSidesOfAPartitionAndQueriesNoFurtherNodes() async throws {
         let nodes = try await [node("a", peer: "b"), node("b", peer: "a"), node("c", peer: "d")]
         let found = await report(of: nodes)
         let unwanted = try await nodes[2].requests

@@ -22,8 +22,8 @@ import Testing
                 """)
     }
 
-    /// Marks that combine with others, or with a line end, make other characters of them.
-    @Test func marksAreEscapedWhateverFollows() {
+    /// A quote, backslash or line feed may be part of a longer `Character`, as with a combining mark or CRLF.
+    @Test func labelEscapingIgnoresGraphemeClusters() {
         var metrics = Exposition()
         metrics.family(.gauge, "a", "What", [([("queue", "x\"\u{301}\\\u{301}\r\ny\n\u{301}")], 1)])
         #expect(
@@ -31,7 +31,7 @@ import Testing
                 "# HELP a What\n# TYPE a gauge\na{queue=\"x\\\"\u{301}\\\\\u{301}\r\\ny\\n\u{301}\"} 1\n".utf8))
     }
 
-    @Test func countsOfAHistogramAddUp() {
+    @Test func histogramBucketsAreCumulative() {
         var histogram = BucketHistogram(bounds: [100, 2_000_000])
         for value: UInt64 in [5, 500, 5_000_000] { histogram.note(value) }
         var metrics = Exposition()

@@ -20,7 +20,7 @@ import Testing
         note(.elected(group, Term(2), after: lost), at: milliseconds)
     }
 
-    private mutating func found() -> [Failover] {
+    private mutating func newFailovers() -> [Failover] {
         tracker.process(
             journal.records(after: tracker.lastEvent), microseconds: { Int($0.nanoseconds / 1_000) },
             queue: { _ in ("orders", "/") }
@@ -30,13 +30,13 @@ import Testing
     @Test mutating func aFailoverLastsFromTheLastHeartbeatToTheFirstCommit() {
         note(.nodeSuspected(node, .silence(.milliseconds(301))), at: 10_000)
         elect(at: 10_030, gap: 30)
-        #expect(found().isEmpty)
+        #expect(newFailovers().isEmpty)
         note(.committed(group, Term(2)), at: 10_034)
         let stages = Failover.Stages(detection: 301_000, election: 30_000, recovery: 4_000)
         let expected = Failover(of: node, reason: "silence", began: 9_699_000, stages, queue: "orders", vhost: "/")
-        #expect(found() == [expected])
+        #expect(newFailovers() == [expected])
         note(.steppedDown(group, Term(3)), at: 20_000)
-        #expect(found().isEmpty)
+        #expect(newFailovers().isEmpty)
     }
 
     @Test mutating func anEarlierSuspicionDoesNotCountForALaterFailure() {
@@ -45,22 +45,22 @@ import Testing
         note(.nodeSuspected(node, .linkReset), at: 11_000)
         elect(at: 11_005, gap: 5)
         note(.committed(group, Term(2)), at: 11_006)
-        #expect(found().map { "\($0.reason) \($0.stages.total)" } == ["link_reset 6000"])
+        #expect(newFailovers().map { "\($0.reason) \($0.stages.total)" } == ["link_reset 6000"])
     }
 
-    @Test mutating func aLeaderThatStepsDownBeforeItCommitsIsNoRecovery() {
+    @Test mutating func leaderThatStepsDownBeforeCommittingEndsNoFailover() {
         note(.nodeSuspected(node, .linkReset), at: 10_000)
         elect(at: 10_005, gap: 5)
         note(.steppedDown(group, Term(3)), at: 10_300)
-        #expect(found().isEmpty)
+        #expect(newFailovers().isEmpty)
     }
 
     @Test mutating func aHandoverCountsOnlyIfItTakesASecond() {
         elect(at: 10_000, gap: 3, isUp: true)
         note(.committed(group, Term(2)), at: 10_001)
-        #expect(found().isEmpty)
+        #expect(newFailovers().isEmpty)
         elect(at: 20_000, gap: 1_500, isUp: true)
         note(.committed(group, Term(2)), at: 20_000)
-        #expect(found().map { "\($0.reason) \($0.stages.total)" } == ["stepped_down 1500000"])
+        #expect(newFailovers().map { "\($0.reason) \($0.stages.total)" } == ["stepped_down 1500000"])
     }
 }

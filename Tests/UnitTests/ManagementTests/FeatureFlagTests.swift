@@ -4,8 +4,8 @@ import Testing
 import Topology
 
 @Suite struct FeatureFlagTests {
-    /// A cluster that has just been founded, or is in the middle of an upgrade.
-    @Test func aFeatureThatWaitsIsDisabled() throws {
+    /// As in a cluster that has just been bootstrapped, or is in the middle of an upgrade.
+    @Test func pendingFeatureIsShownAsDisabled() throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         let json = String(decoding: try encoder.encode(FeatureFlagView(.membership, Topology())), as: UTF8.self)

@@ -5,7 +5,7 @@ import NIOHTTP1
 import Testing
 
 @Suite struct HTTPConnectionRulesTests {
-    /// A socket that takes a write only when told to.
+    /// A socket whose writes complete only when the test completes them.
     private final class SlowSocket: ChannelOutboundHandler {
         typealias OutboundIn = HTTPServerResponsePart
         var waiting: [EventLoopPromise<Void>] = []
@@ -15,7 +15,7 @@ import Testing
         }
     }
 
-    private func asked() throws -> (EmbeddedChannel, SlowSocket) {
+    private func connectionWithRequest() throws -> (EmbeddedChannel, SlowSocket) {
         let socket = SlowSocket()
         let channel = EmbeddedChannel(handlers: [socket, HTTPConnectionRules(idleLimit: .seconds(120))])
         channel.connect(to: try SocketAddress(ipAddress: "127.0.0.1", port: 1), promise: nil)
@@ -24,32 +24,32 @@ import Testing
         return (channel, socket)
     }
 
-    private func answer(_ channel: EmbeddedChannel) {
+    private func writeResponse(_ channel: EmbeddedChannel) {
         let body = HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(repeating: 0, count: 1 << 20)))
         for part in [.head(HTTPResponseHead(version: .http1_1, status: .ok)), body, .end(nil)] {
             channel.pipeline.syncOperations.write(NIOAny(part), promise: nil)
         }
     }
 
-    @Test func neitherASlowAnswerNorASlowDownloadIsIdle() throws {
-        let (channel, socket) = try asked()
+    @Test func slowResponseOrSlowDownloadDoesNotTriggerTheIdleTimeout() throws {
+        let (channel, socket) = try connectionWithRequest()
         channel.embeddedEventLoop.advanceTime(by: .seconds(500))
-        answer(channel)
+        writeResponse(channel)
         #expect(socket.waiting.count == 16)
-        for piece in socket.waiting {
+        for chunk in socket.waiting {
             channel.embeddedEventLoop.advanceTime(by: .seconds(100))
             #expect(channel.isActive)
-            piece.succeed()
+            chunk.succeed()
         }
         channel.embeddedEventLoop.advanceTime(by: .seconds(120))
         #expect(!channel.isActive)
     }
 
     @Test func aClientThatReadsNothingIsClosed() throws {
-        let (channel, socket) = try asked()
-        answer(channel)
+        let (channel, socket) = try connectionWithRequest()
+        writeResponse(channel)
         channel.embeddedEventLoop.advanceTime(by: .seconds(120))
         #expect(!channel.isActive)
-        for piece in socket.waiting { piece.fail(ChannelError.ioOnClosedChannel) }
+        for chunk in socket.waiting { chunk.fail(ChannelError.ioOnClosedChannel) }
     }
 }

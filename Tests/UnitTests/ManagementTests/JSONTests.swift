@@ -15,20 +15,20 @@ import Topology
     ])
     func roundTrips(text: String) throws { #expect(try decode(text).description == text) }
 
-    @Test func escapesWhatTextsMayNotHold() throws {
+    @Test func escapesQuotesBackslashesAndControlCharacters() throws {
         let text = "quote \" slash / back \\ line \n tab \t bell \u{7} é 😀"
         let written = JSON.string(text).description
         #expect(written == #""quote \" slash / back \\ line \n tab \t bell \u0007 é 😀""#)
         #expect(try decode(written) == .string(text))
     }
 
-    @Test func writesNoNumberThatJSONDoesNotHave() throws {
+    @Test func nonFiniteNumbersAreWrittenAsNull() throws {
         #expect(JSON.number(.infinity).description == "null")
         let encoded = try JSONEncoder().encode([JSON.number(.nan), JSON.number(0.5)])
         #expect(String(decoding: encoded, as: UTF8.self) == "[null,0.5]")
     }
 
-    @Test func showsArguments() {
+    @Test func convertsTopologyArguments() {
         let arguments: TopologyArguments = [
             "x-max-length": .int(5), "x-match": .string("all"), "list": .list([.bool(true), .void]),
             "table": .table(["ratio": .double(bits: (0.25).bitPattern)]), "raw": .bytes(Bytes([0x61, 0xff])),
@@ -38,7 +38,7 @@ import Topology
                 == #"{"list":[true,null],"raw":"a\#u{fffd}","table":{"ratio":0.25},"x-match":"all","x-max-length":5}"#)
     }
 
-    @Test func showsClientProperties() {
+    @Test func convertsClientProperties() {
         let table: FieldTable = [
             "product": "pika", "capabilities": .table(["basic.nack": true]), "price": .decimal(scale: 2, value: 314),
             "small": .int8(-1), "product ": .void,
@@ -48,12 +48,12 @@ import Topology
                 == #"{"capabilities":{"basic.nack":true},"price":3.14,"product":"pika","product ":null,"small":-1}"#)
     }
 
-    @Test func takesTheFirstOfFieldsThatRepeat() {
+    @Test func duplicateFieldsKeepTheFirstValue() {
         let table = FieldTable([FieldTable.Field("a", 1), FieldTable.Field("a", 2)])
         #expect(JSON(table) == .object(["a": .integer(1)]))
     }
 
-    @Test func becomesAFieldTable() throws {
+    @Test func convertsToAFieldTable() throws {
         let table = try decode(#"{"x-max-length":5,"b":[true,null,1.5],"t":{"s":"x"}}"#).fieldTable
         #expect(
             table == [

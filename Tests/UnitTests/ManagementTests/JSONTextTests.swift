@@ -2,7 +2,7 @@ import Foundation
 import ManagementFormat
 import Testing
 
-/// Documents as people bring them.
+/// Lenient parsing of hand-written and pasted JSON documents.
 @Suite struct JSONTextTests {
     private func problem(_ content: some Sequence<UInt8>) -> String? {
         #expect(throws: JSONProblem.self) { try JSONText.value(in: Data(content)) }?.description
@@ -14,7 +14,7 @@ import Testing
         "```{\"a\":[1,\"ü\"]}```", "{code:json}\n{\"a\":[1,\"ü\"]}\n{code}", "{{{\n{\"a\":[1,\"ü\"]}\n}}}",
         "{\u{A0}\"a\":\u{A0}[1,\"ü\"]}", "{\"a\":[1,\"ü\"],\"a\":[1,\"ü\"]}",
     ])
-    func readsOrdinaryForms(text: String) throws {
+    func acceptsCommentsTrailingCommasCodeFencesAndUTF16(text: String) throws {
         let value: JSON = ["a": .array([.integer(1), "ü"])]
         #expect(try JSONText.value(in: Data(text.utf8)) == value)
         for encoding in [String.Encoding.utf16, .utf16LittleEndian, .utf16BigEndian] {
@@ -22,8 +22,8 @@ import Testing
         }
     }
 
-    /// A headers exchange tells them apart.
-    @Test func keepsTheKindOfNumbers() throws {
+    /// A headers exchange distinguishes integers from floating-point numbers.
+    @Test func preservesIntegerAndFloatingPointTypes() throws {
         let value = try JSONText.value(in: Data("[2,2.0,2e0]".utf8))
         #expect(value == .array([.integer(2), .number(2), .number(2)]) && "\(value)" == "[2,2.0,2.0]")
         #expect(value.array?.map(\.integer) == [2, 2, 2])
@@ -69,9 +69,9 @@ import Testing
             "line 1, column 65: objects and lists are nested more than 64 levels deep"
         ),
     ])
-    func saysWhereADocumentIsWrong(text: String, reason: String) { #expect(problem(text.utf8) == reason) }
+    func syntaxErrorsReportLineAndColumn(text: String, reason: String) { #expect(problem(text.utf8) == reason) }
 
-    @Test func saysThatAnEncodingIsAnother() {
+    @Test func reportsInvalidEncodings() {
         #expect(
             problem([0x7B, 0x0A] + Array("\"f".utf8) + [0xFC] + Array("r\": 1}".utf8))
                 == "line 2, column 1: this string is not valid UTF-8; save the document as UTF-8")

@@ -2,7 +2,7 @@ import Management
 import ManagementFormat
 import Testing
 
-/// RabbitMQ's parameters of lists.
+/// RabbitMQ's query parameters for list endpoints.
 @Suite struct ListQueryTests {
     private let items: [JSON] = [
         ["name": "orders", "n": .integer(2), "stats": ["rate": .number(0.5), "count": .integer(1)]],
@@ -17,37 +17,37 @@ import Testing
         return (answer.array ?? answer["items"]?.array ?? []).compactMap { $0["name"]?.string }
     }
 
-    @Test func withoutParametersAListIsPlain() throws {
+    @Test func queryWithoutParametersIsPlain() throws {
         #expect(try query([:]).isPlain && !query(["page": "1"]).isPlain && !query(["columns": "name"]).isPlain)
     }
 
-    @Test func sortsByMembersOfMembers() throws {
-        // Those without the member come first.
+    @Test func sortsByNestedFields() throws {
+        // Items without the field come first.
         #expect(try names(["sort": "n"]) == ["orders.dead", "orders", "Invoices"])
         #expect(try names(["sort": "stats.rate", "sort_reverse": "true"]) == ["Invoices", "orders", "orders.dead"])
         #expect(try names(["sort": "name"]) == ["Invoices", "orders", "orders.dead"])
     }
 
-    @Test func putsTheLargestSumFirstAndEqualOnesByName() throws {
+    @Test func mostSortsByDescendingSumThenByName() throws {
         #expect(try names(["most": "stats.count,stats.none"]) == ["orders", "Invoices", "orders.dead"])
         let query = ["most": "n,stats.count", "sort": "name", "sort_reverse": "true"]
         #expect(try names(query) == ["Invoices", "orders", "orders.dead"])
     }
 
-    @Test func leavesColumnsIn() throws {
+    @Test func columnsSelectsFields() throws {
         let answer = try query(["columns": "name,stats.rate"]).apply(items)
         #expect(answer.array?.first == ["name": "orders", "stats": ["rate": .number(0.5)]])
         #expect(answer.array?.last == ["name": "orders.dead"])
     }
 
-    @Test func findsNames() throws {
+    @Test func filtersByName() throws {
         #expect(try names(["page": "1", "name": "ORD"]) == ["orders", "orders.dead"])
         #expect(try names(["page": "1", "name": "^orders$", "use_regex": "true"]) == ["orders"])
-        // Without a page the name says nothing, as with RabbitMQ.
+        // As in RabbitMQ, `name` is ignored without `page`.
         #expect(try names(["name": "x"]).count == 3)
     }
 
-    @Test func turnsPages() throws {
+    @Test func paginates() throws {
         let answer = try query(["page": "2", "page_size": "2"]).apply(items)
         #expect(answer["items"]?.array?.count == 1)
         let counts = ["item_count", "filtered_count", "total_count", "page", "page_size", "page_count"]
@@ -64,7 +64,7 @@ import Testing
         ["page": "2", "page_size": "3", "sort_reverse": "true"], ["columns": "stats.acks,node"],
         ["page": "1", "sort": "stats.acks", "name": "1", "columns": "name"], ["most": "stats.acks"], ["sort": "node"],
     ])
-    func aListOfViewsGivesTheSameAsItsJSON(parameters: [String: String]) throws {
+    func encodableListAndItsJSONGiveTheSameResult(parameters: [String: String]) throws {
         let views = (0..<20).map { Item(name: "q\($0)", stats: ["acks": $0 % 7], node: $0 % 3 == 0 ? nil : "n") }
         let json = views.map { item -> JSON in
             let members: [String: JSON?] = [
@@ -81,8 +81,8 @@ import Testing
         #expect(answer["page_count"]?.integer == 0 && answer["items"] == .array([]))
     }
 
-    /// Somebody who reads on while pages are full ends there.
-    @Test func behindAFullLastPageThereIsNothing() throws {
+    /// A client that keeps reading until a page is not full requests this page.
+    @Test func pageAfterAFullLastPageIsEmpty() throws {
         let answer = try query(["page": "2", "page_size": "3"]).apply(items)
         #expect(answer["item_count"]?.integer == 0 && answer["page_count"]?.integer == 1)
     }
@@ -91,7 +91,7 @@ import Testing
         ["page": "3", "page_size": "2"], ["page": "0"], ["page": "x"], ["page": "1", "page_size": "501"],
         ["page": "9223372036854775807"], ["page": "1", "name": "(", "use_regex": "true"],
     ])
-    func refusesWhatThereIsNot(parameters: [String: String]) {
+    func refusesInvalidPagesAndPatterns(parameters: [String: String]) {
         #expect(throws: (any Error).self) { try query(parameters).apply(items) }
     }
 }

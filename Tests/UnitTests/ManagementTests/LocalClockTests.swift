@@ -12,7 +12,7 @@ import Testing
         ("2026-03-01T08:00-05:00", "2026-03-01 14:00:00 +01:00"), ("30m", "2026-03-29 13:40:00 +02:00"),
         ("2026-03-29 14:00:00 +02:00", "2026-03-29 14:00:00 +02:00"), ("1d", "2026-03-28 13:10:00 +01:00"),
     ])
-    func aTimeIsUnderstood(text: String, meaning: String) {
+    func parsesAbsoluteAndRelativeTimes(text: String, meaning: String) {
         #expect(clock.time(text).map(clock.textWithZone) == meaning)
     }
 
@@ -20,9 +20,9 @@ import Testing
         "", "14", "24:00", "14:60", "14:", "-1:00", "14:00.5", "noon", "0m", "2026-02-30", "2026-3-1", "2026-03-01T",
         "2026-03-01T14:00+1", "2026-03-01T14:00+99:00", "1969-01-01",
     ])
-    func otherTextIsRefused(text: String) { #expect(clock.time(text) == nil) }
+    func refusesInvalidTimes(text: String) { #expect(clock.time(text) == nil) }
 
-    @Test func theEndOfAPauseLiesAhead() {
+    @Test func pauseEndIsResolvedIntoTheFuture() {
         #expect(clock.upcomingTime("14:30").map(clock.text) == "2026-03-29 14:30:00")
         #expect(clock.upcomingTime("14:00").map(clock.text) == "2026-03-30 14:00:00")
         #expect(clock.time(after: "1d").map(clock.text) == "2026-03-30 14:10:00")
@@ -36,7 +36,7 @@ import Testing
         // Swapped times must not become a range of almost a day.
         ("14:30", "14:00", "2026-03-28 14:00:00"),
     ])
-    func theEndOfARangeFollowsItsStart(since: String, until: String, meaning: String) {
+    func rangeEndIsResolvedRelativeToItsStart(since: String, until: String, meaning: String) {
         #expect(clock.time(until, endingRangeFrom: clock.time(since)).map(clock.text) == meaning)
     }
 }

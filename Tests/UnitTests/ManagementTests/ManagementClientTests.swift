@@ -19,7 +19,7 @@ import Testing
         try await node.stop()
     }
 
-    @Test func asksWithPathAndPassword() async throws {
+    @Test func requestsHaveAnEscapedPathAndBasicAuth() async throws {
         try await withNode(200, #"{"name":"a/b"}"#) { (client, node) async throws in
             #expect(try await client.get(["queues", "/", "a/b c%"])["name"] == "a/b")
             _ = try await client.get(["warren", "events"], query: "after=7")
@@ -36,8 +36,8 @@ import Testing
         }
     }
 
-    /// Without the part the path names something else: all contents, or all permissions.
-    @Test func sendsNoEmptyName() async throws {
+    /// With an empty segment, the path would address a different resource, such as all contents or all permissions.
+    @Test func refusesToSendAnEmptyPathSegment() async throws {
         try await withNode(204, "") { (client, node) async throws in
             await #expect(throws: ManagementFailure.self) { try await client.delete(["queues", "/", "", "contents"]) }
             await #expect(throws: ManagementFailure.self) { try await client.take(Array("{}".utf8), into: "") }
@@ -45,7 +45,7 @@ import Testing
         }
     }
 
-    @Test func hasThingsDone() async throws {
+    @Test func sendsPostAndDeleteRequests() async throws {
         try await withNode(200, #"{"routed":true}"#) { (client, node) async throws in
             #expect(try await client.post(["exchanges", "/", "e", "publish"], ["payload": "x"]) == ["routed": true])
             try await client.delete(["exchanges", "/", "e"], query: "if-unused=true")
@@ -58,7 +58,7 @@ import Testing
         try await withNode(200, "") { (client, _) async throws in #expect(try await client.post(["a"]) == .null) }
     }
 
-    @Test func goesToTheNextNodeAndStaysThere() async throws {
+    @Test func failsOverToTheNextNodeAndKeepsUsingIt() async throws {
         // Nobody listens at port 1 of the loopback interface.
         try await withNode(200, "[]", before: "127.0.0.1:1,") { (client, node) async throws in
             #expect(try await client.get(["queues"]) == [])
@@ -67,14 +67,14 @@ import Testing
         }
     }
 
-    @Test func saysWhyNoNodeAnswers() async throws {
+    @Test func reportsWhyNoNodeResponds() async throws {
         let addresses = try #require(NodeAddress.list("127.0.0.1:1"))
         let client = ManagementClient(nodes: addresses, user: "guest", password: "guest")
         let error = await #expect(throws: ManagementFailure.self) { try await client.get(["nodes"]) }
         #expect(error?.description == "no node answers: http://127.0.0.1:1 does not accept: connection refused")
     }
 
-    @Test func tellsChecksFromFailures() async throws {
+    @Test func distinguishesFailedHealthChecksFromRequestErrors() async throws {
         try await withNode(200, #"{"status":"ok"}"#) { (client, _) async throws in
             #expect(try await client.check(["alarms"]).isOk)
         }
@@ -88,7 +88,7 @@ import Testing
         }
     }
 
-    @Test func givesRefusalsTheirReason() async throws {
+    @Test func errorResponsesAreDescribedWithTheirReason() async throws {
         try await withNode(401, "") { (client, _) async throws in
             let error = await #expect(throws: ManagementFailure.self) { try await client.get(["nodes"]) }
             #expect(error?.description.hasSuffix("refuses user or password") == true)

@@ -67,7 +67,7 @@ struct MessageTextTests {
         #expect(table == "id  bytes  body\n1   900    \(String(repeating: "x", count: 47))…\n2   1      (binary)")
     }
 
-    @Test func originsAreAddedUpAcrossResponses() {
+    @Test func originsAreSummedAcrossResponses() {
         func group(_ queue: JSON, _ count: Int64) -> JSON {
             ["queue": queue, "reason": "expired", "messages": .integer(count), "exists": true]
         }

@@ -4,22 +4,22 @@ import ManagementFormat
 import Primitives
 import Testing
 
-/// Single messages over HTTP: what is asked, and how they are shown.
+/// Single messages over HTTP: request parsing, and how messages are rendered.
 @Suite struct MessageTests {
-    private let wish: JSON = ["ackmode": "ack_requeue_true", "count": .integer(3), "encoding": "auto"]
+    private let validRequest: JSON = ["ackmode": "ack_requeue_true", "count": .integer(3), "encoding": "auto"]
 
-    private func changed(_ name: String, _ value: JSON?) throws -> MessageRequest {
-        guard case .object(var members) = wish else { throw CancellationError() }
+    private func requestWith(_ name: String, _ value: JSON?) throws -> MessageRequest {
+        guard case .object(var members) = validRequest else { throw CancellationError() }
         members[name] = value
         return try MessageRequest(.object(members))
     }
 
-    @Test func readsWhatToolsSend() throws {
-        let plain = try MessageRequest(wish)
+    @Test func parsesValidRequests() throws {
+        let plain = try MessageRequest(validRequest)
         #expect(plain.mode == .ack_requeue_true && plain.count == 3 && plain.showsText && plain.truncate == nil)
-        #expect(try changed("count", "5").count == 5)
-        #expect(try changed("truncate", .integer(50_000)).truncate == 50_000)
-        #expect(try !changed("encoding", "base64").showsText)
+        #expect(try requestWith("count", "5").count == 5)
+        #expect(try requestWith("truncate", .integer(50_000)).truncate == 50_000)
+        #expect(try !requestWith("encoding", "base64").showsText)
     }
 
     @Test(
@@ -27,20 +27,20 @@ import Testing
             ("ackmode", nil), ("ackmode", "keep"), ("count", nil), ("count", .integer(-1)), ("count", "many"),
             ("encoding", nil), ("encoding", "text"), ("truncate", "a"),
         ] as [(String, JSON?)])
-    func refusesOtherRequests(name: String, value: JSON?) {
-        #expect(throws: (any Error).self) { try changed(name, value) }
+    func refusesInvalidRequests(name: String, value: JSON?) {
+        #expect(throws: (any Error).self) { try requestWith(name, value) }
     }
 
-    @Test func showsBodies() throws {
-        let plain = try MessageRequest(wish)
+    @Test func rendersBodiesAsTextOrBase64() throws {
+        let plain = try MessageRequest(validRequest)
         #expect(ShownMessage.show(Array("né".utf8), plain) == ("né", "string"))
         #expect(ShownMessage.show([0xff, 0], plain) == ("/wA=", "base64"))
-        #expect(ShownMessage.show(Array("abc".utf8), try changed("truncate", .integer(2))) == ("ab", "string"))
-        #expect(ShownMessage.show(Array("abc".utf8), try changed("encoding", "base64")) == ("YWJj", "base64"))
+        #expect(ShownMessage.show(Array("abc".utf8), try requestWith("truncate", .integer(2))) == ("ab", "string"))
+        #expect(ShownMessage.show(Array("abc".utf8), try requestWith("encoding", "base64")) == ("YWJj", "base64"))
         #expect(ShownMessage.show([], plain) == ("", "string"))
     }
 
-    @Test func propertiesGoBothWays() throws {
+    @Test func propertiesRoundTrip() throws {
         let json: JSON = [
             "content_type": "text/plain", "content_encoding": "gzip", "headers": ["n": .integer(1), "t": ["s": "x"]],
             "delivery_mode": .integer(2), "priority": .integer(9), "correlation_id": "c", "reply_to": "r",
@@ -53,7 +53,7 @@ import Testing
         let decoded = try encoded.withUnsafeBytes { bytes throws(AMQPError) in try BasicProperties(decoding: bytes) }
         #expect(JSON(decoded) == json)
         #expect(JSON(BasicProperties()) == .object([:]))
-        // Some tools write an empty object so.
+        // Some tools write an empty object as `[]`.
         #expect(try BasicProperties([]) == BasicProperties())
     }
 
@@ -62,5 +62,5 @@ import Testing
             ["delivery_mode": "2"], ["priority": .integer(256)], ["headers": "x"], ["colour": "red"],
             ["timestamp": .integer(-1)], ["message_id": .string(String(repeating: "x", count: 256))], "x",
         ] as [JSON])
-    func refusesOtherProperties(json: JSON) { #expect(throws: (any Error).self) { try BasicProperties(json) } }
+    func refusesInvalidProperties(json: JSON) { #expect(throws: (any Error).self) { try BasicProperties(json) } }
 }

@@ -8,14 +8,14 @@ import Testing
         "name": "b", "state": "running", "messages_delayed": .integer(2), "messages_dlx": .integer(3),
     ]
 
-    @Test func theColumnChangesNoOtherRow() {
+    @Test func parkedColumnDoesNotChangeOtherRows() {
         let before = QueueListing.table([plain]).split(separator: "\n")
         let after = QueueListing.table([plain, parking]).split(separator: "\n")
         #expect(before[0].hasSuffix("state") && after[0].hasSuffix("parked"))
         #expect(after[1] == before[1] && after[2].hasSuffix("running  3"))
     }
 
-    @Test func contentsNameOnlyTheStatesWithMessages() {
+    @Test func contentsListOnlyNonEmptyStates() {
         #expect(QueueListing.contents(of: plain) == nil)
         #expect(QueueListing.contents(of: parking) == "2 delayed, 3 parked")
     }

@@ -3,7 +3,7 @@ import ManagementClient
 import ManagementFormat
 import Testing
 
-/// What `warren queue why` prints.
+/// The output of `warren queue why`.
 @Suite struct QueueFindingsTests {
     /// 2026-03-01 at noon in UTC.
     private let noon: Int64 = 1_772_366_400
@@ -20,7 +20,7 @@ import Testing
         #expect(text([finding(hoursAgo: 1), ["sentence": "And so"]]) == "It is so since 11:02\nAnd so")
     }
 
-    @Test func namesTheDayWhenItIsNotTheReadersToday() {
+    @Test func showsTheDateIfItIsNotTodayInLocalTime() {
         #expect(text([finding(hoursAgo: 13)]) == "It is so since 2026-02-28 23:02")
         #expect(text([finding(hoursAgo: 13)], offset: 19_800) == "It is so since 04:32")
         #expect(text([finding(hoursAgo: 1)], offset: 12 * 3_600) == "It is so since 2026-03-01 23:02")

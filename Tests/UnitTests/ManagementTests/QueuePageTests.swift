@@ -22,18 +22,18 @@ import Testing
     private let nodes: [JSON] = [["name": "a", "running": true]]
     private var overview: JSON { ["queue_totals": ["messages_details": details([0, 70], step: 15)]] }
 
-    /// Of 100 queues, with what a screen of this height asks for.
+    /// A view of 100 queues, with the page that a screen of this height requests.
     private func view(height: Int) -> TopView {
         var view = TopView(order: .name)
         let all = (0..<100).map(queue)
         view.update(TopSample(overview: overview, nodes: nodes, queues: all, time: 1))
-        let wish = view.pageRequest(height: height)
-        let page = QueuePage(Array(all.prefix(wish.size)), paging: wish)
+        let request = view.pageRequest(height: height)
+        let page = QueuePage(Array(all.prefix(request.size)), paging: request)
         view.update(TopSample(overview: overview, nodes: nodes, queues: all, page: page, time: 2))
         return view
     }
 
-    @Test func aSparklineGoesFromZeroToTheHighest() {
+    @Test func sparklineScalesFromZeroToTheMaximum() {
         #expect(Sparkline(details([0, 1, 300, nil, 700]), step: 30)?.text(width: 6) == " ▁▂▄ █")
         #expect(Sparkline(details([700, 0, 0]), step: 30)?.text(width: 2) == "▁▁")
         #expect(Sparkline(details(Array(repeating: 5, count: 50)), step: 30)?.text().count == 20)
@@ -56,7 +56,7 @@ import Testing
         #expect(Array(line.values.suffix(6)) == expected)
     }
 
-    @Test(arguments: [8, 12, 17, 18, 24, 60]) func topAsksForWhatFillsTheScreen(height: Int) {
+    @Test(arguments: [8, 12, 17, 18, 24, 60]) func topRequestsAPageThatFillsTheScreen(height: Int) {
         let view = view(height: height)
         let lines = view.lines(width: 80, height: height, keys: "keys").map(\.text)
         #expect(
@@ -74,7 +74,7 @@ import Testing
         #expect(ends(60)[0].hasSuffix("queue") && ends(60)[1].hasSuffix("q0"))
     }
 
-    @Test func aPageNamesLeadersWithoutTheirHostWhereThatTellsThemApart() {
+    @Test func leaderHostIsOmittedIfNodeNamesAreUnique() {
         func leader(among names: [String]) -> Substring? {
             let queues: [JSON] = [["name": "q", "leader": .string(names[0])]]
             let page = QueuePage(queues, paging: QueuePage.Paging(number: 1, size: 1))
@@ -87,7 +87,7 @@ import Testing
         #expect(leader(among: ["a@one", "b@two"]) == "a" && leader(among: ["a@one", "a@two"]) == "a@one")
     }
 
-    @Test func keysTurnThePages() {
+    @Test func keystrokesChangeThePage() {
         var view = view(height: 17)
         var keys = TopKeys()
         var numbers: [Int] = []
@@ -100,7 +100,7 @@ import Testing
         #expect(view.keys(height: 200) == "q quit   s sort (by rate)")
     }
 
-    @Test func statusShowsAPageAndJudgesAll() {
+    @Test func statusShowsOnePageButChecksAllQueues() {
         let all: [JSON] = (0..<4).map(queue) + [["name": "orphan"]]
         let page = QueuePage(Array(all[2..<4]), paging: QueuePage.Paging(number: 2, size: 2))
         let report = ClusterReport(overview: overview, nodes: nodes, queues: all, page: page)
@@ -111,7 +111,7 @@ import Testing
         #expect(report.json["queue_count"]?.integer == 5 && report.json["page_count"]?.integer == 3)
     }
 
-    @Test func onlyThePageIsAskedFor() async throws {
+    @Test func topRequestsOnlyOnePage() async throws {
         let leaders = #"{"queues":10000,"leaders":{"a":10000},"without_leader":[]}"#
         let node = try await ScriptedNode(bodies: ["{}", "[]", leaders, #"{"items":[]}"#])
         let addresses = try #require(NodeAddress.list("127.0.0.1:\(node.port)"))

@@ -4,7 +4,7 @@ import Primitives
 import Replication
 import Testing
 
-/// What people read about nodes that run and do not do their part.
+/// Status messages about nodes that are running but not ready.
 @Suite struct ReadinessTests {
     @Test(arguments: [
         (ServiceObstacle.metadataBehind, "the node has not caught up with the cluster's metadata"),
@@ -21,11 +21,11 @@ import Testing
                 + "other replica: restore the old directory, or delete them"
         ),
     ])
-    func saysWhyANodeIsNotReady(obstacle: ServiceObstacle, sentence: String) {
-        #expect("\(NotReadyReason(obstacle))" == sentence)
+    func describesWhyANodeIsNotReady(reason: ServiceObstacle, sentence: String) {
+        #expect("\(NotReadyReason(reason))" == sentence)
     }
 
-    @Test func namesTheNodesThatAreMissed() {
+    @Test func reasonNamesTheUnreachableNodes() {
         let cutOff = NotReadyReason(.cutOff, unlinked: ["a", "b"], silent: ["c"])
         #expect(
             "\(cutOff)"
@@ -35,14 +35,14 @@ import Testing
 
     // MARK: Links
 
-    /// A node that says whom it is linked with; nil for one that does not answer.
+    /// A node with links to `others`. Nil means that the node did not respond.
     private func node(_ name: String, running: Bool = true, linkedWith others: [String]?) throws -> NodeStatus {
         var node = NodeStatus(
             name: name, running: running, cluster_leader: false, client_address: "", management_address: "",
             peer_address: "")
         node.cluster_links = try others?.map { other in
-            let figures = #""recv_bytes":0,"send_bytes":0,"pending_bytes":0,"silence_microseconds":0"#
-            return try JSONDecoder().decode(PeerLinkView.self, from: Data(#"{"name":"\#(other)",\#(figures)}"#.utf8))
+            let counters = #""recv_bytes":0,"send_bytes":0,"pending_bytes":0,"silence_microseconds":0"#
+            return try JSONDecoder().decode(PeerLinkView.self, from: Data(#"{"name":"\#(other)",\#(counters)}"#.utf8))
         }
         return node
     }
@@ -53,17 +53,17 @@ import Testing
         return nodes.map(\.not_linked)
     }
 
-    @Test func tellsWhoIsNotLinkedWithWhom() throws {
+    @Test func reportsMissingPeerLinks() throws {
         let (a, b) = (try node("a", linkedWith: ["b"]), try node("b", linkedWith: ["a"]))
-        // One that nobody is linked with cannot be asked.
+        // A node without any links cannot be queried.
         #expect(try missing(a, b, node("c", linkedWith: nil)) == [["c"], ["c"], ["a", "b"]])
         #expect(try missing(a, b, node("c", running: false, linkedWith: nil)) == [[], [], nil])
-        // One end may learn of a link before the other, and who does not answer is not accused by that.
+        // A link is missing only if a responding node lacks it and the other end does not report it either.
         #expect(try missing(a, node("b", linkedWith: [])) == [[], []])
         #expect(try missing(node("b", linkedWith: nil), node("c", linkedWith: nil)) == [[], []])
     }
 
-    @Test func whoDoesNotAnswerIsNotCountedOn() throws {
+    @Test func unresponsiveNodeCountsAsUnlinked() throws {
         var nodes = [try node("a", linkedWith: ["b"]), try node("b", linkedWith: ["a"])]
         for index in nodes.indices { nodes[index].id = UInt16(index + 1) }
         #expect(nodes.unlinkedPeers.isEmpty)
@@ -71,9 +71,9 @@ import Testing
         #expect(nodes.unlinkedPeers == [NodeID(1): [NodeID(2)], NodeID(2): [NodeID(1)]])
     }
 
-    // MARK: What a node says of itself
+    // MARK: A node's own status
 
-    @Test func understandsNodesOfAnEarlierRelease() throws {
+    @Test func decodesStatusFromAnEarlierRelease() throws {
         let text = #"""
             {"name":"a","os_pid":"1","uptime":5,"processors":2,"sockets_used":0,"being_drained":false,
              "product_version":"0.1.0","cluster_links":[]}
@@ -82,7 +82,7 @@ import Testing
         #expect(own.id == nil && own.not_ready == nil && own.rejoining == nil && own.set_aside == nil)
     }
 
-    @Test func findsWhatWasSetAside() throws {
+    @Test func findsSetAsideDirectories() throws {
         let directory = FileManager.default.temporaryDirectory.appendingPathComponent("set-aside-\(UUID())")
         defer { try? FileManager.default.removeItem(at: directory) }
         for name in ["set-aside-10", "set-aside-2", "set-aside-x", "other"] {

@@ -13,23 +13,23 @@ import Testing
         #expect(times("600", "600", known: 99_995...100_005) == [])
     }
 
-    @Test func theWholeRangeEndsAtTheNextMultipleForLengths() throws {
+    @Test func rangeEndRoundsUpForLengthsAndDownOtherwise() throws {
         let range = try #require(SampleRange(age: "1200", increment: "600"))
         #expect(range.times(endingAt: 6_001, roundsUp: true) == [5_400, 6_000, 6_600])
         #expect(range.times(endingAt: 6_000, roundsUp: true) == [4_800, 5_400, 6_000])
         #expect(range.times(endingAt: 6_599, roundsUp: false) == [4_800, 5_400, 6_000])
     }
 
-    @Test func tooManyAreThinnedOut() throws {
+    @Test func sampleCountIsCappedAt500() throws {
         let all = try #require(times("\(Int.max)", "1"))
         #expect(all.count == 500 && all[499] - all[0] > 86_000)
     }
 
-    @Test(arguments: [nil, "", "0", "-5", "soon", "1e3"]) func whatIsNoRangeAsksForNothing(_ text: String?) {
+    @Test(arguments: [nil, "", "0", "-5", "soon", "1e3"]) func invalidRangeYieldsNoSamples(_ text: String?) {
         #expect(times(text, "5") == nil && times("60", text) == nil)
     }
 
-    @Test func detailsHaveRabbitMQsForm() {
+    @Test func detailsMatchRabbitMQsFormat() {
         let expected: JSON = [
             "rate": .number(4), "avg": .number(20), "avg_rate": .number(2.5),
             "samples": .array(

@@ -2,7 +2,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// An HTTP server on loopback that gives the answers it was told to and remembers what it was asked.
+/// An HTTP server on loopback that returns scripted responses and records its requests.
 final class ScriptedNode: Sendable {
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private let channel: any Channel
@@ -10,7 +10,7 @@ final class ScriptedNode: Sendable {
 
     convenience init(status: Int, body: String) async throws { try await self.init(status: status, bodies: [body]) }
 
-    /// - Parameter bodies: in the order of the requests; the last one for all that follow. None is no answer at all.
+    /// - Parameter bodies: one per request, and the last repeats. If empty, the server never responds.
     init(status: Int = 200, bodies: [String]) async throws {
         let log = try await group.next().submit { [group] in NIOLoopBoundBox([String](), eventLoop: group.next()) }
             .get()
@@ -18,7 +18,7 @@ final class ScriptedNode: Sendable {
         channel = try await ServerBootstrap(group: group).childChannelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 try channel.pipeline.syncOperations.configureHTTPServerPipeline()
-                try channel.pipeline.syncOperations.addHandler(Answer(status: status, bodies: bodies, log: log))
+                try channel.pipeline.syncOperations.addHandler(Responder(status: status, bodies: bodies, log: log))
             }
         }.bind(host: "127.0.0.1", port: 0).get()
     }
@@ -35,7 +35,7 @@ final class ScriptedNode: Sendable {
         try await group.shutdownGracefully()
     }
 
-    private final class Answer: ChannelInboundHandler {
+    private final class Responder: ChannelInboundHandler {
         typealias InboundIn = HTTPServerRequestPart
         typealias OutboundOut = HTTPServerResponsePart
 

@@ -10,7 +10,7 @@ import Replication
 import Testing
 import Topology
 
-/// The JSON that RabbitMQ's users read: names and values of every member.
+/// The RabbitMQ-compatible JSON of the HTTP API: the name and value of every field.
 @Suite struct ShapeTests {
     private func json(_ value: some Encodable) throws -> String {
         let encoder = JSONEncoder()
@@ -22,7 +22,7 @@ import Topology
         #expect(try json(value) == "{" + members.joined(separator: ",") + "}")
     }
 
-    @Test func virtualHosts() throws {
+    @Test func encodesVirtualHosts() throws {
         var view = VirtualHostView(VirtualHostRecord(name: "/", text: "ours"))
         view.cluster_state["warren-1@h"] = "running"
         try expect(
@@ -31,7 +31,7 @@ import Topology
             #""name":"/""#, #""protected_from_deletion":false"#, #""tags":[]"#, #""tracing":false"#)
     }
 
-    @Test func exchanges() throws {
+    @Test func encodesExchanges() throws {
         try expect(
             ExchangeView(
                 ExchangeRecord(
@@ -44,7 +44,7 @@ import Topology
         #expect(trace.internal && trace.user_who_performed_action == "rmq-internal")
     }
 
-    @Test func policies() throws {
+    @Test func encodesPolicies() throws {
         try expect(
             PolicyView(
                 PolicyRecord(
@@ -54,7 +54,7 @@ import Topology
             #""priority":1"#, #""vhost":"/""#)
     }
 
-    @Test func permissions() throws {
+    @Test func encodesPermissions() throws {
         try expect(
             PermissionView(Permissions(user: "u", vhost: "/", configure: "", write: "^a", read: ".*")),
             #""configure":"""#, #""read":".*""#, #""user":"u""#, #""vhost":"/""#, #""write":"^a""#)
@@ -63,14 +63,14 @@ import Topology
             #""exchange":"x""#, #""read":"""#, #""user":"u""#, #""vhost":"/""#, #""write":"^{vhost}""#)
     }
 
-    @Test func users() throws {
+    @Test func encodesUsers() throws {
         let user = UserRecord(name: "u", passwordHash: nil, tags: ["management"])
         try expect(
             UserView(user, Topology()), #""hashing_algorithm":"rabbit_password_hashing_sha256""#, #""limits":{}"#,
             #""name":"u""#, #""password_hash":"""#, #""tags":["management"]"#)
     }
 
-    @Test func bindings() throws {
+    @Test func encodesBindings() throws {
         try expect(
             BindingView(Binding(vhost: "v", source: "e", destination: .queue("q"), routingKey: "a/b")),
             #""arguments":{}"#, #""destination":"q""#, #""destination_type":"queue""#,
@@ -80,7 +80,7 @@ import Topology
         #expect(toExchange.destination_type == "exchange" && toExchange.properties_key == "~")
     }
 
-    @Test func bindingsOfOnePairHaveDifferentKeys() {
+    @Test func bindingsBetweenTheSameEndpointsHaveDistinctKeys() {
         let keys = [TopologyArguments(), ["n": .int(1)], ["n": .int(2)]].map {
             BindingView(Binding(vhost: "/", source: "e", destination: .queue("q"), routingKey: "k", arguments: $0))
                 .properties_key
@@ -88,7 +88,7 @@ import Topology
         #expect(Set(keys).count == 3 && keys[0] == "k" && keys[1].hasPrefix("k~"))
     }
 
-    @Test func implicitBindings() throws {
+    @Test func encodesImplicitBindings() throws {
         let declaration = QueueDeclaration(
             vhost: "/", name: "q", durable: true, autoDelete: false,
             placement: .quorum(members: [NodeID(1)], preferredLeader: NodeID(1)))
@@ -99,7 +99,7 @@ import Topology
                 == ["", "q", "queue", "q", "q"])
     }
 
-    /// The record that a declaration leads to.
+    /// The queue record that a declaration creates.
     private func queue(_ declaration: QueueDeclaration) -> QueueRecord? {
         var topology = Topology()
         let user = UserRecord(name: "guest", passwordHash: nil)
@@ -126,7 +126,7 @@ import Topology
         return client
     }
 
-    @Test func connections() throws {
+    @Test func encodesConnections() throws {
         var snapshot = ConnectionSnapshot(client: client("10.0.0.1:4 -> 10.0.0.2:5672", protocol: "AMQP 0-9-1"))
         (snapshot.host, snapshot.port, snapshot.clientProperties) = ("10.0.0.2", 5_672, ["connection_name": "mine"])
         (snapshot.channels, snapshot.frameMax, snapshot.channelMax, snapshot.heartbeat) = (2, 131_072, 2_047, 60)
@@ -142,7 +142,7 @@ import Topology
             #""user_provided_name":"mine""#, #""user_who_performed_action":"guest""#, #""vhost":"/""#)
     }
 
-    @Test func channelsAndConsumers() throws {
+    @Test func encodesChannelsAndConsumers() throws {
         var channel = ChannelSnapshot(client: client("c", protocol: "STOMP 1.2"), number: 3)
         (channel.isConfirming, channel.prefetch, channel.consumers) = (true, 10, 1)
         (channel.unacknowledged, channel.unconfirmed) = (4, 5)
@@ -176,7 +176,7 @@ import Topology
             #""queue":{"name":"q","vhost":"/"}"#)
     }
 
-    @Test func healthChecks() throws {
+    @Test func encodesHealthChecks() throws {
         try expect(HealthVerdict(), #""status":"ok""#)
         try expect(HealthVerdict("why"), #""reason":"why""#, #""status":"failed""#)
         try expect(HealthVerdict(port: 5_672, ports: [5_672, 15_672]), #""port":5672"#, #""status":"ok""#)
@@ -185,7 +185,7 @@ import Topology
             #""reason":"No active listener""#, #""status":"failed""#)
     }
 
-    @Test func alarms() throws {
+    @Test func encodesAlarms() throws {
         try expect(HealthVerdict(alarms: [], in: "cluster"), #""status":"ok""#)
         let alarms = HealthVerdict.Alarm.list([.memory, .disk], node: "a")
         try expect(
@@ -194,7 +194,7 @@ import Topology
             #""reason":"There are alarms in effect in the cluster""#, #""status":"failed""#)
     }
 
-    /// What a queue's row is made of: one entry behind a snapshot.
+    /// The recovery state of a queue with one entry after its snapshot.
     private var recovered: GroupRecovery {
         let location = EntryLocation(
             group: GroupID(7), index: LogIndex(11), term: Term(2), segment: 1, offset: 4_096, length: 100, checksum: 0)
@@ -205,7 +205,7 @@ import Topology
                 missing: [LogIndex(3)], entries: [location], damaged: [LogIndex(11)]))
     }
 
-    @Test func recovery() throws {
+    @Test func encodesRecoveryProgress() throws {
         let row =
             #""damaged":1,"entries":1,"entry_bytes":100,"last_index":11,"missing":1,"name":"q","#
             + #""repaired":0,"replayed":0,"snapshot_bytes":5,"snapshot_index":10,"vhost":"/""#
@@ -239,7 +239,7 @@ import Topology
         #expect(try json(view) == "{" + all.joined(separator: ",") + "}")
     }
 
-    @Test func events() throws {
+    @Test func encodesEvents() throws {
         try expect(
             .nodeUp(NodeID(2), Incarnation(7)), #""event":"node_up""#, #""incarnation":7"#, #""node":"warren-2""#)
         try expect(
@@ -284,7 +284,7 @@ import Topology
             #""leaderless_groups":3"#, #""microseconds":0"#, #""next_sequence":2"#, #""node":"n""#)
     }
 
-    @Test func nodes() throws {
+    @Test func encodesNodes() throws {
         var node = NodeStatus(
             name: "a", running: true, cluster_leader: false, client_address: "c", management_address: "m",
             peer_address: "p")
@@ -293,7 +293,7 @@ import Topology
             + #""rabbitmq_event_exchange","rabbitmq_federation","rabbitmq_federation_management","#
             + #""rabbitmq_management","rabbitmq_prometheus","rabbitmq_random_exchange","#
             + #""rabbitmq_recent_history_exchange","rabbitmq_shovel","rabbitmq_shovel_management"]"#
-        // One that does not tell has no figures.
+        // A node that has not reported its resources has no resource fields.
         try expect(
             node, #""client_address":"c""#, #""cluster_leader":false"#, plugins, #""management_address":"m""#,
             #""mem_calculation_strategy":"rss""#, #""name":"a""#, #""partitions":[]"#, #""peer_address":"p""#,
@@ -311,17 +311,17 @@ import Topology
             #""type":"disc""#)
     }
 
-    @Test func nodesThatDoNotDoTheirPart() throws {
+    @Test func nodesThatAreNotReady() throws {
         let own =
             #"{"being_drained":false,"cluster_links":[],"id":3,"name":"c","not_ready":"why","os_pid":"1","#
             + #""processors":2,"product_version":"0","rejoining":{"queues":22,"whole":19},"#
             + #""set_aside":["d/set-aside-1"],"sockets_used":0,"uptime":5}"#
-        let figures = try JSONDecoder().decode(NodeOwnFigures.self, from: Data(own.utf8))
-        #expect(try json(figures) == own)
+        let statistics = try JSONDecoder().decode(NodeOwnFigures.self, from: Data(own.utf8))
+        #expect(try json(statistics) == own)
         var node = NodeStatus(
             name: "c", running: true, cluster_leader: false, client_address: "", management_address: "",
             peer_address: "")
-        node.show(figures)
+        node.show(statistics)
         node.not_linked = ["a"]
         let text = try json(node)
         for member in [

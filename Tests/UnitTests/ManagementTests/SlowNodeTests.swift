@@ -20,7 +20,7 @@ import Testing
         try result.get()
     }
 
-    @Test func aQuestionGoesToTheNextNodeAsWell() async throws {
+    @Test func readRequestIsAlsoSentToTheNextNode() async throws {
         try await withNodes(["[]"]) { (client, silent, other) async throws in
             #expect(try await client.get(["queues"]) == [])
             #expect(try await client.get(["nodes"]) == [])
@@ -29,7 +29,7 @@ import Testing
         }
     }
 
-    @Test func whatOneNodeMayHaveDoneIsAskedOfNoOther() async throws {
+    @Test func nonIdempotentRequestIsNotRetriedOnAnotherNode() async throws {
         try await withNodes(["{}"], silenceLimit: .milliseconds(50)) { (client, silent, other) async throws in
             let error = await #expect(throws: ManagementFailure.self) {
                 try await client.post(["maintenance", "drain"], isOnce: true)
@@ -41,12 +41,12 @@ import Testing
         }
     }
 
-    @Test func whatAnotherNodeMayHaveDeletedIsDeleted() async throws {
+    @Test func retriedDeleteTreats404AsSuccess() async throws {
         let answer = #"{"error":"Object Not Found","reason":"there is no queue 'q'"}"#
         try await withNodes(status: 404, [answer], silenceLimit: .milliseconds(50)) {
             (client, _, other) async throws in
             try await client.delete(["queues", "/", "q"])
-            // Only one is asked now.
+            // This request goes to one node only, so its 404 is an error.
             await #expect(throws: ManagementFailure.self) { try await client.delete(["queues", "/", "q"]) }
             #expect(try await other.requests.count == 2)
         }
@@ -75,15 +75,15 @@ import Testing
                 ["a", "b", "c"], 2
             ))
         #expect(try await list([page("", 1, of: 0, total: 0)]) == ([], 1))
-        // A server without pages.
+        // A server without pagination.
         #expect(try await list([#"["a","b"]"#]) == (["a", "b"], 1))
     }
 
-    @Test func aListThatChangesMeanwhileIsReadAnew() async throws {
+    @Test func listThatChangesDuringPagingIsReadAgain() async throws {
         let (first, second) = (page(#""a","b""#, 1, of: 2, total: 3), page(#""d""#, 2, of: 2, total: 2))
         let now = page(#""b","c""#, 1, of: 1, total: 2)
         #expect(try await list([first, second, now]) == (["b", "c"], 3))
-        // In the end in one piece.
+        // After three attempts, the client requests the list without pagination.
         #expect(try await list([first, second, first, second, first, second, #"["b","c"]"#]) == (["b", "c"], 7))
     }
 }

@@ -27,7 +27,7 @@ import Testing
         ]
     }
 
-    private func victory(at time: UInt64) -> [(UInt64, ElectionStep)] {
+    private func election(at time: UInt64) -> [(UInt64, ElectionStep)] {
         let term = Term(2)
         return [
             (time, .preVoteRequested(term)), (time + 1, .voteRequested(term)), (time + 3, .elected(term)),
@@ -45,9 +45,9 @@ import Testing
         timeline.stages.map { "\($0.name) \($0.microseconds / 1_000)" }.joined(separator: ", ")
     }
 
-    @Test func detectionBeginsAtTheLastSignOfLifeOnAnyNode() throws {
+    @Test func detectionStartsAtTheLastHeartbeatSeenByAnyNode() throws {
         let winner = history(
-            2, suspicion(at: 5_220, lastAppend: 5_010) + victory(at: 5_220) + [(5_230, .firstConfirm(Term(2)))])
+            2, suspicion(at: 5_220, lastAppend: 5_010) + election(at: 5_220) + [(5_230, .firstConfirm(Term(2)))])
         let found = try timeline(winner, history(3, suspicion(at: 5_221, lastAppend: 5_030)))
         #expect(stages(found) == "detection 190, pre_vote 1, vote 2, commit 3, confirm 4")
         #expect(found.total_microseconds == 200_000 && found.reason == "silence")
@@ -56,40 +56,40 @@ import Testing
     }
 
     @Test func aHeartbeatThatWasReadLateDoesNotShortenTheDetection() throws {
-        let winner = history(2, suspicion(at: 5_220, lastAppend: 4_980) + victory(at: 5_220))
+        let winner = history(2, suspicion(at: 5_220, lastAppend: 4_980) + election(at: 5_220))
         #expect(try timeline(winner).began_microseconds == 4_980_000)
     }
 
     @Test func anIdleQueueHasNoConfirmStage() throws {
         let winner = history(
-            2, suspicion(at: 5_220, lastAppend: 10) + victory(at: 5_220) + [(9_000, .firstConfirm(Term(2)))])
+            2, suspicion(at: 5_220, lastAppend: 10) + election(at: 5_220) + [(9_000, .firstConfirm(Term(2)))])
         #expect(stages(try timeline(winner)) == "detection 220, pre_vote 1, vote 2, commit 3")
     }
 
     @Test func aHandoverHasNoDetectionEvenIfAFollowerIsCutOff() throws {
-        let winner = history(2, [(5_001, .leaderLost(old, lastAppend: at(10)))] + victory(at: 5_000).dropFirst())
+        let winner = history(2, [(5_001, .leaderLost(old, lastAppend: at(10)))] + election(at: 5_000).dropFirst())
         let found = try timeline(winner, history(3, suspicion(at: 4_500, lastAppend: 10)))
         #expect(stages(found) == "vote 2, commit 3" && found.reason == "handover")
     }
 
-    @Test func aRestartedWinnerUsesTheSurvivorsRecordHoweverOftenThatCampaigned() throws {
+    @Test func timelineUsesASurvivorsJournalIfTheWinnerRestarted() throws {
         let campaigns = (6_000..<8_000).map { (UInt64($0), ElectionStep.preVoteRequested(Term(2))) }
         let survivor = history(3, suspicion(at: 5_220, lastAppend: 10) + campaigns)
-        let found = try timeline(history(1, since: 20_000, []), history(2, since: 8_900, victory(at: 9_000)), survivor)
+        let found = try timeline(history(1, since: 20_000, []), history(2, since: 8_900, election(at: 9_000)), survivor)
         #expect(found.old_leader == "n1" && found.total_microseconds == 4_006_000)
         #expect(found.lanes.map(\.recorded) == [false, true, true])
     }
 
-    @Test func theFirstLeaderIsNoFailover() {
-        #expect(TimelineBuilder(members: ["n2"], histories: [history(2, victory(at: 10))]).timelines.isEmpty)
+    @Test func firstElectionIsNotAFailover() {
+        #expect(TimelineBuilder(members: ["n2"], histories: [history(2, election(at: 10))]).timelines.isEmpty)
     }
 
-    @Test func aWrongClockIsCorrectedAndItsUncertaintyStated() throws {
+    @Test func clockOffsetIsCorrectedAndItsUncertaintyReported() throws {
         var offset = ClockOffset(asked: 0, reading: 60_000_300, answered: 2_000)
         offset.narrow(to: ClockOffset(asked: 3_000, reading: 60_003_900, answered: 4_200))
         var ahead = history(3, suspicion(at: 65_221, lastAppend: 65_030))
         ahead.correct(by: offset)
-        let found = try timeline(history(2, suspicion(at: 5_220, lastAppend: 10) + victory(at: 5_220)), ahead)
+        let found = try timeline(history(2, suspicion(at: 5_220, lastAppend: 10) + election(at: 5_220)), ahead)
         #expect(found.began_microseconds == 5_030_000 && found.clock_uncertainty_microseconds == 300)
     }
 

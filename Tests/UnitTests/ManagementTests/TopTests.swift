@@ -3,7 +3,7 @@ import ManagementClient
 import ManagementFormat
 import Testing
 
-/// What `warren top` draws.
+/// The screen of `warren top`.
 @Suite struct TopTests {
     private func queue(_ name: String, in: Int64?, out: Int64 = 0, ready: Int64 = 0, unacked: Int64 = 0) -> JSON {
         var members: [String: JSON] = [
@@ -41,7 +41,7 @@ import Testing
         return lines[(heading + 1)...].compactMap { words($0).last }
     }
 
-    @Test func showsRatesBetweenTwoLooks() {
+    @Test func showsRatesBetweenTwoSamples() {
         var view = TopView()
         view.update(sample([queue("q", in: 1_000, out: 5, ready: 7, unacked: 2)], at: 10))
         #expect(words(view.lines(width: 200, height: 100)[7]) == ["7", "2", "a", "q"])
@@ -63,17 +63,17 @@ import Testing
         #expect(view.lines(width: 200, height: 100)[7].text.hasSuffix("q  (3 parked)"))
     }
 
-    @Test func comparesCountersOfOneNodeOnly() {
+    @Test func ratesUseOnlySamplesFromTheSameNode() {
         var view = TopView()
         view.update(sample([queue("q", in: 10)], at: 1))
         view.update(sample([queue("q", in: 99)], at: 2, node: "b"))
         #expect(words(view.lines(width: 200, height: 100)[7]) == ["0", "0", "a", "q"])
-        // A node that started again counts from the beginning.
+        // A restarted node's counters begin at zero again.
         view.update(sample([queue("q", in: 5)], at: 3, node: "b"))
         #expect(words(view.lines(width: 200, height: 100)[7]) == ["0", "0", "0", "a", "q"])
     }
 
-    @Test func sortsByWhatIsAskedFor() {
+    @Test func sortsByTheSelectedOrder() {
         var view = TopView()
         view.update(sample([queue("b", in: 0), queue("a", in: 0), queue("c", in: 0)], at: 1))
         view.update(

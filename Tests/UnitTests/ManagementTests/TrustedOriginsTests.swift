@@ -2,7 +2,7 @@ import HTTPTypes
 import Management
 import Testing
 
-/// Whose pages may have a browser ask for changes.
+/// Which web origins may make a browser send requests that change state.
 @Suite struct TrustedOriginsTests {
     private func isForeign(_ headers: [(String, String)], host: String = "node:15672") throws -> Bool {
         var fields = HTTPFields()
@@ -11,16 +11,16 @@ import Testing
     }
 
     @Test(arguments: [
-        // No browser.
+        // A client that is not a browser.
         [],
         [("Sec-Fetch-Site", "same-origin"), ("Origin", "http://proxy")], [("Sec-Fetch-Site", "none")],
-        // Over plain HTTP browsers send no more than this.
+        // Over plain HTTP, browsers send only `Origin` or `Referer`.
         [("Origin", "http://node:15672")], [("Origin", "http://NODE:15672")],
         [("Referer", "http://node:15672/#/queues")],
-        // A proxy that is named.
+        // A proxy that is listed as trusted.
         [("Origin", "https://console.example.com")], [("Referer", "https://console.example.com/a/b")],
     ])
-    func passes(headers: [(String, String)]) throws { #expect(try !isForeign(headers)) }
+    func acceptsTrustedRequests(headers: [(String, String)]) throws { #expect(try !isForeign(headers)) }
 
     @Test(arguments: [
         [("Sec-Fetch-Site", "cross-site")], [("Sec-Fetch-Site", "same-site")],
@@ -29,5 +29,5 @@ import Testing
         [("Origin", "http://node:15672.evil.test")], [("Origin", "")],
         [("Referer", "http://evil.test/?http://node:15672/")],
     ])
-    func isRefused(headers: [(String, String)]) throws { #expect(try isForeign(headers)) }
+    func refusesCrossOriginRequests(headers: [(String, String)]) throws { #expect(try isForeign(headers)) }
 }

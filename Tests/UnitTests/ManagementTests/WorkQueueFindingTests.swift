@@ -2,92 +2,92 @@ import Management
 import Testing
 
 @Suite struct WorkQueueFindingTests {
-    private var facts = QueueFacts(now: 10_000)
+    private var input = QueueFacts(now: 10_000)
 
-    private var sentences: [String] { facts.findings.map(\.sentence) }
-    private var causes: [Finding.Cause] { facts.findings.map(\.cause) }
+    private var sentences: [String] { input.findings.map(\.sentence) }
+    private var causes: [Finding.Cause] { input.findings.map(\.cause) }
 
-    /// A backlog with an idle consumer, which in a plain queue would be blamed for its prefetch.
+    /// A backlog with an idle consumer. For a plain queue, the finding would be the consumer's prefetch count.
     init() {
-        (facts.ready, facts.consumerCount) = (100, 1)
-        facts.consumers = [.init(held: 0, prefetch: 1, quietSince: nil)]
+        (input.ready, input.consumerCount) = (100, 1)
+        input.consumers = [.init(held: 0, prefetch: 1, quietSince: nil)]
     }
 
     private mutating func block(_ group: MessageGroupFacts) {
-        (facts.work.groupBy, facts.work.groups) = ("header:tenant", [group])
-        (facts.work.numbers.groups, facts.work.numbers.blockedMessages) = (1, group.waiting)
+        (input.work.groupBy, input.work.groups) = ("header:tenant", [group])
+        (input.work.numbers.groups, input.work.numbers.blockedMessages) = (1, group.waiting)
     }
 
-    @Test mutating func intendedRemovalsAreNotTheVerdict() {
-        facts = QueueFacts(now: 10_000)
-        facts.work.jobs.header = "job"
-        facts.work.jobs.removals = [.duplicates: 2, .moved: 1]
+    @Test mutating func intendedRemovalsAreNotThePrimaryFinding() {
+        input = QueueFacts(now: 10_000)
+        input.work.jobs.header = "job"
+        input.work.jobs.removals = [.duplicates: 2, .moved: 1]
         #expect(causes == [.nothing, .deduplication, .removed])
         #expect(sentences.last == "As requested, the queue has discarded 2 duplicates and moved 1 message")
-        facts.work.jobs.replaces = true
-        facts.work.jobs.keys = 5
-        facts.work.jobs.capacity = 5
+        input.work.jobs.replaces = true
+        input.work.jobs.keys = 5
+        input.work.jobs.capacity = 5
         #expect(sentences.first == "The queue is at cache-size 5, so it refuses messages with new keys")
     }
 
-    @Test mutating func aPauseIsNotBlamedOnConsumers() {
+    @Test mutating func pausedQueueIsReportedInsteadOfItsConsumers() {
         #expect(causes == [.prefetchOne])
-        facts.work.numbers.isPaused = true
+        input.work.numbers.isPaused = true
         #expect(sentences == ["The queue is paused until it is resumed, and 100 messages are waiting"])
-        facts.work.numbers.pausedUntil = 10_300_000
+        input.work.numbers.pausedUntil = 10_300_000
         #expect(sentences == ["The queue is paused for another 5 min, and 100 messages are waiting"])
     }
 
-    @Test mutating func aRateCountsOnlyIfConsumersCouldTakeMore() {
-        (facts.work.numbers.rate, facts.work.numbers.interval, facts.work.numbers.isRateLimited) = (600, 60_000, true)
+    @Test mutating func rateLimitIsReportedOnlyIfConsumersCouldTakeMore() {
+        (input.work.numbers.rate, input.work.numbers.interval, input.work.numbers.isRateLimited) = (600, 60_000, true)
         #expect(sentences == ["100 messages are waiting for the delivery-rate of 600 per 60 s"])
-        (facts.consumers[0].held, facts.rates.delivered) = (1, 2)
+        (input.consumers[0].held, input.rates.delivered) = (1, 2)
         #expect(causes == [.prefetchOne])
-        facts.rates.delivered = 10
+        input.rates.delivered = 10
         #expect(causes == [.deliveryRate])
     }
 
-    @Test mutating func aStuckConsumerComesBeforeTheLimitThatItFills() {
-        (facts.work.numbers.maxUnacknowledged, facts.work.numbers.isAtUnacknowledgedLimit) = (1, true)
-        facts.consumers = [.init(held: 1, prefetch: 5, quietSince: 9_997)]
+    @Test mutating func stuckConsumerIsReportedBeforeTheUnackedLimit() {
+        (input.work.numbers.maxUnacknowledged, input.work.numbers.isAtUnacknowledgedLimit) = (1, true)
+        input.consumers = [.init(held: 1, prefetch: 5, quietSince: 9_997)]
         #expect(causes == [.maxUnacknowledged])
-        facts.consumers[0].quietSince = 9_000
+        input.consumers[0].quietSince = 9_000
         #expect(causes == [.notAcknowledging, .maxUnacknowledged])
     }
 
-    @Test mutating func eachWaitOfAGroupHasItsCause() {
+    @Test mutating func eachReasonForABlockedGroupHasItsOwnCause() {
         block(.init(key: "a", waiting: 100, unacknowledged: 1))
         #expect(causes == [.groupConcurrency])
         block(.init(key: "a", waiting: 100, retrying: 1))
         #expect(sentences == ["Messages are waiting for a retry in their group: 'a' (100 waiting)"])
         block(.init(key: nil, waiting: 100))
-        (facts.work.groups[0].isRateLimited, facts.work.numbers.groupRate) = (true, 5)
+        (input.work.groups[0].isRateLimited, input.work.numbers.groupRate) = (true, 5)
         #expect(
             sentences == ["Messages are waiting for the group-delivery-rate of 5 per second: one group (100 waiting)"])
         block(.init(key: "a", waiting: 100, parked: 1))
-        (facts.work.numbers.parkedGroups, facts.work.numbers.groupMaxLength) = (1, 100)
+        (input.work.numbers.parkedGroups, input.work.numbers.groupMaxLength) = (1, 100)
         #expect(causes == [.groupParked, .groupFull])
     }
 
     @Test mutating func eligibleGroupsWaitForConsumers() {
         block(.init(key: "a", waiting: 95, unacknowledged: 1))
-        (facts.work.numbers.groups, facts.work.numbers.eligibleGroups) = (6, 5)
+        (input.work.numbers.groups, input.work.numbers.eligibleGroups) = (6, 5)
         #expect(causes == [.prefetchOne, .longestGroups])
         #expect(sentences.last == "The queue has 6 groups. The longest: 'a' (95 waiting)")
     }
 
-    @Test mutating func aGroupedQueueThatKeepsUpIsLeftAlone() {
+    @Test mutating func groupedQueueThatKeepsUpReportsNoProblem() {
         block(.init(key: "a", waiting: 100, unacknowledged: 1))
-        (facts.rates.delivered, facts.rates.acknowledged) = (900, 900)
+        (input.rates.delivered, input.rates.acknowledged) = (900, 900)
         #expect(causes == [.nothing])
     }
 
     @Test mutating func groupingWithoutKeysIsReported() {
-        (facts.ready, facts.work.groupSettings) = (0, ["group-concurrency"])
+        (input.ready, input.work.groupSettings) = (0, ["group-concurrency"])
         #expect(sentences == ["The queue has no group-by, so it ignores group-concurrency"])
         block(.init(key: nil, waiting: 0))
         #expect(causes == [.nothing])
-        facts.work.groups[0].isKeyless = true
+        input.work.groups[0].isKeyless = true
         #expect(causes == [.noGroupKey])
     }
 

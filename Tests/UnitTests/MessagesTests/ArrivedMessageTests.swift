@@ -4,7 +4,7 @@ import Messages
 import Primitives
 import Testing
 
-/// AMQP 1.0 messages on their way from a publisher into an envelope, and from there to a consumer of AMQP 1.0.
+/// How a published AMQP 1.0 message is stored in an envelope, and delivered from it to an AMQP 1.0 consumer.
 @Suite struct ArrivedMessageTests {
     private typealias Sections = [(MessageSection, AMQP10Value)]
 
@@ -54,7 +54,7 @@ import Testing
         return writer.take()
     }
 
-    @Test func theBrokerKeepsOnlyWhatItActsOn() throws {
+    @Test func brokerPropertiesHoldOnlyFieldsThatTheBrokerUses() throws {
         let properties = try brokerProperties([
             (.header, .list([.boolean(true), .ubyte(7), .uint(500)])),
             (.messageAnnotations, map(["x-cc": .list([.string("k")]), "x-other": .int(1)])),
@@ -74,7 +74,7 @@ import Testing
         #expect(try delay(map(["x-opt-delivery-delay": .uint(40)])) == .int64(40))
         #expect(try delay(map(["x-opt-delivery-time": .timestamp(1_250)])) == .int64(250))
         #expect(try delay(map(["x-opt-delivery-time": .long(900)])) == nil)
-        // A message that is published again has the broker's mark, and is delayed only by a new request.
+        // A republished message has the negated delay that the broker set. Only a new delay request delays it again.
         #expect(try delay(map(["x-opt-delivery-delay": .long(-40), "x-delay": .long(-40)])) == .int64(-40))
         #expect(try delay(map(["x-opt-delivery-delay": .uint(40), "x-delay": .long(-40)])) == .int64(40))
         #expect(try delay(map(["x-delay": .long(-40), "x-opt-delivery-time": .timestamp(1_040)])) == .int64(40))
@@ -97,7 +97,7 @@ import Testing
         #expect(throws: DecodingFailure.self) { try store(body + hop + body) }
     }
 
-    @Test func tooManyPropertiesAreRecognizedWithoutAConversion() throws {
+    @Test func oversizedHeadersAreDetectedWithoutConversion() throws {
         func sizes(_ names: [String]) throws -> (least: Int?, converted: Int) {
             let properties = AMQP10Value.map(names.map { .init(.string($0), .null) })
             return try store([(.applicationProperties, properties)] + body).withUnsafeBytes {
@@ -108,7 +108,7 @@ import Testing
         }
         let many = try sizes((0..<200).map { "p\($0)" })
         #expect((501...many.converted).contains(try #require(many.least)))
-        // Repeated names become one header, and the attached originals can be left out.
+        // Repeated names become one header, and the attached original sections can be omitted.
         #expect(try sizes(Array(repeating: "name", count: 200)).least == nil)
     }
 

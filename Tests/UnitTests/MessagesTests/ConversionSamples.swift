@@ -71,7 +71,7 @@ struct SectionList {
         return pairs.first { $0.key.text == name }?.value
     }
 
-    /// Stores the message and converts it. The broker's properties have its TTL and its user, unless they are given.
+    /// Stores the message and converts it. By default, the broker properties hold the message's TTL and user.
     func converted(brokerProperties: BasicProperties? = nil) throws -> BasicMessage {
         var own = BasicProperties()
         if case .uint(let ttl) = self[.header, HeaderField.ttl.rawValue] { own.expiration = String(ttl) }
@@ -107,7 +107,7 @@ struct SectionList {
     }
 }
 
-/// Generates messages whose names and values often meet the special rules of the conversion.
+/// Generates messages whose names and values often trigger the special cases of the conversion.
 struct MessageGenerator {
     private static let names = [
         "a", "b", "é", "", "x-a", "x-b", "CC", "x-cc", "x-death", "x-opt-deaths", "x-basic-type", "x-exchange",

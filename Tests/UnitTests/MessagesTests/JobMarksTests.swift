@@ -5,7 +5,7 @@ import Primitives
 import Testing
 
 @Suite struct JobMarksTests {
-    /// The marks of a message in both stored formats.
+    /// The deduplication key and directives of a message, in both stored formats.
     private func marks(_ headers: FieldTable) throws -> [JobMarks?] {
         let source = try #require(GroupKeySource("header:job"))
         var properties = BasicProperties()
@@ -38,17 +38,17 @@ import Testing
     }
 
     @Test(arguments: [FieldValue.string("42"), .bytes(Bytes("42")), .int8(42), .int64(42)])
-    func aKeyIsItsText(key: FieldValue) throws {
+    func keyHashDependsOnlyOnTheTextValue(key: FieldValue) throws {
         let expected = Bytes("42").withUnsafeBytes { BLAKE2b.hash($0, salt: 7) }
         for found in try marks(["job": key]) { #expect(found?.hash.low == expected.low) }
     }
 
     @Test(arguments: [FieldValue.string(""), .void, .array([.int8(1)])])
-    func otherValuesAreNoKeys(key: FieldValue) throws {
+    func emptyAndNonScalarValuesAreNotKeys(key: FieldValue) throws {
         for found in try marks(["job": key, "x-cancel": .bool(true)]) { #expect(found == nil) }
     }
 
-    @Test func directivesMayBeText() throws {
+    @Test func directivesMayBeStrings() throws {
         let cases: [(value: FieldValue, cancels: Bool, ttl: UInt64?)] = [
             (.bool(true), true, nil), (.string("True"), true, nil), (.int32(1), true, 1), (.bool(false), false, nil),
             (.string("false"), false, nil), (.string("0"), false, 0), (.double(5e3), false, 5_000),

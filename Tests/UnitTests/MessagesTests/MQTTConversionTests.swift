@@ -92,7 +92,7 @@ import Testing
         #expect(try #require(try toMQTT(amqp)).expiry == seconds)
     }
 
-    @Test func whatRabbitMQWouldLoseSurvivesARoundTrip() throws {
+    @Test func fieldsThatRabbitMQDropsSurviveARoundTrip() throws {
         let long = String(repeating: "x", count: 256)
         let mqtt = try message("spBv1.0/a", .exactlyOnce, isForeign: true) { writer in
             writer.write(.payloadFormat, 1)
@@ -114,7 +114,7 @@ import Testing
     }
 
     @Test(arguments: ["", "a.#", "a+", "a\n", "$SYS.a"])
-    func aRoutingKeyWithoutAValidTopicHasNoMessage(key: String) throws {
+    func routingKeyThatIsNoValidTopicIsNotConverted(key: String) throws {
         #expect(try toMQTT(BasicProperties(), key: key) == nil)
         let reply = try toMQTT(properties(["x-reply-to-topic": .string(key), "k": .string("v")]))
         #expect(try reply == message(isForeign: true) { $0.writeUserProperty(Bytes("k"), Bytes("v")) })

@@ -81,7 +81,7 @@ import Testing
         #expect(try fromAMQP10(try toAMQP10(full)) == full)
     }
 
-    @Test func propertiesGoToRabbitMQsSections() throws {
+    @Test func propertiesMapToTheSameSectionsAsInRabbitMQ() throws {
         let encoded = try toAMQP10(full)
         let (fields, annotations, names) = try encoded.withUnsafeBytes {
             buffer throws -> ([AMQP10Value], [AMQP10Value], [AMQP10Value]) in
@@ -103,7 +103,7 @@ import Testing
         #expect(names == strings)
     }
 
-    @Test func otherBytesBecomeTheBody() throws {
+    @Test func nonAMQPBytesBecomeTheBody() throws {
         var expected = Parts(exchange: "", key: "stream", body: Bytes("not AMQP"))
         expected.properties.deliveryMode = 1
         expected.properties.headers = ["x-stream-offset": .int64(9)]
@@ -111,7 +111,7 @@ import Testing
         #expect(try fromAMQP10(sections([(.data, .binary(expected.body))]), offset: 9) == expected)
     }
 
-    @Test func whatDoesNotFitAPropertyIsKept() throws {
+    @Test func valuesThatDoNotFitAPropertyArePreserved() throws {
         let body = sections([(.value, .list([.int(1)]))])
         let id = String(repeating: "i", count: 256)
         let converted = try fromAMQP10(sections([(.properties, .list([.string(id)])), (.value, .list([.int(1)]))]))

@@ -43,7 +43,7 @@ import Testing
         "h.priority = 4", "m.delivery_count = 2", "UTC() - m.published_at = 5", "p.subject IS NULL",
         "('acme') = [x-tenant]", "1 = 1", "body = '7'", "customer = 42", "customer IN (7, 42)", "customer > 41.5",
     ])
-    func aFilterReadsBothFormats(_ filter: String) throws {
+    func filterMatchesBothMessageFormats(_ filter: String) throws {
         for order in try orders() {
             #expect(try matches(order, filter: filter, text: "crate"))
             #expect(try !matches(order, filter: "NOT (\(filter))"))
@@ -52,7 +52,7 @@ import Testing
     }
 
     @Test(arguments: ["[x-tenant] = 42", "[x-tenant] IN (1, 2)", "body = TRUE", "body < 'many'"])
-    func otherKindsAreNeitherEqualNorUnequal(_ filter: String) throws {
+    func comparisonsOfMismatchedTypesAreUnknown(_ filter: String) throws {
         for order in try orders() {
             #expect(try !matches(order, filter: filter))
             #expect(try !matches(order, filter: "NOT (\(filter))"))
@@ -63,7 +63,7 @@ import Testing
         (["mail rejected", "wait expired"], "mail"), (["wait expired", "mail delivery_limit"], "mail"),
         (["second maxlen", "first expired"], "second"),
     ])
-    func aLettersOriginIsWhereItFailedLast(deaths: [String], origin: String) throws {
+    func deadLetterOriginIsTheQueueWhereItLastFailed(deaths: [String], origin: String) throws {
         var properties = BasicProperties()
         let entries = deaths.map { $0.split(separator: " ").map(String.init) }.map {
             FieldValue.table(FieldTable([.init("queue", .string($0[0])), .init("reason", .string($0[1]))]))
@@ -88,13 +88,13 @@ import Testing
         }
         for _ in 0..<500 {
             let (body, text) = (letters(0..<60), letters(1..<9))
-            let isThere = body.indices.contains { body[$0...].starts(with: text) }
+            let isContained = body.indices.contains { body[$0...].starts(with: text) }
             let message = envelope(Bytes(body), BasicProperties(), .amqp091)
-            #expect(try matches(message, text: String(decoding: Bytes(text))) == isThere)
+            #expect(try matches(message, text: String(decoding: Bytes(text))) == isContained)
         }
     }
 
-    @Test func aStreamFilterCannotReadTheStoredFields() {
+    @Test func streamFilterCannotReadStoredFields() {
         var filter = MessageFilter()
         #expect(throws: InvalidFilter.self) {
             try filter.add(.described(descriptor: .ulong(0x120), .string("m.body = 'a'")))

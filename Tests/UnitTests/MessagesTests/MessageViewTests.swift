@@ -45,7 +45,7 @@ import Testing
     }
 
     @Test(arguments: [0, 1, 254, 300], [nil, FurtherKeys(hidden: [Bytes("a"), Bytes("")])])
-    func aViewShowsWhatTheHeadWrote(deaths: Int, keys: FurtherKeys?) throws {
+    func viewReturnsTheFieldsThatTheHeadWrote(deaths: Int, keys: FurtherKeys?) throws {
         try message(Bytes("props"), deaths: deaths, keys: keys).withUnsafeBytes { buffer in
             let view = try MessageView(buffer)
             let parts = [view.exchange, view.routingKey, view.properties, view.body]
@@ -62,7 +62,7 @@ import Testing
         }
     }
 
-    @Test func theEscapeNamesAFormat() {
+    @Test func unknownFormatByteIsReported() {
         for format in UInt8.min...UInt8.max where format != MessageFormat.amqp10.rawValue {
             #expect(failure([0, 0, format]) == .unknownFormat(format))
             #expect(failure([0, 0, format] + message(Bytes("props")).toArray()) == .unknownFormat(format))
@@ -84,7 +84,7 @@ import Testing
         #expect(try find("a", in: Bytes(Array(all.toArray().dropLast()))) == nil)
     }
 
-    @Test func aHeaderIsReplacedByFurtherKeys() throws {
+    @Test func bccHeaderIsReplacedByHiddenKeys() throws {
         let keys = FurtherKeys(hidden: [Bytes("b")])
         var changed = head(properties(["BCC": .array(["b"]), "a": .int32(1)]))
         changed.removeHeader("BCC", keeping: keys)

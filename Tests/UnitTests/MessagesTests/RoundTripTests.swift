@@ -16,7 +16,7 @@ import Testing
         return message
     }
 
-    @Test func anyAMQP091MessageReturnsUnchanged() throws {
+    @Test func randomAMQP091MessagesRoundTrip() throws {
         for seed in 0..<UInt64(2_000) {
             var generator = MessageGenerator(random: SeededRandom(seed: seed))
             let message = try generator.basicMessage()
@@ -28,7 +28,7 @@ import Testing
         }
     }
 
-    @Test func anyAMQP10MessageReturnsUnchanged() throws {
+    @Test func randomAMQP10MessagesRoundTrip() throws {
         for seed in 0..<UInt64(2_000) {
             var generator = MessageGenerator(random: SeededRandom(seed: seed))
             let message = generator.sectionList()
@@ -37,13 +37,13 @@ import Testing
         }
     }
 
-    @Test func aPlainMessageGetsTheSameSectionsAsAnyOther() throws {
+    @Test func plainMessageFastPathMatchesTheGeneralConversion() throws {
         for seed in 0..<UInt64(1_000) {
             var generator = MessageGenerator(random: SeededRandom(seed: seed))
             var message = try generator.basicMessage()
             guard message.properties.headers?.isEmpty != true else { continue }
             let expected = try message.converted().normalized
-            // This header is dropped, but the message is no longer plain.
+            // The conversion drops this header, but its presence disables the fast path for plain messages.
             let fields = (message.properties.headers?.fields ?? []) + [FieldTable.Field("x-opt-amqp-body", "unknown")]
             message.properties.headers = FieldTable(fields)
             try #require(try message.converted().normalized == expected, "seed \(seed)")
@@ -62,7 +62,7 @@ import Testing
         }
     }
 
-    @Test func nothingIsAttachedToAMessageThatLosesNothing() throws {
+    @Test func losslessConversionAttachesNoOriginals() throws {
         let sent = SectionList([
             (.properties, .list([.uuid(AMQP10Value.Bits128(high: 1, low: 2)), .null, .null, .string("news")])),
             (.applicationProperties, pairs(["n": .short(1)], key: AMQP10Value.string)), (.data, .binary(Bytes("b"))),
@@ -160,7 +160,7 @@ import Testing
         #expect(converted[.messageAnnotations, "x-opt-basic-properties"] == nil)
     }
 
-    @Test func theLimitsOfBothFormatsAreKept() throws {
+    @Test func conversionRespectsTheDepthAndSizeLimitsOfBothFormats() throws {
         for depth in [30, 31, FieldTable.maximumDepth - 1] {
             let deep = message(headers: ["deep": (0..<depth).reduce(FieldValue.void) { inner, _ in .array([inner]) }])
             #expect(try deep.converted().converted().normalized == deep.normalized)

@@ -32,7 +32,7 @@ import Testing
     func invalidURLsAreRefused(text: String) { #expect(LoginURL.list(text) == nil) }
 
     @Test(arguments: ["amqp://h/vhost", "http://h", "amqp://h:0"])
-    func otherURIsAreNoSourceAddresses(text: String) throws {
+    func urisWithAVirtualHostOtherSchemeOrInvalidPortAreNotSourceAddresses(text: String) throws {
         #expect(SourceAddress(try #require(LoginURL(text)), user: "u", password: "p") == nil)
     }
 
@@ -40,7 +40,7 @@ import Testing
         #expect("cannot use 'amqps://u:p@ss@h/v?password=key' now".withoutCredentials == "cannot use 'amqps://h/v now")
     }
 
-    @Test func addressesFollowFromTheListeners() throws {
+    @Test func addressesAreDerivedFromTheListeners() throws {
         let cluster = listeners([
             ("rabbit@a", "amqp", "::", 5_672), ("rabbit@a", "http", "::", 15_672), ("rabbit@b", "amqp", "::", 5_672),
             ("rabbit@b", "http", "::", 15_672), ("rabbit@c", "amqp", "10.0.0.3", 5_673),

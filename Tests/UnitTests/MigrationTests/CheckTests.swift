@@ -33,7 +33,7 @@ import Testing
             ("work-queue-arguments", ["arguments": ["x-delivery-rate": .integer(2)]]),
             ("quorum-arguments", ["arguments": ["x-delivery-limit": .integer(2)]]),
         ] as [(String, [String: JSON])])
-    func aFindingNamesOnlyItsQueues(code: String, members: [String: JSON]) throws {
+    func findingListsOnlyAffectedQueues(code: String, members: [String: JSON]) throws {
         let findings = try report(ClusterSnapshot(queues: [queue("plain"), queue("special", members)])).findings
         #expect(findings.first { $0.code == code }?.objects == ["queue 'special' in vhost '/'"])
     }

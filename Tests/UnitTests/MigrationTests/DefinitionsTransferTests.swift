@@ -52,7 +52,7 @@ import Testing
         #expect(document.items("global_parameters").map { $0.string("name") } == ["colour"])
     }
 
-    @Test func theOperatorKeepsTheLoginAndGetsAccess() throws {
+    @Test func operatorKeepsTheTargetsPasswordAndIsGrantedAccess() throws {
         let transfer = try transfer(to: [
             "users": [["name": "operator", "password_hash": "new"]],
             "permissions": [["user": "operator", "vhost": "/", "read": ".*"]],
@@ -69,7 +69,7 @@ import Testing
         #expect(second.isEmpty && second.conflicts.isEmpty)
     }
 
-    @Test func aVirtualHostBringsOnlyItsOwnUsers() throws {
+    @Test func selectingAVirtualHostTransfersOnlyItsUsers() throws {
         #expect(try transfer(vhosts: ["shop"]).summary == "users: 1, vhosts: 1, permissions: 2")
     }
 

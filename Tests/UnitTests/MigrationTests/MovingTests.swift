@@ -3,7 +3,7 @@ import Migration
 import Testing
 
 @Suite struct SchedulingTests {
-    @Test func onlyQueuesThatConsumingDrainsSafelyGetAShovel() throws {
+    @Test func onlyQueuesThatCanBeDrainedSafelyGetAShovel() throws {
         let queues = [
             queue("a"), queue("b", ["auto_delete": true]), queue("c", ["exclusive": true]),
             queue("d", ["type": "stream"]), queue("amq.gen-1"), queue("has-one"), queue("new"),
@@ -19,7 +19,7 @@ import Testing
         #expect(state.starts.map(\.name) == ["a"] && state.stops.isEmpty)
     }
 
-    @Test func aQueueThatLosesMessagesWaitsForAConsumer() throws {
+    @Test func queueThatWouldDropMessagesWaitsForAConsumer() throws {
         func starts(_ arguments: JSON, old: Int64, new: Int64, waits: Bool = true) throws -> Bool {
             var options = try options()
             options.waitsForConsumers = waits
@@ -35,7 +35,7 @@ import Testing
         #expect(try starts(["x-max-length": .integer(5), "x-overflow": "reject-publish"], old: 1, new: 0))
     }
 
-    @Test func queuesTakeTurnsAndOnlyIdleOnesGiveWay() throws {
+    @Test func atTheShovelLimitOnlyIdleShovelsAreReplaced() throws {
         var options = try options()
         options.maxShovels = 2
         let queues = [queue("a"), queue("b"), queue("c", messages: 5), queue("d", messages: 5)]
@@ -69,7 +69,7 @@ import Testing
         return states.enumerated().map { watch.observe($0.element, at: .seconds(5 * $0.offset)) }
     }
 
-    @Test func emptyQueuesMustStayEmpty() throws {
+    @Test func queuesMustStayEmptyForTheQuietPeriod() throws {
         let states = try [0, 3, 0, 0, 0].map { try state([queue("q", messages: $0)]) }
         #expect(phases(states) == [.settling, .moving, .settling, .settling, .drained])
     }
@@ -81,7 +81,7 @@ import Testing
         #expect(phases(byShovel) == [.settling, .settling, .settling, .drained])
     }
 
-    @Test func unknownAndUnconfirmedMessagesCount() throws {
+    @Test func unknownCountsAndUnconfirmedMessagesPreventDraining() throws {
         for state in [
             try state([queue("q", messages: nil)]), try state([queue("q", ["state": "down"])]),
             try state([queue("q", ["messages_dlx": .integer(1)])]),
@@ -109,7 +109,7 @@ import Testing
         #expect(watch.moved == 70)
     }
 
-    @Test func aMigrationOfStreamsAloneHasNoFiguresOfQueues() throws {
+    @Test func streamOnlyMigrationReportsNoQueueCounts() throws {
         let streams = [QueueName(vhost: "/", name: "log"): StreamProgress(.complete(end: 120))]
         let progress = MigrationProgress(try state([]), streams: streams, phase: .drained, moved: 0, needsShovels: true)
         #expect(progress.headline == "RabbitMQ is drained: 1 of 1 stream copied.")

@@ -53,7 +53,7 @@ private func delivered(at offset: UInt64, _ sizes: [Int]) -> StreamChunk {
             ("streams", StreamProgress(.notCopied("of a reason"))), ("streams-in-use", StreamProgress(.inUse)),
             ("stream-offsets", StreamProgress(.behind(1), hasUnlistedNames: true)),
         ])
-    func aFindingNamesOnlyItsStreams(code: String, special: StreamProgress) {
+    func findingListsOnlyAffectedStreams(code: String, special: StreamProgress) {
         let findings = StreamChecks([
             QueueName(vhost: "/", name: "plain"): StreamProgress(.behind(1)),
             QueueName(vhost: "/", name: "special"): special,

@@ -9,7 +9,7 @@ import Testing
         var body: [UInt8] = []
     }
 
-    /// Parses input that arrives in pieces of `step` bytes.
+    /// Parses input that arrives in chunks of `step` bytes.
     private func parse(
         _ bytes: [UInt8], _ version: STOMPVersion = .v1_2, step: Int = .max, limits: STOMPLimits = STOMPLimits()
     ) throws(STOMPSyntaxError) -> [Frame] {
@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test(arguments: 0..<100 as Range<UInt64>)
-    func writtenFramesAreParsedBackHoweverTheyAreCut(seed: UInt64) throws {
+    func framesRoundTripInChunksOfAnySize(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         func bytes(from alphabet: [UInt8], upTo count: Int) -> [UInt8] {
             (0..<Int.random(in: 0...count, using: &random)).compactMap { _ in alphabet.randomElement(using: &random) }

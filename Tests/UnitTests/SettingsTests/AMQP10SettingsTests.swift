@@ -32,13 +32,13 @@ import Testing
             ("anonymous_login_user = none\namqp1_0.default_user = bob", nil),
             ("mqtt.default_user = device\nmqtt.allow_anonymous = false", "guest"),
         ] as [(String, String?)])
-    func theAnonymousUser(text: String, user: String?) throws {
+    func resolvesTheAnonymousUser(text: String, user: String?) throws {
         let configuration = try load(text)
         #expect(configuration.broker.amqp10.anonymousUser == user)
         #expect(configuration.warnings == [])
     }
 
-    @Test func theMechanismsDoNotAffectMQTT() throws {
+    @Test func authMechanismsDoNotAffectMQTT() throws {
         #expect(try load("auth_mechanisms.1 = PLAIN").broker.mqtt.anonymousUser == "guest")
     }
 

@@ -2,7 +2,7 @@ import Gateway
 import Settings
 import Testing
 
-/// What `warren config check` tells, and what is taken over from RabbitMQ's files.
+/// The output of `warren config check`, and the handling of RabbitMQ's configuration files.
 @Suite struct ConfigurationCheckTests {
     private func settings(_ lines: [String]) throws -> [Setting] {
         try ConfigurationFile.parse(lines.joined(separator: "\n"), name: "w.conf")
@@ -21,7 +21,7 @@ import Testing
         #expect(try problems(name, "\(size) = 1").isEmpty)
     }
 
-    @Test func tellsEveryError() throws {
+    @Test func reportsEveryError() throws {
         #expect(
             try problems("heartbeat = many", "data_dir = /d", "lag.level = info", "listeners.ssl.default = 5671") == [
                 "w.conf:1: heartbeat = many: expected a number from 0 to 65535",
@@ -32,7 +32,7 @@ import Testing
         #expect(try problems("heartbeat = 10") == [])
     }
 
-    @Test func readsOnBehindALineThatIsNoSetting() {
+    @Test func parsingContinuesAfterAnInvalidLine() {
         var problems: [ConfigurationError] = []
         let settings = ConfigurationFile.read("a = 1\nb\n= 2\nc = 3", name: "w.conf", problems: &problems)
         #expect(settings.map(\.key) == ["a", "c"])
@@ -42,7 +42,7 @@ import Testing
             ])
     }
 
-    @Test func listsWhatCountsAsLinesOfAFile() throws {
+    @Test func listsEffectiveSettingsInFileFormat() throws {
         let made = try settings([
             "heartbeat = 10", "net_ticktime = 60", "default_pass = geheim", "cluster.secret_file = /s",
             "cluster_name = 'a # b'", "heartbeat = 20", "quorum_queue.initial_cluster_size = 5",
@@ -71,7 +71,7 @@ import Testing
         "quorum_queue.commands_soft_limit = 64", "distribution.listener.port_range.min = 1", "net_ticktime = 60",
         "management.rates_mode = basic", "log.connection.level = debug", "prometheus.tcp.port = 15692",
     ])
-    func passesOverWhatHasNoEffect(line: String) throws {
+    func settingsWithoutEffectAreWarnings(line: String) throws {
         let warnings = try ServerConfiguration(settings([line])).warnings
         let key = line.prefix { $0 != " " }
         #expect(warnings.count == 1)
@@ -88,12 +88,12 @@ import Testing
         ("ssl_options.password = encrypted:abc", "expected the plain password"),
         ("ssl_options.crl_check = true", "revocation lists are not checked"),
     ])
-    func refusesWhatMustNotBePassedOver(line: String, message: String) throws {
+    func refusesSettingsThatAreUnsafeToIgnore(line: String, message: String) throws {
         let found = try problems(line)
         #expect(found.count == 1 && found.first?.contains(message) == true, "\(found)")
     }
 
-    @Test func takesTheLogsPlaces() throws {
+    @Test func readsLogDestinations() throws {
         #expect(try ServerConfiguration([]).log.filePath == nil)
         let log = try ServerConfiguration(
             settings([
@@ -108,7 +108,7 @@ import Testing
         #expect(try ServerConfiguration(settings(["log.file = n.log", "log.file = false"])).log.filePath == nil)
     }
 
-    @Test func takesAnotherMemoryThanTheMachines() throws {
+    @Test func totalMemoryOverrideReplacesTheMachinesMemory() throws {
         var configuration = try ServerConfiguration(settings(["total_memory_available_override_value = 1GB"]))
         configuration.resolveLimits(memory: 7)
         #expect(configuration.broker.resourceLimits.memory == 600_000_000)

@@ -2,7 +2,7 @@ import Gateway
 import Settings
 import Testing
 
-/// `rabbitmq.conf` by RabbitMQ's own rules, and as editors save it.
+/// Parsing of `rabbitmq.conf` by RabbitMQ's rules, in the encodings that editors produce.
 @Suite struct ConfigurationGrammarTests {
     private func pairs(_ text: String) throws -> [String] {
         try ConfigurationFile.parse(text, name: "w.conf").map { "\($0.key)=\($0.value)" }
@@ -25,23 +25,23 @@ import Testing
         #expect(try pairs("b = 1\n\(text)\nc = 2") == ["b=1", "a=\(value)", "c=2"])
     }
 
-    @Test func aDotWithinANameHasABackslash() throws {
+    @Test func backslashEscapesADotInAName() throws {
         let configuration = try load("loopback_users.ops\\.admin = true")
         #expect(configuration.broker.logins.loopbackUsers == ["guest", "ops.admin"])
     }
 
-    @Test func countsTheLinesOfLongValues() throws {
+    @Test func lineNumbersAccountForMultilineValues() throws {
         let settings = try ConfigurationFile.parse("a = '''\n1\n2'''\r\nb = 1", name: "w.conf")
         #expect(settings.map(\.origin) == ["w.conf:1", "w.conf:4"])
     }
 
-    @Test func namesErlangTerms() throws {
+    @Test func refusesErlangTermFiles() throws {
         let terms = "%% RabbitMQ's\n\n[\n  {rabbit, [{tcp_listeners, [5673]}]}\n].\n"
         let error = #expect(throws: ConfigurationError.self) { try ConfigurationFile.parse(terms, name: "w.conf") }
         #expect(error?.description.hasPrefix("w.conf: contains Erlang terms") == true)
     }
 
-    @Test func warnsWhereAReadingIsNotWhatItSeems() throws {
+    @Test func warnsAboutQuotesAndHashesInPasswords() throws {
         let quoted = try load("default_pass = \"abc\"")
         #expect(quoted.firstUser.password == "\"abc\"")
         #expect(quoted.warnings.first?.hasPrefix("w.conf:1: default_pass: double quotes are part of the value") == true)
@@ -52,8 +52,8 @@ import Testing
         #expect(try load("heartbeat = 60#seconds").warnings == [])
     }
 
-    /// Nothing that works with double quotes stops doing so, and nobody loses his store or his cluster's secret.
-    @Test func keepsWhatOnlyWarrenKnows() throws {
+    /// Double quotes and `#` must not change the data directory or the cluster secret of an existing installation.
+    @Test func warrenOnlyKeysNumbersAndPathsKeepLenientParsing() throws {
         let configuration = try load(
             """
             data_dir = "/var/lib/a b"
@@ -81,7 +81,7 @@ import Testing
     ]
 
     @Test(arguments: saved)
-    func readsWhatEditorsSave(bytes: [UInt8]) {
+    func readsByteOrderMarksUTF16AndAllLineEndings(bytes: [UInt8]) {
         var problems: [ConfigurationError] = []
         let entries = ConfigurationFile.entries(bytes, name: "w.conf", problems: &problems)
         let values = entries.map { entry in
@@ -91,7 +91,7 @@ import Testing
         #expect(values == ["w.conf:1 30", "w.conf:2 b\u{FC}ro"] && problems.isEmpty)
     }
 
-    @Test func saysWhichLineHasAnotherEncoding() {
+    @Test func reportsTheLineWithInvalidUTF8() {
         var problems: [ConfigurationError] = []
         let bytes = Array("# caf".utf8) + [0xE9] + Array("\ndefault_user = caf".utf8) + [0xE9]
         #expect(ConfigurationFile.entries(bytes, name: "w.conf", problems: &problems).isEmpty)
@@ -101,7 +101,7 @@ import Testing
         #expect(problems.map(\.description) == ["w.conf: is not a text file"])
     }
 
-    @Test func seesTypographicQuotes() throws {
+    @Test func handlesTypographicQuotes() throws {
         let configuration = try load("heartbeat = \u{201C}30\u{201D}\ndefault_pass = \u{2018}abc\u{2019}")
         #expect(configuration.broker.heartbeatSeconds == 30)
         #expect(configuration.warnings.count == 1)
@@ -121,7 +121,7 @@ import Testing
         return settings.map { "\($0.key)=\($0.value)" } + problems.map(\.description)
     }
 
-    @Test func readsWhatAFileIncludes() {
+    @Test func readsIncludedFiles() {
         let files = [
             "/e/w.conf": "a = 1\ninclude d/*.conf\ninclude b.txt # once\na = 2", "/e/d/2.conf": "c = 2",
             "/e/d/1.conf": "c = 1", "/e/d/3.off": "c = 3", "/e/b.txt": "b = 1",
@@ -131,7 +131,7 @@ import Testing
         #expect(read(["/e/w.conf": "include w.conf"]).last?.contains("include each other") == true)
     }
 
-    @Test func findsWhatAValueRefersTo() {
+    @Test func substitutesFilesVariablesAndOtherKeys() {
         let files = [
             "/e/w.conf": "default_pass = $(<secret)\ndefault_user = $(USER_NAME)\ncluster_name = x-$( default_user )",
             "/e/secret": "sesame\n",

@@ -3,7 +3,7 @@ import Settings
 @_spi(Reflection) import Swift
 import Testing
 
-/// The page *Configuration* and the code know the same keys and defaults.
+/// The *Configuration* page of the manual lists the same keys and defaults as the code.
 @Suite struct ConfigurationPageTests {
     private static let path = "docs/reference/configuration.md"
     /// The sections that the page abbreviates as `WEB`.
@@ -13,7 +13,7 @@ import Testing
 
     private struct Row {
         var key: String
-        /// Nil where the page describes it in words, or there is none.
+        /// Nil if the page describes the default in words, or if there is no default.
         var defaultValue: String?
     }
 
@@ -49,15 +49,15 @@ import Testing
         return [row] + inherited
     }
 
-    /// What stands between the backticks of a cell that has nothing else.
+    /// The text between the backticks, if the cell is a single code span.
     private func code(_ cell: String) -> String? {
         let inside = cell.dropFirst().dropLast()
         guard cell.count > 2, cell.first == "`", cell.last == "`", !inside.contains("`") else { return nil }
         return String(inside)
     }
 
-    /// A key as the page names it: `nodes.1` is `nodes.N`.
-    private func general(_ key: String) -> String {
+    /// The key as the page writes it: `nodes.1` becomes `nodes.N`.
+    private func documentedForm(_ key: String) -> String {
         if key.hasPrefix("loopback_users.") { return "loopback_users.USER" }
         if key.hasPrefix("default_user_tags.") { return "default_user_tags.TAG" }
         guard let dot = key.lastIndex(of: "."), Int(key[key.index(after: dot)...]) != nil else { return key }
@@ -69,7 +69,7 @@ import Testing
         !name.hasPrefix("has") && name != "isConfigured" && name != "warnings"
     }
 
-    /// A value with all its parts. Sets are sorted, and an element that a list repeats counts once.
+    /// A recursive description of a value. Sets are sorted, and repeated list elements appear once.
     private func text(_ value: Any) -> String {
         let mirror = Mirror(reflecting: value)
         guard !mirror.children.isEmpty else { return "\(value)" }
@@ -92,13 +92,13 @@ import Testing
 
     @Test func everyKeyIsOnThePageOnce() throws {
         let listed = try rows().map(\.key)
-        let known = Set(ServerConfiguration.keys.map(general))
+        let known = Set(ServerConfiguration.keys.map(documentedForm))
         for key in known.subtracting(listed).sorted() { Issue.record("\(key) is missing in \(Self.path)") }
         for key in Set(listed).subtracting(known).sorted() { Issue.record("\(key) of \(Self.path) is no key") }
         #expect(Set(listed).count == listed.count)
     }
 
-    @Test func theDefaultsAreTheCodes() throws {
+    @Test func documentedDefaultsMatchTheCode() throws {
         let without = text(ofFields: try ServerConfiguration([]))
         #expect(without.count > 20)
         let settings = try rows().compactMap { row in

@@ -4,14 +4,14 @@ import Replication
 import Settings
 import Testing
 
-/// What becomes of RabbitMQ's keys.
+/// How RabbitMQ's configuration keys are handled.
 @Suite struct ConfigurationTakeoverTests {
     private func load(_ lines: String...) throws -> ServerConfiguration {
         try ServerConfiguration(ConfigurationFile.parse(lines.joined(separator: "\n"), name: "w.conf"))
     }
 
-    /// Each works, has no effect, or is refused with a reason.
-    @Test func knowsEveryKey() {
+    /// Each key works, has no effect, or is refused with a reason.
+    @Test func recognizesEveryRabbitMQKey() {
         #expect(ConfigurationKeys.all.count == 581)
         for key in ConfigurationKeys.all {
             let setting = Setting(key: key, value: "true", origin: "w.conf:1")
@@ -31,9 +31,9 @@ import Testing
         "ssl_options.ciphers.1 = TLS_AES_256_GCM_SHA384", "default_queue_type = rabbit_classic_queue",
         "default_user_tags.management = true", "default_permissions.write = ^a",
     ])
-    func takesWhatRabbitMQTakes(line: String) throws { #expect(try load(line).warnings == []) }
+    func acceptsValidRabbitMQSettings(line: String) throws { #expect(try load(line).warnings == []) }
 
-    @Test func noNodeTagStopsTheStart() throws {
+    @Test func invalidNodeTagsAreOnlyWarnings() throws {
         let tagged = try load("node_tags.az = eu-1a", "node_tags.rack = 4")
         #expect(tagged.shard.zone == "eu-1a" && tagged.warnings.count == 1)
         for value in ["", String(repeating: "z", count: 256)] {
@@ -48,12 +48,12 @@ import Testing
         #expect(warning.contains("always spread by node_tags.az"))
     }
 
-    @Test func anEmptyZoneVariableIsNoSetting() {
+    @Test func emptyZoneVariableIsIgnored() {
         #expect(ConfigurationFile.environment(["WARREN_NODE_TAGS_AZ": ""], keys: ["node_tags.az"]).isEmpty)
         #expect(ConfigurationFile.environment(["WARREN_NODE_TAGS_AZ": "a"], keys: ["node_tags.az"]).count == 1)
     }
 
-    @Test func noLimitIsTheLargest() throws {
+    @Test func unlimitedMapsToTheMaximumValue() throws {
         let broker = try load(
             "channel_max = 0", "frame_max = 0", "max_connections = infinity", "consumer_timeout = infinity"
         ).broker
@@ -64,8 +64,8 @@ import Testing
         #expect(large.broker.maxMessageSize == 100 << 20 && large.warnings.count == 1)
     }
 
-    /// What a file says twice has one meaning, whatever the order of its lines; what comes later than files wins.
-    @Test func someKeysCountAboveOthers() throws {
+    /// Within files, precedence does not depend on the order of lines. A command-line argument overrides the files.
+    @Test func someKeysTakePrecedenceOverOthers() throws {
         let text = "listeners.tcp = none\nlisteners.tcp.default = 5672"
         let file = try ConfigurationFile.parse(text, name: "w.conf")
         let configuration = try ServerConfiguration(file)
@@ -78,7 +78,7 @@ import Testing
         #expect(try ServerConfiguration(file + [argument]).listeners.amqp.plain.addresses.map(\.port) == [5_673])
     }
 
-    @Test func servesManagementByItsOlderKeys() throws {
+    @Test func supportsLegacyManagementListenerKeys() throws {
         let plain = try load("management.listener.port = 1", "management.listener.ssl = false")
         #expect(plain.plainManagement?.port == 1 && plain.secureManagement == nil)
         let secure = try load(
@@ -88,7 +88,7 @@ import Testing
         #expect(secure.managementTLS.certificateFile == "c" && secure.managementTLS.keyFile == "k")
     }
 
-    @Test func suitesOfTLS13NeedThatVersion() throws {
+    @Test func cipherSuitesDetermineTheTLSVersions() throws {
         let new = "ssl_options.ciphers.1 = TLS_AES_256_GCM_SHA384"
         #expect(try load(new).tls.versions == [.tls13])
         let both = try load(new, "ssl_options.ciphers.2 = AES128-SHA").tls
@@ -98,7 +98,7 @@ import Testing
         #expect(throws: ConfigurationError.self) { try load(old, "ssl_options.versions.1 = tlsv1.2") }
     }
 
-    @Test func variablesOfRabbitMQMakeTheFirstUser() throws {
+    @Test func rabbitMQEnvironmentVariablesSetTheDefaultUser() throws {
         let variables = ["RABBITMQ_DEFAULT_USER": "app", "RABBITMQ_DEFAULT_PASS": "s3cret", "RABBITMQ_NODENAME": "a"]
         let keys = ServerConfiguration.keys
         let user = try ServerConfiguration(ConfigurationFile.environment(variables, keys: keys)).firstUser
@@ -107,7 +107,7 @@ import Testing
         #expect(try ServerConfiguration(ConfigurationFile.environment(both, keys: keys)).firstUser.password == "own")
     }
 
-    @Test func tellsOfVariablesThatAreNearlySettings() {
+    @Test func warnsAboutMisspelledEnvironmentVariables() {
         let variables = [
             "WARREN_DEFAULT_PASSWORD": "x", "WARREN_HEARTBAET": "1", "WARREN_LOOPBACK_USERS_ADMIN": "true",
             "WARREN_HEARTBEAT": "1", "WARREN_PORT_OFFSET": "100", "PATH": "",
@@ -120,18 +120,18 @@ import Testing
             ])
     }
 
-    @Test func aUserWithTheDefaultPasswordIsWorthALine() throws {
+    @Test func warnsAboutACustomUserWithTheDefaultPassword() throws {
         let line = "w.conf:1: default_user: the password is 'guest', because default_pass is not set"
         #expect(try load("default_user = admin").warnings == [line])
         #expect(try load("default_user = admin", "default_pass = x").warnings == [])
     }
 
-    @Test func onePlaceIsListenedAtOnce() throws {
+    @Test func duplicateListenerAddressesAreMerged() throws {
         let both = try load("listeners.tcp.default = 5672", "listeners.tcp.1 = 5672", "listeners.tcp.2 = 5673")
         #expect(both.listeners.amqp.plain.addresses.map(\.port) == [5_672, 5_673])
     }
 
-    @Test func keysOfCertificatesAreHidden() {
+    @Test func privateKeysAreHiddenInErrors() {
         let error = #expect(throws: ConfigurationError.self) { try load("ssl_options.key.RSAPrivateKey = MIIE") }
         #expect(error?.description.contains("MIIE") == false)
     }

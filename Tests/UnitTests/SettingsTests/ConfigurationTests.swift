@@ -30,7 +30,7 @@ import Testing
         #expect(try pairs("a = 'b # c'  # d") == ["w.conf:1 a=b # c"])
     }
 
-    @Test func takesLineEndsOfEverySystem() throws {
+    @Test func acceptsLFAndCRLF() throws {
         #expect(try pairs("a = 1\r\nb = 2\nc = 3\r\n") == ["w.conf:1 a=1", "w.conf:2 b=2", "w.conf:3 c=3"])
     }
 
@@ -38,7 +38,7 @@ import Testing
         ("a = 1\nnonsense", "w.conf:2: expected 'key = value', found 'nonsense'"),
         ("\n = 1", "w.conf:2: a key is missing before '='"),
     ])
-    func namesTheLineThatIsNoSetting(text: String, message: String) {
+    func reportsTheLineOfASyntaxError(text: String, message: String) {
         let error = #expect(throws: ConfigurationError.self) { try ConfigurationFile.parse(text, name: "w.conf") }
         #expect(error?.description == message)
     }
@@ -64,10 +64,10 @@ import Testing
 
     // MARK: Clients
 
-    private func everywhere(_ port: Int) -> ListenAddress { ListenAddress(host: "::", port: port) }
+    private func wildcard(_ port: Int) -> ListenAddress { ListenAddress(host: "::", port: port) }
 
     @Test(arguments: [(1, 1, 1), (3, 1, 1), (4, 2, 1), (8, 4, 2), (16, 8, 5), (192, 16, 8)])
-    func threadsFollowTheProcessors(processors: Int, shards: Int, loops: Int) throws {
+    func threadCountsScaleWithProcessorsAndMemory(processors: Int, shards: Int, loops: Int) throws {
         var chosen = try load("heartbeat = 5")
         chosen.resolveThreads(processors: processors, memory: 64 << 30)
         #expect(chosen.shard.shards == shards && chosen.broker.eventLoops == loops)
@@ -78,7 +78,7 @@ import Testing
         #expect(chosen.shard.shards == 1 && chosen.broker.eventLoops == 1)
     }
 
-    @Test func listensInSeveralPlaces() throws {
+    @Test func acceptsSeveralListeners() throws {
         let configuration = try load(
             "listeners.tcp.1 = 5672", "listeners.tcp.local = 127.0.0.1:5673", "listeners.tcp.new = :::5674",
             "listeners.tcp.local6 = ::1:5675", "listeners.tcp.1 = [::1]:5676")
@@ -90,7 +90,7 @@ import Testing
         #expect(throws: ConfigurationError.self) { try load("listeners.tcp.1 = unix:/run/w.sock:0") }
     }
 
-    @Test func takesWhatAMQPSNeeds() throws {
+    @Test func readsAMQPSSettings() throws {
         let configuration = try load(
             "listeners.tcp = none", "listeners.ssl.default = 5671", "ssl_options.certfile = c.pem",
             "ssl_options.keyfile = k.pem", "ssl_options.cacertfile = ca.pem", "ssl_options.verify = verify_peer",
@@ -99,7 +99,7 @@ import Testing
             "loopback_users.ann = true", "loopback_users.guest = false", "consumer_timeout = 5000")
         #expect(
             configuration.listeners.amqp.plain.addresses.isEmpty
-                && configuration.listeners.amqp.encrypted.addresses == [everywhere(5_671)])
+                && configuration.listeners.amqp.encrypted.addresses == [wildcard(5_671)])
         #expect(configuration.tls.verifiesPeer && configuration.tls.requiresCertificate)
         #expect(configuration.tls.versions == [.tls13])
         #expect(configuration.broker.logins.mechanisms == [.external, .plain])
@@ -110,13 +110,13 @@ import Testing
 
     private static let certificate = ["ssl_options.certfile = c.pem", "ssl_options.keyfile = k.pem"]
 
-    /// What is not said of the management API is as for AMQPS, in whatever order it stands.
+    /// Unset management TLS options are inherited from `ssl_options`, regardless of the order of lines.
     @Test func servesManagementOverTLS() throws {
         let secure = try load(
             ["management.ssl.port = 443", "management.ssl.keyfile = m.pem", "management.ssl.versions.1 = tlsv1.3"]
                 + ConfigurationTests.certificate + ["ssl_options.versions.1 = tlsv1.2"])
         #expect(secure.plainManagement == nil)
-        #expect(secure.secureManagement == everywhere(443))
+        #expect(secure.secureManagement == wildcard(443))
         #expect(secure.managementTLS.certificateFile == "c.pem" && secure.managementTLS.keyFile == "m.pem")
         #expect(secure.managementTLS.versions == [.tls13] && secure.tls.versions == [.tls12])
         #expect(secure.tls.keyFile == "k.pem")
@@ -127,11 +127,11 @@ import Testing
         #expect(both.advertisedManagement == both.plainManagement)
         let local = try load(
             ["management.tcp.ip = 127.0.0.1", "management.ssl.port = 443"] + ConfigurationTests.certificate)
-        #expect(local.advertisedManagement == everywhere(443))
+        #expect(local.advertisedManagement == wildcard(443))
     }
 
-    /// Who needs a certificate for AMQPS needs one for the console, unless it is said otherwise; that is worth a line.
-    @Test func clientsOfTheManagementAPIMayNeedCertificates() throws {
+    /// The management API inherits the client certificate requirement of AMQPS, with a warning, unless overridden.
+    @Test func managementAPIInheritsTheClientCertificateRequirement() throws {
         let lines =
             ["ssl_options.cacertfile = a.pem", "ssl_options.verify = verify_peer", "management.ssl.port = 443"]
             + ConfigurationTests.certificate + ["ssl_options.fail_if_no_peer_cert = true"]
@@ -166,7 +166,7 @@ import Testing
             "w.conf:2: ssl_options.fail_if_no_peer_cert = true: needs ssl_options.verify = verify_peer"
         ),
     ])
-    func refusesTLSThatWouldNotHold(lines: [String], message: String) {
+    func refusesIncompleteTLSSettings(lines: [String], message: String) {
         let error = #expect(throws: ConfigurationError.self) { try load(lines) }
         #expect(error?.description == message)
     }
@@ -178,12 +178,12 @@ import Testing
         ("ssl_options.ciphers.1 = ALL:!MD5", "expected an OpenSSL cipher suite name"),
         ("ssl_options.verify = yes", "expected verify_peer or verify_none"), ("loopback_users. = true", "unknown key"),
     ])
-    func refusesWhatClientsCannotUse(line: String, message: String) {
+    func refusesInvalidClientSettings(line: String, message: String) {
         let error = #expect(throws: ConfigurationError.self) { try load(line) }
         #expect(error?.description.contains(message) == true, "\(error?.description ?? "")")
     }
 
-    // MARK: Meaning
+    // MARK: Nodes and limits
 
     private func load(_ lines: String...) throws -> ServerConfiguration { try load(lines) }
 
@@ -191,16 +191,16 @@ import Testing
         try ServerConfiguration(ConfigurationFile.parse(lines.joined(separator: "\n"), name: "w.conf"))
     }
 
-    @Test func isASingleNodeWhenNothingIsSaid() throws {
+    @Test func defaultsToASingleNode() throws {
         let configuration = try ServerConfiguration([])
         #expect(configuration.nodes.count == 1)
         #expect(try configuration.ownNode().id == NodeID(1))
-        #expect(configuration.listeners.amqp.plain.addresses == [everywhere(5_672)])
-        #expect(configuration.management == everywhere(15_672))
+        #expect(configuration.listeners.amqp.plain.addresses == [wildcard(5_672)])
+        #expect(configuration.management == wildcard(15_672))
         #expect(configuration.broker.logins.loopbackUsers == ["guest"])
     }
 
-    @Test func findsDefinitionsByAllOfTheirKeys() throws {
+    @Test func acceptsAllKeysForTheDefinitionsPath() throws {
         for key in ["load_definitions", "management.load_definitions", "definitions.local.path"] {
             #expect(try load("\(key) = /etc/d.json").definitions.path == "/etc/d.json")
         }
@@ -239,7 +239,7 @@ import Testing
             "heartbeat = 10", "heartbeat = 20", "listeners.tcp.default = 7000", "cluster_name = east",
             "cluster_formation.classic_config.nodes.1 = old@h", "cluster_formation.classic_config.nodes.1 = warren@h")
         #expect(configuration.broker.heartbeatSeconds == 20)
-        #expect(configuration.listeners.amqp.plain.addresses == [everywhere(7_000)])
+        #expect(configuration.listeners.amqp.plain.addresses == [wildcard(7_000)])
         #expect(configuration.broker.clusterName == "east")
         #expect(configuration.nodes.map(\.name) == ["warren"])
     }
@@ -247,13 +247,13 @@ import Testing
     @Test(arguments: [
         ("vm_memory_high_watermark = 0.4", 400_000), ("vm_memory_high_watermark.relative = 0.25", 250_000),
         ("vm_memory_high_watermark.absolute = 10kB", 10_000), ("vm_memory_high_watermark.relative = 0", 0),
-        // The memory that there is bounds an absolute limit.
+        // An absolute limit is capped at the total memory.
         ("vm_memory_high_watermark.absolute = 2GB", 1_000_000),
-        // Whatever the order, as in RabbitMQ.
+        // As in RabbitMQ, the absolute limit wins in either order.
         ("vm_memory_high_watermark.relative = 0.5\nvm_memory_high_watermark.absolute = 1kB", 1_000),
         ("vm_memory_high_watermark.absolute = 1kB\nvm_memory_high_watermark.relative = 0.5", 1_000), ("", 600_000),
     ])
-    func takesMemoryLimits(text: String, bytes: UInt64) throws {
+    func readsMemoryLimits(text: String, bytes: UInt64) throws {
         var configuration = try load(text)
         configuration.resolveLimits(memory: 1_000_000)
         #expect(configuration.broker.resourceLimits.memory == bytes)
@@ -263,7 +263,7 @@ import Testing
         ("", 50_000_000), ("disk_free_limit.absolute = 123", 123), ("disk_free_limit.absolute = 1GB", 1_000_000_000),
         ("disk_free_limit.relative = 1.5", 1_500_000),
     ])
-    func takesDiskLimits(text: String, bytes: UInt64) throws {
+    func readsDiskLimits(text: String, bytes: UInt64) throws {
         var configuration = try load(text)
         configuration.resolveLimits(memory: 1_000_000)
         #expect(configuration.broker.resourceLimits.diskFree == bytes)
@@ -282,21 +282,21 @@ import Testing
     @Test(arguments: [
         "", "MB", "-1", "1.5GB", "1XB", "1kBB", "1iB", "1B", "18446744073709551616", "18446744073709551615kB", "٣",
     ])
-    func refusesWhatIsNoNumberOfBytes(text: String) {
+    func refusesInvalidByteSizes(text: String) {
         let error = #expect(throws: ConfigurationError.self) { try load("", "disk_free_limit.absolute = \(text)") }
         #expect(
             error?.description == "w.conf:2: disk_free_limit.absolute = \(text): expected bytes, or a number with kB, "
                 + "KiB, MB, MiB, GB, GiB, TB, TiB, PB or PiB")
     }
 
-    @Test func takesTheScrubsPace() throws {
+    @Test func readsScrubIntervalAndRate() throws {
         let configuration = try load("scrub_interval = 1500", "scrub_rate = 2MiB")
         #expect(
             configuration.storage.scrub.interval == .milliseconds(1_500) && configuration.storage.scrub.rate == 2 << 20)
         #expect(try load("scrub_interval = 0").storage.scrub.interval == .zero)
     }
 
-    @Test func fitsTheBuffersOfReplicationToTheMemoryLimit() throws {
+    @Test func replicationBuffersScaleWithTheMemoryLimit() throws {
         /// The entry cache, the disk backlog and the read-back budget, in MiB.
         func buffers(_ limit: String) throws -> [Int] {
             var configuration = try load("vm_memory_high_watermark.absolute = \(limit)")
@@ -311,7 +311,7 @@ import Testing
         #expect(try buffers("0") == [1, 1, 1])
     }
 
-    @Test func opensGuestToTheNetworkOnlyWhenToldTo() throws {
+    @Test func guestIsLoopbackOnlyUnlessConfigured() throws {
         #expect(try load("loopback_users = none").broker.logins.loopbackUsers.isEmpty)
         #expect(try load("loopback_users.guest = false").broker.logins.loopbackUsers.isEmpty)
         let both = try load("loopback_users = none", "loopback_users.guest = true")
@@ -384,12 +384,12 @@ import Testing
                 + "cluster_formation.classic_config.nodes.N has this name"
         ),
     ])
-    func saysWhatIsAllowed(line: String, message: String) {
+    func invalidValueErrorsStateTheAllowedValues(line: String, message: String) {
         let error = #expect(throws: ConfigurationError.self) { try load(line) }
         #expect(error?.description == message)
     }
 
-    @Test func namesTheNearestKeyAtAnUnknownOne() throws {
+    @Test func unknownKeyErrorSuggestsTheClosestKey() throws {
         let error = #expect(throws: ConfigurationError.self) { try load("", "hartbeat = 10") }
         #expect(error?.description == "w.conf:2: unknown key 'hartbeat'; did you mean 'heartbeat'?")
     }

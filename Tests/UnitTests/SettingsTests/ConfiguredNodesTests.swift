@@ -3,7 +3,7 @@ import Primitives
 import Settings
 import Testing
 
-/// Which of several nodes a server is, where all have the same name as RabbitMQ's have.
+/// How a server identifies its own node when all nodes have the same name, as is common with RabbitMQ.
 @Suite struct ConfiguredNodesTests {
     private static let nodes = "cluster_formation.classic_config.nodes."
     private static let file = """
@@ -21,21 +21,21 @@ import Testing
     }
 
     @Test(arguments: ["", "\nnode.name = rabbit"])
-    func hostsTellNodesApart(line: String) throws {
+    func nodeIsIdentifiedByHostNameOrAddress(line: String) throws {
         let text = ConfiguredNodesTests.file + line
         #expect(try own(text, on: machine("host1.example.com")) == NodeID(1))
         #expect(try own(text, on: machine("HOST2", addresses: "10.0.0.3")) == NodeID(2))
         #expect(try own(text, on: machine("other", addresses: "10.0.0.3")) == NodeID(3))
     }
 
-    @Test func aFullNameIsEnough() throws {
+    @Test func nodeIsIdentifiedByItsFullName() throws {
         let text = ConfiguredNodesTests.file + "\nnode.name = rabbit@"
         #expect(try own(text + "host2", on: Machine()) == NodeID(2))
         #expect(try own(text + "10.0.0.3", on: machine("host1")) == NodeID(3))
         #expect(try own(ConfiguredNodesTests.file, on: machine("other", "rabbit@host1")) == NodeID(1))
     }
 
-    @Test func saysWhyNodesCannotBeToldApart() {
+    @Test func reportsWhyTheNodeCannotBeIdentified() {
         let error = #expect(throws: ConfigurationError.self) {
             try own("node.name = rabbit\n" + ConfiguredNodesTests.file, on: machine("other"))
         }

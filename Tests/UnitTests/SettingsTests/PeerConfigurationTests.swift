@@ -7,7 +7,7 @@ import Testing
         try ServerConfiguration(ConfigurationFile.parse(lines.joined(separator: "\n"), name: "w.conf"))
     }
 
-    @Test func provesTheFirstSecretAndAcceptsAll() throws {
+    @Test func collectsPeerSecretsWithThePrimaryFirst() throws {
         let both = try load(["cluster.secrets.2 = c", "cluster.secret = a", "cluster.secrets.1 = b"])
         #expect(both.peerSecrets(file: nil) == ["a", "b", "c"])
         #expect(both.peerSecrets(file: "new\r\n old \n\n") == ["new", "old", "b", "c"])
@@ -24,8 +24,8 @@ import Testing
 
     private static let certificate = ["certfile", "keyfile", "cacertfile"].map { "cluster.ssl_options.\($0) = x.pem" }
 
-    /// A half that is missing is no plain text.
-    @Test func encryptionIsWhole() throws {
+    /// Incomplete TLS settings must not fall back to plaintext.
+    @Test func refusesIncompletePeerTLSSettings() throws {
         #expect(try load(PeerConfigurationTests.certificate).encryptsPeers && !load([]).encryptsPeers)
         for missing in 0..<3 {
             var lines = PeerConfigurationTests.certificate
@@ -38,10 +38,10 @@ import Testing
     @Test(arguments: [
         nodes("127.0.0.1", "127.0.0.2"), nodes("[::1]:7"), nodes("localhost"),
         nodes("10.0.0.1") + ["cluster.allow_unencrypted = true"], [], nodes("10.0.0.1") + certificate,
-        // Nobody can prove a secret that was made up, so nothing is ever said.
+        // A lone node without a secret generates one, so no peer can authenticate and no data is sent.
         ["cluster_formation.classic_config.nodes.1 = warren@10.0.0.1"],
     ])
-    func startsWhereNobodyListens(lines: [String]) throws { try load(lines).checkPeerEncryption() }
+    func allowsLoopbackTLSOrOptedOutPeers(lines: [String]) throws { try load(lines).checkPeerEncryption() }
 
     @Test(arguments: [
         nodes("10.0.0.1"), nodes("broker-1.example"), nodes("0.0.0.0"),

@@ -12,11 +12,11 @@ import Testing
     @Test(arguments: ["default_pass", "cluster.secrets.1", "auth_http.user_path", "future.pin", "heartbeat.pin"])
     func hidesAllOtherKeys(key: String) { #expect(shown(key, "1234") == nil) }
 
-    @Test func showsSwitchesButNoPasswordThatLooksLikeOne() {
+    @Test func showsBooleansExceptForPasswords() {
         #expect(shown("auth_ldap.use_ssl", "true") == "true")
         #expect(shown("default_pass", "true") == nil)
     }
 
     @Test(arguments: ["amqp://user:word@host", "name\nword", "name default_pass = word"])
-    func hidesASecretThatStraysIntoAListedKey(value: String) { #expect(shown("cluster_name", value) == nil) }
+    func hidesASecretEmbeddedInAListedKeysValue(value: String) { #expect(shown("cluster_name", value) == nil) }
 }

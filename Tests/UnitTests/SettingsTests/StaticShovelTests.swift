@@ -35,7 +35,7 @@ import Topology
          {publish_fields, [{exchange, <<>>}, {routing_key, <<"q">>}]}]
         """,
     ])
-    func bothFormsOfRabbitMQGetADurableQueue(term: String) throws {
+    func bothRabbitMQFormatsGetADurableQueue(term: String) throws {
         let declaration: TopologyArguments = [
             "method": .string("queue.declare"), "queue": .string("shovel: a.b"), "durable": .bool(true),
             "arguments": .table(["x-expires": .int(86_400_000)]),
@@ -48,7 +48,7 @@ import Topology
         #expect(try configuration(["a.b": term]).staticShovels.definitions == ["a.b": .table(expected)])
     }
 
-    @Test func aMistakeIsReportedAndStopsNothing() throws {
+    @Test func invalidShovelIsOnlyAWarning() throws {
         let configuration = try configuration(["invalid.src-queue": "a", "malformed": "[{source"])
         #expect(configuration.staticShovels.definitions == ["invalid": nil, "malformed": nil])
         #expect(configuration.warnings.count { $0.contains("has no effect") } == 2)

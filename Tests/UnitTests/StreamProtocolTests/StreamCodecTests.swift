@@ -143,7 +143,7 @@ private func decoded<Value>(_ bytes: [UInt8], _ decode: (StreamFrame) throws -> 
         #expect(entries == [[0, 0, 0, 0], [0, 0, 0, 1, 9], [0, 0, 0, 2, 9, 9]])
     }
 
-    @Test func aConfirmListsEveryIDOfItsRuns() throws {
+    @Test func confirmListsEveryIDOfItsRanges() throws {
         let bytes = encoded { $0.writeStreamConfirm(publisher: 1, ids: [3...5, UInt64.max...UInt64.max, 0...0]) }
         let ids = try decoded(bytes) { frame in
             let confirm = try StreamConfirmFrame(frame)

@@ -1,4 +1,4 @@
-/// A folder of `Sources`, from the bottom up.
+/// A layer, which is a folder of `Sources`. The cases are ordered from the lowest layer up.
 enum Layer: Comparable, CaseIterable {
     case base, formats, machines, clustering, broker, adapters, server, clients, programs
 
@@ -9,8 +9,8 @@ enum Layer: Comparable, CaseIterable {
         self = layer
     }
 
-    /// No adapter imports another, and clients see a broker only from the outside. The broker and the adapters do not
-    /// import `Clustering`, so that they compile beside it; `GatewayHost` is the exception.
+    /// No adapter imports another, and clients use a broker only through its protocols. The broker and the adapters do
+    /// not import `Clustering`, so that they compile in parallel with it; `GatewayHost` is the exception.
     func mayImport(_ other: Layer) -> Bool {
         switch self {
         case .broker: other <= self && other != .clustering
@@ -59,20 +59,20 @@ enum Arrows {
         "NodeTypes": ["QuorumQueue", "QueueClient"],
     ]
 
-    /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
+    /// Modules without clocks, randomness, I/O, threads or event loops. Time and entropy are passed in as arguments.
     static let pure: Set = [
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
         "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
         "AMQPServer", "AMQP10Server", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
         "StreamServer", "Links", "NodeTypes", "ClientObserver",
     ]
-    /// Pure but for the files in their `Shell` folder.
+    /// Modules that are pure except for the files in their `Shell` folder.
     static let pureCore: Set = [
         "LogStore", "PeerLink", "Replication", "Gateway", "Migration", "Authentication", "Discovery",
         "Networking", "GatewayHost",
     ]
 
-    /// Libraries of a target; for one with a pure core, those of the core.
+    /// The external libraries that a target may import. For a target with a pure core, this applies to the core.
     static let libraries: [String: Set<String>] = [
         "Topology": ["HashTreeCollections"],
         "QuorumQueue": ["HeapModule"],
@@ -111,7 +111,7 @@ enum Arrows {
         ],
     ]
 
-    /// What the shell of a target has besides.
+    /// The additional libraries that the `Shell` folder of a target may import.
     static let shellLibraries: [String: Set<String>] = [
         "LogStore": ["Glibc", "Musl", "Synchronization"],
         "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],

@@ -1,6 +1,6 @@
-/// What a Swift file declares outside of the bodies of functions.
+/// The declarations of a Swift file, excluding those in function bodies.
 struct Declarations {
-    /// As a link names them, from the module on: `Raft/RaftCore/propose(_:into:)`.
+    /// Symbol paths as DocC links write them, starting with the module: `Raft/RaftCore/propose(_:into:)`.
     private(set) var symbols: [String] = []
 
     init(_ file: SourceFile) {
@@ -13,7 +13,7 @@ struct Declarations {
         "var", "let", "case", "func", "init", "deinit", "subscript", "typealias", "associatedtype", "import",
     ]
 
-    /// Notes the declarations among the tokens of one scope.
+    /// Records the declarations among the tokens of one scope.
     private mutating func read(_ indices: [Int], of tokens: Tokens, scope: [String]) {
         let words = indices.map { tokens[$0] }
         let starts = Declarations.starts(in: words)
@@ -44,7 +44,8 @@ struct Declarations {
         }
     }
 
-    /// Where declarations begin. A keyword may also be a name, a member (`.init`) or a modifier (`class var`).
+    /// The indices at which declarations begin. A keyword may instead be a name, a member (`.init`) or a modifier
+    /// (`class var`).
     private static func starts(in words: [String]) -> [Int] {
         var starts: [Int] = []
         for (index, word) in words.enumerated() where typeKeywords.contains(word) || memberKeywords.contains(word) {
@@ -57,8 +58,8 @@ struct Declarations {
 }
 
 extension Tokens {
-    /// `(_:into:)` for the parameters that begin at `index`; nothing where none do. `byName`: a parameter without a
-    /// label of its own has its name for one, as it has not in a subscript.
+    /// The labels, such as `(_:into:)`, of the parameter list at `index`; empty if there is no list. With `byName`, a
+    /// parameter without an explicit label uses its name as the label. Subscripts do not.
     fileprivate func labels(at index: Int, byName: Bool) -> String {
         guard self[index] == "(" else { return "" }
         let labels = inside(index).map { self[$0] }.split(separator: ",").map { parameter in

@@ -13,10 +13,10 @@ struct Page {
 
     var path: String
     private(set) var links: [(line: Int, link: Link)] = []
-    /// Of the headings.
+    /// The anchors of the page's headings.
     private(set) var anchors: Set<String> = []
 
-    /// The target whose folder it lies in.
+    /// The target whose folder contains the page.
     var module: String? { path.hasPrefix("Sources/") ? String(path.split(separator: "/")[2]) : nil }
     var isComments: Bool { path.hasSuffix(".swift") }
 
@@ -41,7 +41,7 @@ struct Page {
         }
     }
 
-    /// As GitHub makes it of a heading. DocC's differs in its capitals.
+    /// The anchor that GitHub generates for a heading. DocC's anchor differs only in case.
     static func anchor(_ heading: Substring) -> String {
         String(
             heading.lowercased().map { $0 == " " ? "-" : $0 }.filter { $0.isLetter || $0.isNumber || "-_".contains($0) }
@@ -69,7 +69,7 @@ struct Page {
         return links
     }
 
-    /// Code ends at a run of as many backticks as began it.
+    /// A code span ends at a run of as many backticks as opened it.
     private static func takeCode(from rest: inout Substring, closedBy ticks: Int) -> Substring? {
         var search = rest
         while let index = search.firstIndex(of: "`") {
@@ -83,15 +83,15 @@ struct Page {
     }
 }
 
-/// All that a link may lead to.
+/// Everything that a link may point to.
 struct LinkTargets {
     var pages: [Page]
-    /// With the modules, and as `Declarations` writes them.
+    /// Module names, and symbol paths as `Declarations` writes them.
     var symbols: Set<String>
     /// Whether there is a file or folder, by its path from the repository's root.
     var exists: (String) -> Bool
 
-    /// Why the link leads nowhere; nothing if it leads somewhere.
+    /// The reason why the link is broken, or nil if it is valid.
     func fault(of link: Page.Link, on page: Page) -> String? {
         switch link {
         case .file(let target):
@@ -106,11 +106,11 @@ struct LinkTargets {
                 name.isEmpty ? page : pages.first { $0.module == page.module && $0.path.hasSuffix("/\(name).md") }
             return found == nil ? "this module has no page \(name)" : fault(ofAnchorIn: target, on: found)
         case .symbol(let target):
-            // Behind a hyphen DocC tells overloads apart.
+            // DocC disambiguates overloads with a suffix after a hyphen.
             let name = String(target.drop { $0 == "/" }.prefix { $0 != "-" })
             let own = (page.module ?? "") + "/"
             if symbols.contains(name) || symbols.contains(own + name) { return nil }
-            // A comment also names what is beside it in its type.
+            // A doc comment may name a sibling member without its type.
             if page.isComments, symbols.contains(where: { $0.hasPrefix(own) && $0.hasSuffix("/" + name) }) {
                 return nil
             }
@@ -126,7 +126,7 @@ struct LinkTargets {
         return "\(page.path) has no heading \(anchor)"
     }
 
-    /// Nothing for what lies outside of the repository.
+    /// Returns nil for a path outside the repository.
     private static func resolve(_ relative: Substring, from path: String) -> String? {
         var parts = relative.hasPrefix("/") ? [] : Array(path.split(separator: "/").dropLast())
         for part in relative.split(separator: "/") where part != "." {

@@ -1,8 +1,8 @@
 import Foundation
 
-/// A Swift source file, cut into what the rules look at.
+/// A Swift source file, with the lines and imports that the rules check.
 struct SourceFile {
-    /// The target that it belongs to.
+    /// The target that contains the file.
     var module: String
     /// Path from the repository's root.
     var path: String
@@ -19,7 +19,7 @@ struct SourceFile {
     }
 
     var isGenerated: Bool { path.hasSuffix("+generated.swift") }
-    /// Part of the thin shell that does what a pure core decided.
+    /// Whether the file is part of the I/O shell around a pure core.
     var isShell: Bool { path.contains("/Shell/") }
 
     /// The line without a comment at its end.
@@ -44,11 +44,11 @@ struct SourceFile {
     }
 }
 
-/// The files that the rules are about.
+/// The files that the rules check.
 struct Repository {
     let root: URL
 
-    /// The repository that this file lies in.
+    /// The repository that contains this file.
     static let this = Repository(
         root: URL(fileURLWithPath: #filePath).resolvingSymlinksInPath().deletingLastPathComponent()
             .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent())
@@ -104,7 +104,7 @@ struct Repository {
             && isDirectory.boolValue
     }
 
-    /// The names at the top: what git tracks, or what is there when git cannot tell.
+    /// The top-level names that git tracks, or the directory's contents if git is unavailable.
     func topLevel() throws -> [String] {
         let tracked = trackedPaths().map { Set($0.map { String($0.prefix { $0 != "/" }) }) }
         return try tracked?.sorted() ?? FileManager.default.contentsOfDirectory(atPath: root.path).sorted()

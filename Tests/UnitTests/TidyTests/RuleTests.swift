@@ -1,6 +1,6 @@
 import Testing
 
-/// A rule that notices nothing would pass for ever: each one is shown what it forbids.
+/// Runs each rule on input that it must reject, because a rule that detects nothing would always pass.
 @Suite struct RuleTests {
     private func file(_ path: String, _ text: String) -> SourceFile {
         SourceFile(module: String(path.split(separator: "/")[2]), path: path, text: text)
@@ -31,7 +31,7 @@ import Testing
         ("Sources/Adapters/AMQPServer/X.swift", "import GatewayHost"),
         ("Sources/Unknown/Unknown/X.swift", "import Primitives"),
     ])
-    func forbiddenImports(_ path: String, _ text: String) {
+    func reportsForbiddenImports(_ path: String, _ text: String) {
         #expect(Rules.arrows(file(path, text)).count == 1)
     }
 
@@ -44,11 +44,11 @@ import Testing
         ("Sources/Programs/warren/X.swift", "import ArgumentParser\nimport Gateway"),
         ("Sources/Broker/GatewayHost/X.swift", "import Gateway\nimport Replication"),
     ])
-    func allowedImports(_ path: String, _ text: String) {
+    func acceptsAllowedImports(_ path: String, _ text: String) {
         #expect(Rules.arrows(file(path, text)) == [])
     }
 
-    @Test func impureNames() {
+    @Test func reportsImpureNamesInPureModules() {
         let text = """
             let a = Int.random(in: 0..<3)
             let b = Int.random(in: 0..<3, using: &generator)
@@ -61,7 +61,7 @@ import Testing
         #expect(Rules.purity(file("Sources/Server/Management/X.swift", text)) == [])
     }
 
-    @Test func namesOfTheWire() {
+    @Test func reportsAMQPWireNamesInProtocolNeutralModules() {
         let text = """
             func a() throws(AMQPError) {}
             let b = QueueDeclaration(BasicProperties(), HTTPRequest.Method.get)  // QueueDeclare
@@ -73,12 +73,12 @@ import Testing
         #expect(Rules.neutrality(file("Sources/Adapters/AMQPServer/X.swift", text)) == [])
     }
 
-    @Test func forced() {
+    @Test func reportsForcedTriesAndCasts() {
         let text = "let a = try! f()\nlet b = try? f()\nlet c = d as! Int  // so\n// try!"
         #expect(Rules.force(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [1, 3])
     }
 
-    @Test func unconditionalTestHooks() {
+    @Test func reportsUnconditionalTestHooks() {
         let text = """
             guard !planted(.votesBlindly) else { return }
             planted.activeBug = bug
@@ -96,13 +96,13 @@ import Testing
         #expect(Rules.testHooks(file("Sources/Programs/Simulation/X.swift", text)) == [])
     }
 
-    @Test func longLines() {
+    @Test func reportsLongLines() {
         let text = [119, 120, 121].map { String(repeating: "ü", count: $0) }.joined(separator: "\n")
         #expect(Rules.width(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [3])
         #expect(Rules.width(file("Sources/Formats/AMQP/X+generated.swift", text)) == [])
     }
 
-    @Test func promisedWork() {
+    @Test func reportsToDoComments() {
         let text = "let a = 1\n// FIX" + "ME later"
         #expect(Rules.promises(file("Sources/Machines/Raft/X.swift", text)).map(\.line) == [2])
     }
@@ -136,7 +136,7 @@ import Testing
         "``Core/gone``", "``Core/propose(_:into:)``", "``Core/propose(entry:into:then:)``", "``Core/term()``",
         "``Core/Role/follower(of:)``", "`code` and ` ``` ` before ``Gone``", "- a list\n    goes on with ``Gone``",
     ])
-    func brokenLinks(_ text: String) {
+    func reportsBrokenLinks(_ text: String) {
         #expect(Rules.links(Page(path: "Sources/Machines/Raft/Raft.docc/Raft.md", text: text), to: targets).count == 1)
     }
 
@@ -148,18 +148,18 @@ import Testing
         "``Core/Role/leader``",
         "``Core/Role/follower(_:of:)``", "``Core/term-swift.property``",
     ])
-    func soundLinks(_ text: String) {
+    func acceptsValidLinks(_ text: String) {
         let page = Page(path: "Sources/Machines/Raft/Raft.docc/Raft.md", text: text)
         #expect(page.links.count == 1)
         #expect(Rules.links(page, to: targets) == [])
     }
 
-    @Test func codeHasNoLinks() {
+    @Test func ignoresLinksInCode() {
         let text = "`[a](b)` and `<doc:C>`\n\n    [a](b)\n    ``D``\n```swift\nlist[0](e)\n```"
         #expect(Page(path: "README.md", text: text).links.isEmpty)
     }
 
-    @Test func linksInComments() {
+    @Test func checksLinksInDocComments() {
         let text = "/// ``term`` and ``Role/leader``\nlet a = \"``Gone``\"\n    /// ``propose(_:)``"
         let page = Page(commentsOf: file("Sources/Machines/Raft/Y.swift", text))
         #expect(

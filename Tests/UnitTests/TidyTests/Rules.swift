@@ -1,6 +1,6 @@
 import Foundation
 
-/// A rule's finding: where and what.
+/// A rule violation and its location.
 struct Finding: Hashable, CustomStringConvertible {
     var path: String
     var line: Int
@@ -9,7 +9,7 @@ struct Finding: Hashable, CustomStringConvertible {
     var description: String { "\(path):\(line): \(reason)" }
 }
 
-/// The rules about single files; each returns what breaks it.
+/// Rules that check a single file. Each returns the file's violations.
 enum Rules {
     static func arrows(_ file: SourceFile) -> [Finding] {
         file.imports.filter { !Arrows.allows($0.module, in: file) }.map {
@@ -17,7 +17,7 @@ enum Rules {
         }
     }
 
-    /// Names that bring a clock, chance or a thread into pure code without an import.
+    /// Names that bring a clock, randomness or a thread into pure code without an import.
     private static let impure = [
         "SystemRandomNumberGenerator", ".randomElement()", ".shuffled()", ".shuffle()", "ContinuousClock",
         "SuspendingClock", "Task.", "Task {", "Task(", "Thread(", "DispatchQueue", "DispatchTime", "clock_gettime",
@@ -32,8 +32,8 @@ enum Rules {
         }
     }
 
-    /// What belongs to the wire of AMQP 0-9-1: methods by their classes, frames, reply codes. Properties and field
-    /// tables are those of stored messages, and are for everybody.
+    /// Whether the word names part of the AMQP 0-9-1 wire protocol: a method, a frame or a reply code. Properties and
+    /// field tables are part of stored messages, so every module may use them.
     private static func isWireName(_ word: Substring) -> Bool {
         let names: Set<Substring> = [
             "AMQPError", "ReplyCode", "Method", "MethodID", "Frame", "FrameType", "FrameFormat", "FrameParser",
@@ -51,11 +51,11 @@ enum Rules {
         return verbs.split(separator: " ").contains(verb)
     }
 
-    /// What is true of every adapter speaks none's protocol.
+    /// Code that all protocol adapters share must not use the wire types of AMQP 0-9-1.
     static func neutrality(_ file: SourceFile) -> [Finding] {
         guard ["Gateway", "Management"].contains(file.module) else { return [] }
         return findings(file) { code in
-            // A member of another type, such as `HTTPRequest.Method`, is not meant.
+            // Ignore members of other types, such as `HTTPRequest.Method`.
             let paths = code.split { !$0.isLetter && !$0.isNumber && $0 != "." }
             let name = paths.lazy.map { $0.prefix { $0 != "." } }.first {
                 $0.first?.isUppercase == true && isWireName($0)
@@ -64,13 +64,13 @@ enum Rules {
         }
     }
 
-    /// A bad byte, or a bug, must not end the process by a careless exclamation mark.
+    /// Forbids forced tries and casts, which would crash the process on bad input or a bug.
     static func force(_ file: SourceFile) -> [Finding] {
         findings(file) { code in ["try!", "as!"].first { code.contains($0) }.map { "\($0) ends the process" } }
     }
 
-    /// The packaged server is compiled without `TEST_HOOKS`, which no test build is. Outside the simulator, only code
-    /// under that condition may activate a planted bug or use sabotage; all other code asks `planted(…)`.
+    /// Only the packaged server is compiled without `TEST_HOOKS`. Outside the simulator, only code under that condition
+    /// may activate a planted bug or use sabotage; all other code calls `planted(…)`.
     static func testHooks(_ file: SourceFile) -> [Finding] {
         guard !["Simulation", "Simulator"].contains(file.module) else { return [] }
         var conditions: [Bool] = []

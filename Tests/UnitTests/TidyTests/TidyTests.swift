@@ -18,15 +18,15 @@ import Testing
         }
     }
 
-    @Test func importsFollowTheArrows() throws { try check(["Sources"], Rules.arrows) }
-    @Test func pureCodeHasNoClockAndNoChance() throws { try check(["Sources"], Rules.purity) }
-    @Test func theGatewaySpeaksNoProtocol() throws { try check(["Sources"], Rules.neutrality) }
-    @Test func nothingIsForced() throws { try check(["Sources"], Rules.force) }
+    @Test func importsFollowTheLayering() throws { try check(["Sources"], Rules.arrows) }
+    @Test func pureCodeUsesNoClockRandomnessOrThreads() throws { try check(["Sources"], Rules.purity) }
+    @Test func gatewayIsProtocolNeutral() throws { try check(["Sources"], Rules.neutrality) }
+    @Test func sourcesHaveNoForcedTriesOrCasts() throws { try check(["Sources"], Rules.force) }
     @Test func testHooksAreConditional() throws { try check(["Sources"], Rules.testHooks) }
-    @Test func linesFit() throws { try check(["Sources", "Tests"], Rules.width) }
-    @Test func nothingIsPromised() throws { try check(["Sources", "Tests"], Rules.promises) }
+    @Test func linesFitIn120Columns() throws { try check(["Sources", "Tests"], Rules.width) }
+    @Test func filesHaveNoToDoComments() throws { try check(["Sources", "Tests"], Rules.promises) }
 
-    @Test func linksLeadSomewhere() throws {
+    @Test func documentationLinksAreValid() throws {
         let pages = try Repository.this.pages()
         #expect(pages.flatMap(\.links).count > 100, "no links were found")
         let declared = try TidyTests.declarations.get()["Sources"]?.flatMap(\.symbols) ?? []
@@ -37,13 +37,13 @@ import Testing
         }
     }
 
-    @Test func sourcesHoldsOnlyTheLayers() throws {
+    @Test func sourcesFolderContainsOnlyLayers() throws {
         let folders = try Repository.this.folders(in: "Sources")
         #expect(Set(folders.map(Layer.init(path:))) == Set(Layer.allCases))
     }
 
-    /// Targets of C carry their documentation in the header.
-    @Test func everyModuleHasItsPage() throws {
+    /// C targets are documented in their headers instead.
+    @Test func everyModuleHasADocCPage() throws {
         let shims: Set = ["CCrypto", "CHeap", "CLDAP", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "CResolver"]
         for (target, folder) in try Repository.this.targets(in: "Sources") where !shims.contains(target) {
             let path = "\(folder)/\(target).docc/\(target).md"
@@ -56,7 +56,7 @@ import Testing
         }
     }
 
-    @Test func nothingLiesAround() throws {
+    @Test func repositoryRootHasOnlyKnownEntries() throws {
         let known: Set = [
             "Package.swift", "Package.resolved", "README.md", "Sources", "Tests", "Cluster", "Chaos", "docs",
         ]

@@ -1,10 +1,10 @@
-/// A Swift file as words and signs, without comments and without what is in strings.
+/// The tokens of a Swift file. Comments are omitted, and a string literal is a single token.
 struct Tokens {
     struct Token {
         var start: Int
         var end: Int
         var line: Int
-        /// The number of the token behind this one; for an opening bracket, of that behind its closing one.
+        /// The index of the next token. For an opening bracket, the index of the token after its closing bracket.
         var next: Int
     }
 
@@ -12,7 +12,7 @@ struct Tokens {
     private(set) var all: [Token] = []
 
     init(_ text: String) {
-        // Zeros at the end let the scanner look ahead without asking.
+        // Trailing zeros let the scanner look ahead without bounds checks.
         bytes = Array(text.utf8) + [0, 0, 0, 0]
         all = bytes.withUnsafeBufferPointer { buffer in
             var scanner = Scanner(bytes: buffer.baseAddress!, end: buffer.count - 4)
@@ -31,7 +31,7 @@ struct Tokens {
     /// The tokens that no bracket encloses.
     var outermost: [Int] { siblings(from: 0, to: all.count) }
 
-    /// The tokens between the bracket at `index` and its partner, without what further brackets enclose.
+    /// The tokens between the bracket at `index` and its matching bracket, excluding those in nested brackets.
     func inside(_ index: Int) -> [Int] { siblings(from: index + 1, to: all[index].next - 1) }
 
     private func siblings(from start: Int, to end: Int) -> [Int] {
@@ -98,7 +98,7 @@ private struct Scanner {
             case .sign:
                 if skipLiteral() { break }
                 at += 1
-                // The formatter puts a blank before a comparison, and none before a generic clause.
+                // The formatter puts a space before a comparison operator, but not before a generic clause.
                 if byte == less && start == wordEnd {
                     open.append((index, true))
                 } else if byte == greater && open.last?.isGeneric == true && bytes[start - 1] != minus {
@@ -115,7 +115,7 @@ private struct Scanner {
         at += 1
     }
 
-    /// Passes over a string of any kind, or a pattern in `#/…/#`, if one begins here.
+    /// Skips a string literal of any kind, or a `#/…/#` regex literal, if one begins here.
     private mutating func skipLiteral() -> Bool {
         var hashes = 0
         while bytes[at + hashes] == hash { hashes += 1 }

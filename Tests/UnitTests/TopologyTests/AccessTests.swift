@@ -3,7 +3,7 @@ import Testing
 import Topology
 
 @Suite struct AccessTests {
-    @Test func bootstrapCreatesTheDefaultsOnceInTheLifeOfTheCluster() {
+    @Test func bootstrapCreatesTheDefaultsOnlyOnce() {
         var harness = Harness.bootstrapped()
         #expect(harness.topology.isBootstrapped)
         #expect(harness.topology.virtualHosts.map(\.name) == ["/"])
@@ -16,7 +16,7 @@ import Topology
         #expect(harness.topology.users.isEmpty)
     }
 
-    @Test func usersComeChangeAndGo() {
+    @Test func usersCanBeCreatedChangedAndDeleted() {
         var harness = Harness.bootstrapped()
         let user = UserRecord(name: "a", passwordHash: PasswordHash(password: "x", salt: 1), tags: ["monitoring"])
         #expect(harness.changes(.putUser(user)) == [.userCreated(user)])
@@ -38,7 +38,7 @@ import Topology
         #expect(harness.topology.authenticate(user: "a", password: []) == nil)
     }
 
-    @Test func permissionsNeedBothEndsAndGoWithEither() {
+    @Test func permissionsRequireTheUserAndVirtualHostAndAreDeletedWithTheVirtualHost() {
         var harness = Harness.bootstrapped()
         func set(_ user: String, _ vhost: String) -> TopologyCommand {
             .setPermissions(user: user, vhost: vhost, configure: "^a", write: "", read: ".*")
@@ -76,13 +76,13 @@ import Topology
         #expect(PermissionPattern.isValid(pattern) == (pattern != "["))
     }
 
-    @Test func theDefaultExchangeIsAskedForByItsLongName() {
+    @Test func defaultExchangeIsCheckedAsAmqDefault() {
         let permissions = Permissions(user: "u", vhost: "/", configure: "", write: "^amq\\.default$", read: "")
         #expect(permissions.allows(.write, ""))
         #expect(!permissions.allows(.read, ""))
     }
 
-    @Test func deletingAVirtualHostTakesEverythingInIt() {
+    @Test func deletingAVirtualHostDeletesItsContents() {
         var harness = Harness.bootstrapped()
         let target = harness.declareQueue("q")
         harness.bind("amq.direct", .queue("q"), "k")

@@ -2,13 +2,13 @@ import Primitives
 import Testing
 import Topology
 
-/// Changes that were built on something which others change.
+/// Conditional changes (compare-and-set) whose precondition another node may invalidate.
 @Suite struct BasisTests {
     private var harness = Harness.bootstrapped()
 
     init() { harness.apply(.raiseFeatureLevel(.newest)) }
 
-    @Test mutating func aListThatAnotherNodeChangedIsReadAgain() {
+    @Test mutating func conditionalParameterUpdateIsStaleAfterAConcurrentChange() {
         func add(_ name: String, to known: TopologyValue?) -> TopologyCommand {
             .ifUnchanged(.parameter(name: "names", known), .setParameter(name: "names", .list([.string(name)])))
         }
@@ -18,7 +18,7 @@ import Topology
         #expect(harness.apply(add("b", to: .list([.string("a")]))) == .done)
     }
 
-    @Test mutating func aQueueKeepsTheMembersThatAnotherNodeGaveIt() throws {
+    @Test mutating func conditionalQueueMoveIsStaleAfterAConcurrentMove() throws {
         harness.declareQueue("q")
         let queue = try #require(harness.topology.queue("q", vhost: "/"))
         func move(to node: UInt16, from queue: QueueRecord) -> TopologyCommand {
@@ -36,7 +36,7 @@ import Topology
         #expect(harness.apply(move(to: 1, from: moved)) == .stale)
     }
 
-    @Test mutating func aVirtualHostIsWhatItsLastChangeMadeIt() {
+    @Test mutating func conditionalVirtualHostUpdateRequiresTheCurrentRecord() {
         let old = VirtualHostRecord(name: "v")
         let new = VirtualHostRecord(name: "v", text: "new")
         #expect(harness.apply(.ifUnchanged(.virtualHost(name: "v", nil), .putVirtualHost(old))) == .done)

@@ -59,7 +59,7 @@ import Topology
             id: TopologyRequestID(node: NodeID(9), incarnation: Incarnation(8), counter: 7), command: command)
     }
 
-    @Test(arguments: commands) func roundTrip(_ command: TopologyCommand) throws {
+    @Test(arguments: commands) func commandsRoundTrip(_ command: TopologyCommand) throws {
         let request = CodingTests.request(command)
         var writer = ByteWriter()
         request.encode(into: &writer)
@@ -78,7 +78,7 @@ import Topology
         CodingTests.request(command).encode(into: &writer)
         let bytes = writer.take()
         for count in 1..<bytes.count { CodingTests.expectRefusal(of: bytes[0..<count]) }
-        // With a length that is right for the shorter payload, so that the fields themselves run out.
+        // Use a length prefix that matches the truncated payload, so that decoding fails within the fields.
         let payload = bytes[(bytes.count > 129 ? 2 : 1)..<bytes.count]
         for count in 0..<payload.count {
             var shorter = ByteWriter()
@@ -93,7 +93,7 @@ import Topology
         }
     }
 
-    @Test func garbageIsRefusedOrReadButNeverTraps() {
+    @Test func corruptCommandsNeverTrap() {
         var random = SeededRandom(seed: 3)
         var refused = 0
         for _ in 0..<4_000 {
@@ -114,7 +114,7 @@ import Topology
         #expect(refused > 1_000)
     }
 
-    @Test func aConditionWithinAConditionIsRefused() {
+    @Test func nestedConditionsAreRefused() {
         var command = TopologyCommand.deleteVirtualHost("v")
         for _ in 0..<2 { command = .ifUnchanged(.parameter(name: "g", nil), command) }
         var writer = ByteWriter()
@@ -130,7 +130,7 @@ import Topology
         CodingTests.expectRefusal(of: writer.take())
     }
 
-    @Test func unknownCommandsAreAnsweredAndSkipped() {
+    @Test func unknownCommandsAreSkippedAsUnsupported() {
         var writer = ByteWriter()
         var payload = ByteWriter()
         payload.write(UInt8(1))
@@ -147,7 +147,7 @@ import Topology
         #expect(harness.topology.user("u") == CodingTests.user)
     }
 
-    @Test func argumentsDoNotKnowTheirOrderAndKeepTheFirstOfAName() {
+    @Test func argumentsIgnoreOrderAndKeepTheFirstDuplicate() {
         let a = TopologyArguments([("b", .int(1)), ("a", .int(2)), ("b", .int(3))])
         let b = TopologyArguments([("a", .int(2)), ("b", .int(1))])
         #expect(a == b)

@@ -20,7 +20,7 @@ import Topology
         return topology.deduplication(of: try #require(topology.queue("q", vhost: "/")))
     }
 
-    @Test func valuesMayBeText() throws {
+    @Test func settingsMayBeStrings() throws {
         let found = try rule([
             "x-message-deduplication": .string("true"), "x-cache-ttl": .string("50"), "x-cache-size": .int(.max),
         ])
@@ -36,14 +36,14 @@ import Topology
         #expect(try !rule(unique, policy(["message-deduplication": .bool(false)])).isActive)
     }
 
-    @Test func optingOutNeedsNoFeature() {
+    @Test func disablingDeduplicationNeedsNoFeatureFlag() {
         let off: TopologyArguments = ["message-deduplication": .bool(false)]
         #expect(policy(off).feature == nil)
         #expect(policy(off.setting("cache-ttl", to: .int(1))).feature == .singleMessages)
         #expect(policy(unique).feature == .singleMessages)
     }
 
-    @Test func aMistakeOrAnOlderNodeDiscardsNothing() throws {
+    @Test func invalidSettingsOrAnOldFeatureLevelDisableDeduplication() throws {
         let inactive = [
             try rule(unique.setting("x-deduplication-action", to: .string("newest"))),
             try rule(unique.setting("x-deduplication-header", to: .int(1))),
@@ -54,7 +54,7 @@ import Topology
         #expect(try !rule(unique.setting("x-queue-type", to: .string("stream"))).isActive)
     }
 
-    @Test func anImportKeepsWhatANewPolicyMayNotHave() {
+    @Test func invalidPolicySettingsAreKeptWithAWarningOnImport() {
         let invalid = [
             policy(["cache-size": .int(0)]), policy(unique, .operator),
             policy(["deduplication-action": .string("replace"), "x-cache-ttl": .int(1)]),

@@ -2,9 +2,9 @@ import Primitives
 import Testing
 import Topology
 
-/// Replicas that apply the same entries agree to the byte, whatever the path.
+/// Replicas that apply the same entries have identical state, whether they replay the log or load a snapshot.
 @Suite struct DeterminismTests {
-    /// Random commands over few names, so that they meet.
+    /// Random commands over few names, so that the commands interact.
     static func command(_ random: inout SeededRandom) -> TopologyCommand {
         func name(_ prefix: String, _ bound: UInt64 = 5) -> String { "\(prefix)\(random.next(below: bound))" }
         let vhost = random.oneIn(4) ? name("v", 3) : "/"
@@ -99,7 +99,7 @@ import Topology
         #expect(DeterminismTests.routes(restored) == DeterminismTests.routes(harness.topology))
     }
 
-    /// Everything the router says about every exchange and key in use.
+    /// The routing result for every exchange and key in use.
     private static func routes(_ topology: Topology) -> [[GroupID]] {
         var routes: [[GroupID]] = []
         var buffer = RouteBuffer()
@@ -119,7 +119,7 @@ import Topology
         return routes
     }
 
-    @Test func aSnapshotCutShortOrDamagedIsRefusedOrReadButNeverTraps() throws {
+    @Test func truncatedOrCorruptSnapshotsNeverTrap() throws {
         var random = SeededRandom(seed: 77)
         var harness = Harness.bootstrapped()
         for _ in 0..<60 { harness.apply(DeterminismTests.command(&random)) }
@@ -149,7 +149,7 @@ import Topology
         #expect(harness.topology.changes(to: before).contains(.queueDeleted(store)))
     }
 
-    @Test func copiesAreIndependentAndOldEntriesDoNothing() {
+    @Test func copiesAreIndependentAndReappliedEntriesAreIgnored() {
         var harness = Harness.bootstrapped()
         let before = harness.topology
         harness.declareQueue("q")

@@ -7,14 +7,14 @@ import Topology
             ([], false), ([.messageTracing], true), ([.streams], true), ([.untypedQueueDefaults], false),
             ([.streams, .untypedQueueDefaults], false),
         ] as [([ClusterFeature], Bool)])
-    func onlyAClusterThatNeverHadRabbitMQsDefaultsKeepsTheEarlierOnes(past: [ClusterFeature], keeps: Bool) throws {
+    func earlierDefaultsPersistOnlyInClustersThatPredateTheNewOnes(past: [ClusterFeature], keeps: Bool) throws {
         var harness = Harness.bootstrapped()
         for feature in past { harness.apply(.raiseFeatureLevel(feature.level)) }
         harness.apply(.raiseFeatureLevel(.newest))
         #expect(try harness.restored().hasEarlierDefaults == keeps)
     }
 
-    @Test func onlyAQueueThatHadGroupsKeepsItsGroupIDs() throws {
+    @Test func onlyPreexistingGroupedQueuesKeepNarrowGroupIDs() throws {
         var harness = Harness.bootstrapped()
         let grouped: TopologyArguments = ["x-group-by": .string("routing-key")]
         harness.apply(.raiseFeatureLevel(ClusterFeature.workQueues.level))

@@ -14,7 +14,7 @@ import Topology
             ExchangeRecord.isReserved("") && ExchangeRecord.isReserved("amq.x") && !ExchangeRecord.isReserved("amq"))
     }
 
-    @Test func declaringAgainComparesTypeAndFlagsAndAlternate() {
+    @Test func redeclarationMustBeEquivalent() {
         var harness = Harness.bootstrapped()
         let record = ExchangeRecord(vhost: "/", name: "x", type: .topic, durable: true)
         #expect(harness.apply(.declareExchange(record)) == .exchange(record, created: true))
@@ -39,7 +39,7 @@ import Topology
                 == .notFound(.virtualHost("v")))
     }
 
-    @Test func bindingNeedsBothEnds() {
+    @Test func bindingRequiresAValidSourceAndDestination() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         #expect(harness.bind("x", .queue("q")) == .notFound(.exchange("x", vhost: "/")))
@@ -60,7 +60,7 @@ import Topology
         #expect(harness.topology.bindings(vhost: "/").isEmpty)
     }
 
-    @Test func bindingsAreASet() {
+    @Test func duplicateBindingsAreStoredOnce() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         let binding = Binding(vhost: "/", source: "amq.direct", destination: .queue("q"), routingKey: "k")
@@ -77,7 +77,7 @@ import Topology
         #expect(harness.route("amq.direct", "k") == [])
     }
 
-    @Test func autoDeleteExchangesGoWithTheirLastBindingInACascade() {
+    @Test func autoDeleteExchangesAreDeletedInACascade() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         for name in ["a", "b", "c"] { harness.declareExchange(name, .fanout, autoDelete: true) }
@@ -97,7 +97,7 @@ import Topology
         #expect(harness.route("a", "") == nil)
     }
 
-    @Test func anAutoDeleteExchangeBoundToItselfEnds() {
+    @Test func selfBoundAutoDeleteExchangeIsDeletedOnUnbind() {
         var harness = Harness.bootstrapped()
         harness.declareExchange("a", .fanout, autoDelete: true)
         harness.bind("a", .exchange("a"))
@@ -106,7 +106,7 @@ import Topology
         #expect(harness.topology.exchange("a", vhost: "/") == nil)
     }
 
-    @Test func aLongCascadeNeedsNoStack() {
+    @Test func longCascadeDoesNotOverflowTheStack() {
         var harness = Harness.bootstrapped()
         let length = 3_000
         _ = harness.applyAll(
@@ -125,7 +125,7 @@ import Topology
         #expect(harness.topology.exchanges(vhost: "/").count == 7)
     }
 
-    @Test func deletingMayBeForUnusedExchangesOnly() {
+    @Test func deleteIfUnusedRefusesABoundExchange() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         harness.declareExchange("x", .direct)
@@ -141,7 +141,7 @@ import Topology
         }
     }
 
-    @Test func aDeletedExchangeLeavesNoBindingAndAHandleThatLeadsNowhere() {
+    @Test func deletingAnExchangeRemovesItsBindingsAndInvalidatesItsHandle() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         harness.declareExchange("x", .direct)

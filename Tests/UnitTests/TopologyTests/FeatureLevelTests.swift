@@ -2,14 +2,14 @@ import Primitives
 import Testing
 import Topology
 
-/// What waits until every node of the cluster knows it.
+/// Features that stay disabled until every node of the cluster supports them.
 @Suite struct FeatureLevelTests {
     private static let node = NodeRecord(
         id: NodeID(4), name: "n", store: StoreID(high: 1, low: 4), peerAddress: "", clientAddress: "",
         managementAddress: "")
 
-    /// A node of an older release skips the command: to the others it must not be more than that.
-    @Test func aCommandAboveTheLevelChangesNothing() {
+    /// A node of an older release skips the command, so newer nodes must reach the same state.
+    @Test func commandAboveTheFeatureLevelChangesNothing() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         var older = harness.topology
@@ -28,20 +28,20 @@ import Topology
         #expect(harness.topology.stateHash() == older.stateHash())
     }
 
-    @Test func theLevelRisesAndNeverSinks() throws {
+    @Test func featureLevelNeverDecreases() throws {
         var harness = Harness.bootstrapped()
         #expect(!harness.topology.isEnabled(.membership))
         #expect(harness.changes(.raiseFeatureLevel(.newest)) == [.featureLevelRaised(.newest)])
         #expect(harness.changes(.raiseFeatureLevel(.first)) == [] && harness.topology.featureLevel == .newest)
         #expect(ClusterFeature.allCases.allSatisfy { harness.topology.isEnabled($0) })
         #expect(harness.apply(.admitNode(FeatureLevelTests.node)) == .done)
-        // A node that joins has it with the state.
+        // A joining node gets the level from the snapshot.
         let restored = try harness.restored()
         #expect(restored.featureLevel == .newest && restored.stateHash() == harness.topology.stateHash())
     }
 
-    /// Until then an older release must be able to read the state.
-    @Test func theSnapshotIsTheOldOneUntilThen() {
+    /// Until the level is raised, an older release must be able to read the snapshot.
+    @Test func snapshotVersionFollowsTheFeatureLevel() {
         var harness = Harness.bootstrapped()
         func version() -> UInt8? {
             var writer = ByteWriter()
@@ -57,11 +57,11 @@ import Topology
         #expect(version() == 8)
     }
 
-    @Test func whatTwoNodesAnnounceInCommonIsTheLowerLevel() {
+    @Test func intersectionOfTwoLevelsIsTheLowerLevel() {
         let levels = [FeatureLevel.first, FeatureLevel(bits: 1), FeatureLevel(bits: 0b11), FeatureLevel(bits: .max)]
         #expect(levels.map(\.rawValue) == [1, 2, 3, 64])
         for (a, b) in zip(levels, levels.dropFirst()) { #expect(FeatureLevel(bits: a.bits & b.bits) == a) }
-        // A hole ends it.
+        // Bits after the first unset bit are ignored.
         #expect(FeatureLevel(bits: 0b101) == levels[1])
     }
 }

@@ -19,7 +19,7 @@ import Topology
         PolicyRecord(kind: kind, vhost: "/", name: "p", pattern: "", definition: definition)
     }
 
-    @Test func theUpstreamExchangeStopsExhaustedAndReturningMessages() throws {
+    @Test func upstreamExchangeDropsMessagesThatExceedMaxHopsOrLoop() throws {
         var harness = Harness.bootstrapped()
         harness.apply(.raiseFeatureLevel(.newest))
         harness.declareExchange("x", .federationUpstream, arguments: Self.arguments)
@@ -55,7 +55,7 @@ import Topology
         #expect(harness.route("x", "", headers: ["x-a": .int(2)]) == [])
     }
 
-    @Test func aPolicyNamesItsUpstreamsInOneWay() {
+    @Test func policyMayUseOnlyOneUpstreamKey() {
         let set = Self.policy(["federation-upstream-set": .string("all"), "max-length": .int(1)])
         #expect(set.problem == nil && set.warnings.isEmpty && set.federation == .set("all"))
         let two = Self.policy(["federation-upstream-pattern": .string("^a"), "federation-upstream": .string("b")])

@@ -12,11 +12,11 @@ import Topology
 
     /// With `WRITE_GOLDEN_LOGS=1` in the environment a missing log is written.
     @Test(arguments: FeatureLevel.first.rawValue...FeatureLevel.newest.rawValue)
-    func theEntriesOfEachLevelLeadWhereTheyDid(level: UInt8) throws {
+    func replayingEachLevelsLogReproducesItsStateHashes(level: UInt8) throws {
         let name = "metadata-\(level).log"
         let file = GoldenLogTests.folder.appendingPathComponent(name)
-        let isThere = FileManager.default.fileExists(atPath: file.path)
-        if !isThere, ProcessInfo.processInfo.environment["WRITE_GOLDEN_LOGS"] == "1" {
+        let exists = FileManager.default.fileExists(atPath: file.path)
+        if !exists, ProcessInfo.processInfo.environment["WRITE_GOLDEN_LOGS"] == "1" {
             try FileManager.default.createDirectory(at: GoldenLogTests.folder, withIntermediateDirectories: true)
             try GoldenLogTests.write(level).write(to: file, atomically: true, encoding: .utf8)
         }
@@ -71,7 +71,7 @@ import Topology
         }.joined()
     }
 
-    /// What came with level 14: spools that share their pieces.
+    /// Commands added in level 14: spools (hinted handoff) that share chunks.
     private static func spools(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let (node, incarnation) = (NodeID(1), Incarnation(1_000))
         guard harness.topology.incarnation(of: node) == incarnation else { return .nodeIncarnation(node, incarnation) }
@@ -89,7 +89,7 @@ import Topology
         return .appendToSpools(SpoolAppend(taking: &backlogs, of: ["a", "bb", "ccc"].map { Bytes($0) }))
     }
 
-    /// What came with level 12: queues with classic defaults, some of which are declared again as quorum queues.
+    /// Commands added in level 12: queues with classic defaults, some of which are redeclared as quorum queues.
     private static func untypedQueue(_ random: inout SeededRandom) -> TopologyCommand {
         var declaration = QueueDeclaration.quorum("untyped-\(random.next(below: 8))")
         if random.oneIn(3) {
@@ -100,7 +100,7 @@ import Topology
         return .declareQueue(declaration)
     }
 
-    /// What came with level 10.
+    /// Commands added in level 10.
     private static func conditional(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let isOld = random.oneIn(3)
         let queues = harness.topology.queues.filter { !$0.isTransient }
@@ -123,7 +123,7 @@ import Topology
         }
     }
 
-    /// What came with level 5.
+    /// Commands added in level 5.
     private static func stores(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let node = NodeID(UInt16(1 + random.next(below: 5)))
         let stores = harness.topology.stores(of: node).map(\.store)
@@ -144,7 +144,7 @@ import Topology
         }
     }
 
-    /// What came with level 2.
+    /// Commands added in level 2.
     private static func membership(_ random: inout SeededRandom, _ harness: Harness) -> TopologyCommand {
         let node = NodeID(UInt16(1 + random.next(below: 5)))
         let store = StoreID(high: 1, low: random.next(below: 20))
@@ -156,7 +156,7 @@ import Topology
                     id: node, name: "n", store: store, peerAddress: "h:1", clientAddress: "", managementAddress: ""))
         case 1: return .forgetNode(node, harness.topology.store(of: node) ?? store)
         case 2:
-            // RabbitMQ's hash of test12 by MD5.
+            // RabbitMQ's MD5 hash of the password test12.
             return .putUser(UserRecord(name: "u", passwordHash: PasswordHash(base64: "kI3GChNpte2FApYFXScl+0dIluk=")))
         case 3, 4:
             let queue = queues[Int(random.next(below: UInt64(queues.count)))]

@@ -2,7 +2,7 @@ import Primitives
 import Testing
 import Topology
 
-/// A log of one topology: commands go through their encoding into an entry, as in production.
+/// A topology with its log. Commands are encoded into entries before they are applied, as in production.
 struct Harness {
     var topology = Topology()
     private(set) var entries: [Entry] = []
@@ -49,7 +49,7 @@ struct Harness {
         applyAll([command]).first?.changes ?? []
     }
 
-    /// The state as a snapshot brings it back.
+    /// The state after a round trip through a snapshot.
     func restored() throws -> Topology {
         var writer = ByteWriter()
         topology.encodeSnapshot(into: &writer)
@@ -98,11 +98,11 @@ struct Harness {
         guard let vhost = topology.virtualHostRef("/"),
             let ref = Bytes(exchange).withUnsafeBytes({ topology.exchangeRef($0, in: vhost) })
         else { return nil }
-        let isThere = Bytes(key).withUnsafeBytes {
+        let exists = Bytes(key).withUnsafeBytes {
             topology.route(
                 ref, in: vhost, key: $0, into: &buffer, headers: { headers[$0] }, properties: { properties[$0] })
         }
-        guard isThere else { return nil }
+        guard exists else { return nil }
         return buffer.targets.map { topology.queue(group: $0)?.name ?? "gone" }
     }
 }

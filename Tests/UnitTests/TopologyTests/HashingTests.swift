@@ -2,7 +2,7 @@ import Primitives
 import Testing
 import Topology
 
-/// Exchanges that give each message to one of their bindings.
+/// Exchanges that route each message to exactly one of their bindings.
 @Suite struct HashingTests {
     private static func harness(
         _ type: ExchangeType, _ weights: [(String, String)], _ arguments: TopologyArguments = [:]
@@ -21,13 +21,13 @@ import Topology
         (0..<8_000).flatMap { harness.route("x", "key-\($0)") ?? [] }
     }
 
-    @Test func keysSpreadByWeightAndStayWhereTheyAre() throws {
+    @Test func keysAreDistributedByWeightAndMoveMinimally() throws {
         var harness = HashingTests.harness(.consistentHash, [("a", "1"), ("b", "1"), ("c", "2"), ("d", "4")])
         let before = HashingTests.spread(harness)
         #expect(before.count == 8_000)
-        for (queue, share) in [("a", 1_000), ("b", 1_000), ("c", 2_000), ("d", 4_000)] {
+        for (queue, fairCount) in [("a", 1_000), ("b", 1_000), ("c", 2_000), ("d", 4_000)] {
             let count = before.count { $0 == queue }
-            #expect(abs(count - share) < share / 8, "\(queue): \(count)")
+            #expect(abs(count - fairCount) < fairCount / 8, "\(queue): \(count)")
         }
         #expect(HashingTests.spread(harness) == before)
         harness.topology = try harness.restored()
@@ -44,7 +44,7 @@ import Topology
         #expect(!fewer.contains("b"))
     }
 
-    @Test func aHeaderOrPropertyTakesTheKeysPlace() {
+    @Test func hashHeaderOrPropertyReplacesTheRoutingKey() {
         let weights = (0..<8).map { ("q\($0)", "1") }
         let byHeader = HashingTests.harness(.consistentHash, weights, ["hash-header": .string("id")])
         let headers = (0..<100).map { byHeader.route("x", "k", headers: ["id": .int($0)]) }
@@ -61,7 +61,7 @@ import Topology
         ("one", "The binding key must be an integer: <<\"one\">>"), ("0", "The binding key must be greater than 0"),
         ("10001", "The binding key must not exceed 10000"),
     ])
-    func aWeightIsANumber(_ key: String, _ reason: String) {
+    func invalidWeightsAreRefused(_ key: String, _ reason: String) {
         var harness = HashingTests.harness(.consistentHash, [("a", "10000")])
         #expect(harness.bind("x", .queue("a"), key) == .invalid(reason))
     }
@@ -75,7 +75,7 @@ import Topology
                 "hash-header and hash-property are mutually exclusive"
             ),
         ] as [(TopologyArguments, String?)])
-    func whatIsHashedIsChecked(_ arguments: TopologyArguments, _ problem: String?) {
+    func hashArgumentsAreValidated(_ arguments: TopologyArguments, _ problem: String?) {
         let record = ExchangeRecord(
             vhost: "/", name: "x", type: .consistentHash, durable: true, arguments: arguments)
         #expect(record.problem == problem)

@@ -3,7 +3,7 @@ import Testing
 import Topology
 
 @Suite struct LimitTests {
-    @Test func aVirtualHostHasSoManyQueues() throws {
+    @Test func virtualHostQueueLimitRefusesNewQueues() throws {
         var harness = Harness.bootstrapped()
         harness.declareQueue("a")
         let owner = UsageOwner.virtualHost("/")
@@ -23,7 +23,7 @@ import Topology
         #expect(harness.topology.limits(of: owner).isEmpty)
     }
 
-    @Test func limitsBelongToWhatIsThere() throws {
+    @Test func limitsRequireAnExistingOwnerAndSurviveASnapshot() throws {
         var harness = Harness.bootstrapped()
         #expect(harness.apply(.setLimit(.channels, of: .user("u"), 1)) == .notFound(.user("u")))
         #expect(harness.apply(.setLimit(.queues, of: .virtualHost("v"), 1)) == .notFound(.virtualHost("v")))
@@ -38,7 +38,7 @@ import Topology
         #expect(topology.limits(of: .virtualHost("/")).maximum(.queues) == nil)
     }
 
-    @Test func topicPermissionsKnowTheirUser() throws {
+    @Test func topicPermissionsExpandUsernameAndVirtualHost() throws {
         var harness = Harness.bootstrapped()
         harness.apply(.putUser(UserRecord(name: "a.b", passwordHash: nil)))
         func allows(_ kind: PermissionKind, _ key: String, exchange: String = "amq.topic") -> Bool {
@@ -60,7 +60,7 @@ import Topology
         #expect(allows(.write, "other"))
     }
 
-    @Test func parametersAreKept() throws {
+    @Test func globalParametersAreStoredAndCleared() throws {
         var harness = Harness.bootstrapped()
         harness.apply(.setParameter(name: "b", .int(1)))
         harness.apply(.setParameter(name: "a", .string("x")))

@@ -2,9 +2,9 @@ import Primitives
 import Testing
 import Topology
 
-/// `x-local-random`: messages stay on the node that they come to.
+/// `x-local-random` routes a message only to a queue on the node that received it.
 @Suite struct LocalRandomTests {
-    /// One of the type, or a delayed one that routes so.
+    /// An `x-local-random` exchange, or a delayed exchange that routes like one.
     private static func exchange(isDelayed: Bool) -> ExchangeRecord {
         ExchangeRecord(
             vhost: "/", name: "x", type: isDelayed ? .delayedMessage : .localRandom, durable: true,
@@ -32,7 +32,7 @@ import Topology
         #expect(reached(1) == [["a"], ["b"]])
         #expect(reached(2) == [["c"]])
         #expect(reached(3) == [[]])
-        // Its preferred leader is node 2.
+        // The preferred leader of `d` is node 2.
         harness.declareQueue("d")
         harness.bind("x", .queue("d"))
         #expect(reached(2) == [["c"], ["d"]])
@@ -40,7 +40,7 @@ import Topology
         #expect(reached(2) == [["c"], ["d"]])
     }
 
-    @Test func bindingsHaveNoKeyAndLeadToClassicQueues() {
+    @Test func bindingsRequireAnEmptyKeyAndAClassicQueue() {
         var harness = LocalRandomTests.harness()
         harness.declareQueue("a")
         harness.apply(.declareQueue(.quorum("b", arguments: ["x-queue-type": .string("quorum")])))
@@ -53,9 +53,9 @@ import Topology
         #expect(harness.bind("x", .exchange("amq.fanout")) == .invalid("Destination not found"))
     }
 
-    /// What an older release cannot read comes only when all nodes know the type.
+    /// An older release cannot read this exchange type.
     @Test(arguments: [false, true])
-    func itWaitsForAllNodes(isDelayed: Bool) {
+    func declarationRequiresAllNodesToBeUpgraded(isDelayed: Bool) {
         var harness = Harness.bootstrapped()
         let outcome = harness.apply(.declareExchange(LocalRandomTests.exchange(isDelayed: isDelayed)))
         guard case .invalid(let reason) = outcome else {

@@ -3,7 +3,7 @@ import Topology
 
 @Suite struct PasswordHashTests {
     /// The example of RabbitMQ's documentation on passwords: `test12` with the salt 908D C60A.
-    @Test func knownHash() {
+    @Test func matchesRabbitMQsDocumentedHash() {
         let hash = PasswordHash(password: "test12", salt: 0x908D_C60A)
         #expect(hash.base64 == "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR")
         #expect(PasswordHash(base64: hash.base64) == hash)
@@ -12,7 +12,7 @@ import Topology
         #expect(!hash.verify(""))
     }
 
-    /// As RabbitMQ can be told to make them, and as it made them up to 3.5.
+    /// RabbitMQ can be configured to use SHA-512, and used MD5 up to version 3.5.
     @Test(arguments: [
         (
             PasswordAlgorithm.sha512,
@@ -20,7 +20,7 @@ import Topology
         ),
         (.md5, "kI3GChNpte2FApYFXScl+0dIluk="),
     ])
-    func otherAlgorithms(_ algorithm: PasswordAlgorithm, _ text: String) throws {
+    func verifiesSHA512AndMD5Hashes(_ algorithm: PasswordAlgorithm, _ text: String) throws {
         let hash = try #require(PasswordHash(base64: text))
         #expect(hash.algorithm == algorithm && hash.base64 == text)
         #expect(hash.verify("test12") && !hash.verify("test13"))
@@ -35,5 +35,5 @@ import Topology
         "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2PO!",
         "=I3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR",
     ])
-    func refusesOtherTexts(_ text: String) { #expect(PasswordHash(base64: text) == nil) }
+    func refusesMalformedHashes(_ text: String) { #expect(PasswordHash(base64: text) == nil) }
 }

@@ -9,12 +9,12 @@ import Topology
         (#"^\u{fc}.$"#, "üé", "ü"), (#"^(?!\x{20ac})."#, "a", "€"), (#"^(?!\U000020ac)."#, "a", "€"),
         ("^[[:alpha:]{,3}]+$", "a{", "0"),
     ])
-    func itMatches(_ text: String, _ found: String, _ other: String) {
+    func matchesTheSameWithEveryPCRE2Version(_ text: String, _ found: String, _ other: String) {
         #expect(PermissionPattern.isValid(text))
         #expect(PermissionPattern(text).matches(found) && !PermissionPattern(text).matches(other))
     }
 
-    @Test func storedPatternsThatDoNotCompileAreNamed() throws {
+    @Test func reportsStoredPatternsThatDoNotCompile() throws {
         var harness = Harness.bootstrapped()
         _ = harness.apply(.putPolicy(PolicyRecord(kind: .user, vhost: "/", name: "p", pattern: "(", definition: [:])))
         _ = harness.apply(.setPermissions(user: "guest", vhost: "/", configure: ".*", write: "[", read: ".*"))

@@ -1,7 +1,7 @@
 import Testing
 import Topology
 
-/// What `re:run` of Erlang/OTP 29 answers for the same names, as RabbitMQ 4.3.6 asks it.
+/// The expected results are those of `re:run` in Erlang/OTP 29, called as RabbitMQ 4.3.6 calls it.
 @Suite struct PatternTests {
     private static let found = [
         ("^..$", "é"), ("\\borders\\b", "shop.orders.new"), ("^.*(?<!\\.dlq)$", "orders"),
@@ -20,13 +20,13 @@ import Topology
     ]
     private static let invalid = ["^[a--c]+$", "^[\\w-.]+$", "(unclosed"]
 
-    @Test(arguments: found) func isFound(pattern: String, name: String) {
+    @Test(arguments: found) func matchesWhereErlangMatches(pattern: String, name: String) {
         #expect(PermissionPattern.isValid(pattern) && PermissionPattern(pattern).matches(name))
     }
 
-    @Test(arguments: notFound) func isNotFound(pattern: String, name: String) {
+    @Test(arguments: notFound) func doesNotMatchWhereErlangDoesNot(pattern: String, name: String) {
         #expect(PermissionPattern.isValid(pattern) && !PermissionPattern(pattern).matches(name))
     }
 
-    @Test(arguments: invalid) func isNoPattern(text: String) { #expect(!PermissionPattern.isValid(text)) }
+    @Test(arguments: invalid) func refusesInvalidPatterns(text: String) { #expect(!PermissionPattern.isValid(text)) }
 }

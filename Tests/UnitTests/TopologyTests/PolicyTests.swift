@@ -23,7 +23,7 @@ import Topology
         return topology.effectiveArguments(of: try #require(topology.queue(name, vhost: "/")))
     }
 
-    @Test func argumentsGoByTheNamesOfPolicies() throws {
+    @Test func argumentsAreMappedToPolicyKeys() throws {
         let arguments: TopologyArguments = [
             "x-message-ttl": .int(5), "x-single-active-consumer": .bool(true), "x-quorum-target-group-size": .int(5),
             "other": .int(1),
@@ -34,7 +34,7 @@ import Topology
             ])
     }
 
-    @Test func anArgumentWinsAndTheSmallerLimitCounts() throws {
+    @Test func mergingArgumentsWithAPolicyTakesTheSmallerLimit() throws {
         let arguments: TopologyArguments = [
             "x-max-length": .int(10), "x-message-ttl": .int(5), "x-dead-letter-exchange": .string("own"),
             "x-overflow": .string("drop-head"), "x-delivery-limit": .int(-1),
@@ -51,7 +51,7 @@ import Topology
             ])
     }
 
-    @Test func operatorsLimitPoliciesAndArguments() throws {
+    @Test func operatorPolicyCapsPoliciesAndArguments() throws {
         let policies = [
             PolicyTests.policy(["max-length": .int(8), "expires": .int(100), "target-group-size": .int(3)]),
             PolicyTests.policy(
@@ -63,7 +63,7 @@ import Topology
             ])
     }
 
-    @Test func theHighestPriorityAppliesAlone() throws {
+    @Test func onlyTheHighestPriorityPolicyApplies() throws {
         let policies = [
             PolicyTests.policy(["max-length": .int(1), "expires": .int(1)], name: "a", priority: 1),
             PolicyTests.policy(["max-length": .int(2)], name: "b", priority: 2),
@@ -80,7 +80,7 @@ import Topology
         #expect(try PolicyTests.effective(classic, policies.dropLast())["max-length"] == .int(5))
     }
 
-    @Test func changesAreToldOnce() {
+    @Test func onlyEffectivePolicyCommandsReportChanges() {
         var harness = Harness.bootstrapped()
         let policy = PolicyTests.policy(["max-length": .int(1)])
         #expect(harness.changes(.putPolicy(policy)) == [.policySet(policy)])
@@ -94,7 +94,7 @@ import Topology
         #expect(harness.apply(.putPolicy(nowhere)) == .notFound(.virtualHost("v")))
     }
 
-    @Test func aPolicyGivesExchangesAnAlternate() throws {
+    @Test func policySetsAnAlternateExchange() throws {
         var harness = Harness.bootstrapped()
         harness.declareQueue("lost")
         harness.bind("amq.fanout", .queue("lost"))
@@ -138,7 +138,7 @@ import Topology
         #expect(PolicyTests.policy(definition).problem == problem)
     }
 
-    @Test func operatorsHaveFewerSettings() {
+    @Test func operatorPoliciesAllowFewerKeys() {
         let definition: TopologyArguments = ["dead-letter-exchange": .string("x")]
         #expect(PolicyTests.policy(definition).problem == nil)
         #expect(

@@ -19,7 +19,7 @@ import Topology
         #expect(harness.topology.queue("q", vhost: "/") == record)
     }
 
-    @Test func otherPropertiesAreRefusedInRabbitMQsWords() {
+    @Test func inequivalentRedeclarationIsRefusedWithRabbitMQsMessage() {
         var harness = Harness.bootstrapped()
         harness.apply(.declareQueue(.quorum("q", arguments: ["x-message-ttl": .int(5), "x-mine": .int(1)])))
         func text(_ declaration: QueueDeclaration) -> String {
@@ -44,7 +44,7 @@ import Topology
             text(.quorum("q", arguments: ["x-message-ttl": .int(5), "x-queue-type": .string("quorum")])) == "none")
     }
 
-    @Test func queuesOfOneEntryHaveGroupsOfTheirOwnThatNeverComeBack() {
+    @Test func groupIDsAreUniqueWithinAnEntryAndNeverReused() {
         var harness = Harness.bootstrapped()
         let applied = harness.applyAll(["a", "b", "c"].map { .declareQueue(.quorum($0)) })
         #expect(applied.map(\.request.counter) == [2, 3, 4])
@@ -55,7 +55,7 @@ import Topology
         #expect(harness.declareQueue("d") == GroupID(15))
     }
 
-    @Test func deletingIsIdempotentAndMayNameTheQueueItMeans() {
+    @Test func deletionIsIdempotentAndChecksTheExpectedID() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         guard let record = harness.topology.queue("q", vhost: "/") else {
@@ -87,7 +87,7 @@ import Topology
             harness.apply(.declareQueue(.exclusive("other", connection: 4))) == .locked(.queue("other", vhost: "/")))
     }
 
-    @Test func aClosedConnectionTakesItsExclusiveQueues() {
+    @Test func closingAConnectionDeletesItsExclusiveQueues() {
         var harness = Harness.bootstrapped()
         for (name, connection) in [("a", 4), ("b", 5), ("c", 4)] as [(String, UInt64)] {
             harness.apply(.declareQueue(.exclusive(name, connection: connection)))
@@ -113,7 +113,7 @@ import Topology
         #expect(harness.apply(.declareQueue(.exclusive("a", connection: nil))) == .stale)
         #expect(harness.apply(.nodeIncarnation(NodeID(1), Incarnation(1))) == .stale)
         #expect(harness.changes(.nodeIncarnation(NodeID(1), Incarnation(2))) == [])
-        // A declare is a sign of life as well.
+        // A declaration from a newer incarnation also ends the old one.
         harness.apply(.declareQueue(.exclusive("a", incarnation: 2, connection: nil)))
         harness.apply(.declareQueue(.exclusive("d", incarnation: 3, connection: nil)))
         #expect(harness.topology.queues.map(\.name) == ["b", "c", "d"])
@@ -133,7 +133,7 @@ import Topology
         }
     }
 
-    @Test func namesThatLookAlikeAreDifferentNames() {
+    @Test func unicodeEquivalentNamesAreDifferentQueues() {
         var harness = Harness.bootstrapped()
         let composed = harness.declareQueue("\u{e9}")
         let decomposed = harness.declareQueue("e\u{301}")
@@ -143,7 +143,7 @@ import Topology
         #expect(harness.route("", "\u{e9}")?.count == 1)
     }
 
-    @Test func nodesAreMembersWithTheirDisk() {
+    @Test func nodeCannotRegisterWithADifferentDataDirectory() {
         var harness = Harness.bootstrapped()
         var node = NodeRecord(
             id: NodeID(2), name: "b", store: StoreID(high: 1, low: 2), peerAddress: "127.0.0.2:25672",
@@ -162,7 +162,7 @@ import Topology
         #expect(harness.topology.node(NodeID(2)) == node)
     }
 
-    @Test func aReplacedStoreNeverCountsAgain() throws {
+    @Test func replacedDataDirectoryIsNeverAcceptedAgain() throws {
         let first = StoreID(high: 1, low: 2)
         let second = StoreID(high: 3, low: 4)
         let third = StoreID(high: 5, low: 6)
@@ -173,11 +173,11 @@ import Topology
         #expect(harness.apply(.registerNode(record)) == .done)
         let before = harness.declareQueue("before")
         #expect(harness.changes(.replaceStore(node, first, by: second)) == [.storeReplaced(node, by: second)])
-        // Proposed again by whoever missed the answer.
+        // A node that missed the reply proposes the command again.
         #expect(harness.changes(.replaceStore(node, first, by: second)) == [])
         #expect(harness.apply(.replaceStore(node, first, by: second)) == .done)
         let between = harness.declareQueue("between")
-        // Not what the node has, and not what it had.
+        // Refused: replacing a directory that is not the current one, and returning to a former one.
         #expect(harness.apply(.replaceStore(node, first, by: third)) == .stale)
         guard case .invalid = harness.apply(.replaceStore(node, second, by: first)) else {
             Issue.record("an old disk came back")
@@ -198,7 +198,7 @@ import Topology
         }
     }
 
-    @Test func aStoreIsReplacedBeforeItsNodeWasRegistered() {
+    @Test func dataDirectoryCanBeReplacedBeforeItsNodeRegisters() {
         let first = StoreID(high: 1, low: 2)
         let second = StoreID(high: 3, low: 4)
         var harness = Harness.bootstrapped()

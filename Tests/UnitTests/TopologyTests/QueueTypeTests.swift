@@ -2,7 +2,7 @@ import Primitives
 import Testing
 import Topology
 
-/// Whose rules a queue follows is decided when it is declared.
+/// Whether a queue follows classic or quorum rules is decided when it is declared.
 @Suite struct QueueTypeTests {
     private func harness(at feature: ClusterFeature?) -> Harness {
         var harness = Harness.bootstrapped()
@@ -19,7 +19,7 @@ import Topology
         Dictionary(uniqueKeysWithValues: harness.topology.queues.map { ($0.name, $0.hasClassicRules) })
     }
 
-    @Test func whatAnOlderReleaseDeclaredKeepsItsRules() throws {
+    @Test func queuesDeclaredByAnOlderReleaseKeepTheirRules() throws {
         var harness = harness(at: .sealedAutoDeletion)
         for type in ["classic", "quorum"] { declare("old-\(type)", type, in: &harness) }
         declare("old", nil, in: &harness)
@@ -38,7 +38,7 @@ import Topology
         #expect(restored.queues == harness.topology.queues && restored.stateHash() == harness.topology.stateHash())
     }
 
-    @Test func classicDefaultsBeginWithTheirLevelAndEndWithADeclarationAsQuorum() throws {
+    @Test func classicDefaultsNeedTheirLevelAndEndOnQuorumRedeclaration() throws {
         var harness = harness(at: nil)
         func withClassicDefaults() -> [String] {
             harness.topology.queues.filter { harness.topology.hasClassicDefaults($0) }.map(\.name)
@@ -68,7 +68,7 @@ import Topology
         #expect(withClassicDefaults().isEmpty)
     }
 
-    @Test func aNewClusterHasTheRulesFromItsFirstQueueOn() {
+    @Test func newClusterAppliesClassicRulesToItsEarliestQueues() {
         var harness = harness(at: nil)
         for type in ["classic", "quorum"] { declare(type, type, in: &harness) }
         #expect(hasClassicRules(harness) == ["classic": false, "quorum": false])

@@ -2,9 +2,9 @@ import Primitives
 import Testing
 import Topology
 
-/// Random bindings against a matcher that is slow and plain.
+/// Compares routing over random bindings with a simple reference matcher.
 @Suite struct RandomRoutingTests {
-    /// What the topology should do, kept as a list.
+    /// The reference model, which tries every binding.
     private struct Model {
         var bindings: Set<Binding> = []
         var queues: Set<String> = []
@@ -58,7 +58,7 @@ import Topology
     }
 
     @Test(arguments: 1...12 as ClosedRange<UInt64>)
-    func everyRouteEqualsTheNaiveOne(seed: UInt64) {
+    func routingMatchesTheReferenceModel(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var harness = Harness.bootstrapped()
         var model = Model()
@@ -109,7 +109,7 @@ import Topology
         #expect(Set(harness.topology.queues.map(\.name)) == model.queues)
     }
 
-    @Test func theTrieShrinksToItsRoot() {
+    @Test func removingAllPatternsLeavesOnlyTheTrieRoot() {
         var random = SeededRandom(seed: 5)
         var trie = TopicTrie()
         let words = ["a", "b", "*", "#", ""]
@@ -127,7 +127,7 @@ import Topology
         #expect(trie.nodeCount == 1)
     }
 
-    @Test func theTableBehavesAsADictionary() {
+    @Test func bytesTableMatchesADictionary() {
         var random = SeededRandom(seed: 9)
         var table = BytesTable<Int>()
         var model: [Bytes: Int] = [:]

@@ -2,7 +2,7 @@ import Primitives
 import Testing
 import Topology
 
-/// `x-recent-history`: an exchange has a queue of its own for its last messages.
+/// An `x-recent-history` exchange keeps its last messages in a dedicated queue.
 @Suite struct RecentHistoryTests {
     private static let queue = "amq.recent-history.x"
 
@@ -20,7 +20,7 @@ import Topology
         return harness
     }
 
-    @Test func theQueueComesAndGoesWithTheExchange() throws {
+    @Test func historyQueueIsCreatedAndDeletedWithItsExchange() throws {
         var harness = RecentHistoryTests.harness(["x-recent-history-length": .int(5)])
         let queue = try #require(harness.topology.queue(RecentHistoryTests.queue, vhost: "/"))
         #expect(queue.isHistory && queue.members.count == 3 && queue.arguments["x-max-length"] == .int(5))
@@ -32,8 +32,8 @@ import Topology
         #expect(changes.count == 2 && harness.topology.queues(vhost: "/").isEmpty)
     }
 
-    /// Also where the last binding takes the exchange along.
-    @Test func nothingIsLeftOfAnExchangeThatGoesByItself() {
+    /// The exchange is auto-deleted when its last binding is removed.
+    @Test func autoDeletedExchangeDeletesItsHistoryQueue() {
         var harness = RecentHistoryTests.harness(autoDelete: true)
         harness.declareQueue("q")
         harness.bind("x", .queue("q"))
@@ -42,7 +42,7 @@ import Topology
         #expect(harness.topology.exchange("x", vhost: "/") == nil && harness.topology.queues(vhost: "/").isEmpty)
     }
 
-    @Test func policiesAreNotForHistories() throws {
+    @Test func policiesDoNotApplyToHistoryQueues() throws {
         var harness = RecentHistoryTests.harness()
         harness.apply(
             .putPolicy(
@@ -55,7 +55,7 @@ import Topology
     }
 
     @Test(arguments: [(TopologyValue.int(0), "0"), (.string("5"), "5"), (.int(-1), "-1")])
-    func theLengthIsPositive(_ length: TopologyValue, _ text: String) {
+    func historyLengthMustBeAPositiveInteger(_ length: TopologyValue, _ text: String) {
         let record = ExchangeRecord(
             vhost: "/", name: "x", type: .recentHistory, durable: true, arguments: ["x-recent-history-length": length])
         #expect(

@@ -22,7 +22,7 @@ import Topology
         return harness
     }
 
-    @Test func aDeletionDoesNotHitWhatWasMadeBehindIt() {
+    @Test func repeatedDeletionDoesNotDeleteARecreatedObject() {
         var harness = RepeatedRequestTests.harness()
         let host = VirtualHostRecord(name: "v")
         harness.apply(.putVirtualHost(host))
@@ -34,8 +34,8 @@ import Topology
         #expect(harness.topology.virtualHost("v") != nil)
     }
 
-    /// One is lost on its way and sent again behind its successors.
-    @Test func requestsMayComeInAnotherOrder() {
+    /// A request can be lost, and resent after later requests.
+    @Test func requestsMayArriveOutOfOrder() {
         var harness = RepeatedRequestTests.harness()
         for (counter, name) in [(3, "c"), (1, "a"), (2, "b")] as [(UInt64, String)] {
             let made = RepeatedRequestTests.apply(
@@ -48,7 +48,7 @@ import Topology
         #expect(!harness.topology.hasApplied(RepeatedRequestTests.id(4)))
     }
 
-    @Test func whatIsFurtherBackThanTheWindowCountsAsApplied() {
+    @Test func requestsOlderThanTheWindowCountAsApplied() {
         var harness = RepeatedRequestTests.harness()
         let newest = Topology.requestWindow + 10
         for counter in [newest, 11, 10] {
@@ -59,7 +59,7 @@ import Topology
         }
     }
 
-    @Test func aProcessThatIsOverHasNoSay() {
+    @Test func requestsFromAnOldIncarnationAreStale() {
         var harness = RepeatedRequestTests.harness()
         let host = TopologyCommand.putVirtualHost(VirtualHostRecord(name: "v"))
         #expect(
@@ -70,7 +70,7 @@ import Topology
         #expect(late?.outcome == .stale && harness.topology.virtualHost("v") != nil)
     }
 
-    @Test func aSnapshotRemembers() throws {
+    @Test func snapshotPreservesAppliedRequests() throws {
         var harness = RepeatedRequestTests.harness()
         for counter in [1, 7, 4_200] as [UInt64] {
             _ = RepeatedRequestTests.apply(
@@ -82,17 +82,17 @@ import Topology
             restored.hasApplied(RepeatedRequestTests.id(4_200)) && !restored.hasApplied(RepeatedRequestTests.id(4_199)))
     }
 
-    /// A state that remembers a number must be readable again.
+    /// The counter is stored in the state, so an accepted counter must be decodable from a snapshot.
     @Test(arguments: [CounterBound.received, .max])
-    func aLeaderTakesNoNumberThatIsALie(counter: UInt64) throws {
+    func validationRefusesAnOutOfRangeCounter(counter: UInt64) throws {
         var writer = ByteWriter()
         TopologyRequest(id: RepeatedRequestTests.id(counter), command: .deleteUser("u")).encode(into: &writer)
         let count = writer.take().withUnsafeBytes { try? TopologyRequest.validate($0) }
         #expect(count == (counter == .max ? nil : 1))
     }
 
-    /// Whoever learns by a snapshot that the request was applied is told how it is now.
-    @Test func answersSayHowItIs() {
+    /// A node that learns from a snapshot that its request was applied derives the outcome from the current state.
+    @Test func outcomesAreDerivedFromTheCurrentState() {
         var harness = RepeatedRequestTests.harness()
         harness.declareQueue("there")
         let answers = harness.topology.answers(to: [

@@ -2,7 +2,7 @@ import Primitives
 import Testing
 import Topology
 
-/// A data directory in whose place another has come is welcome back while queues may count on it.
+/// A replaced data directory may return as long as some queue may still depend on it.
 @Suite struct ReturningStoreTests {
     private static let node = NodeID(2)
     private static let old = StoreID(high: 1, low: 2)
@@ -22,7 +22,7 @@ import Topology
         return harness
     }
 
-    /// With two queues, and the place of node 2's directory taken.
+    /// Three nodes and two queues, after node 2's data directory has been replaced.
     private static func replaced() throws -> (harness: Harness, queues: [UInt64]) {
         var harness = registered()
         let groups = ["a", "b"].map { harness.declareQueue($0) }
@@ -31,7 +31,7 @@ import Topology
         return (harness, queues)
     }
 
-    @Test func itIsRetiredWhenTheLastQueueHasLeftIt() throws {
+    @Test func directoryIsRetiredWhenNoQueueDependsOnIt() throws {
         var (harness, queues) = try ReturningStoreTests.replaced()
         let node = ReturningStoreTests.node
         let old = ReturningStoreTests.old
@@ -40,11 +40,11 @@ import Topology
         #expect(harness.changes(.storeLeft(old, queues: [queues[0]])) == [])
         #expect(harness.changes(.storeLeft(old, queues: queues)) == [.storeRetired(node, old)])
         #expect(harness.topology.isRetired(old, of: node) && harness.topology.returningStores.isEmpty)
-        // The nodes refuse it from now on, unless their metadata's own group still counts on it.
+        // The command is still valid, but nodes now refuse the directory unless the metadata group depends on it.
         #expect(harness.apply(.replaceStore(node, ReturningStoreTests.new, by: old)) == .done)
     }
 
-    @Test func itComesBackBefore() throws {
+    @Test func directoryCanReturnBeforeItIsRetired() throws {
         var (harness, queues) = try ReturningStoreTests.replaced()
         let node = ReturningStoreTests.node
         let old = ReturningStoreTests.old
@@ -52,18 +52,18 @@ import Topology
         harness.apply(.storeLeft(old, queues: [queues[0]]))
         #expect(harness.changes(.replaceStore(node, new, by: old)) == [.storeReplaced(node, by: old)])
         #expect(harness.topology.store(of: node) == old && !harness.topology.isReplaced(old, of: node))
-        // Now queues may count on the other one.
+        // Queues may now depend on the directory that had replaced it.
         #expect(harness.topology.isReplaced(new, of: node) && harness.topology.isDependedOn(new))
         #expect(try harness.restored().stateHash() == harness.topology.stateHash())
     }
 
-    @Test func aQueueThatIsDeletedCountsOnNobody() throws {
+    @Test func deletedQueuesDoNotDependOnTheDirectory() throws {
         var (harness, _) = try ReturningStoreTests.replaced()
         for name in ["a", "b"] { harness.apply(.deleteQueue(vhost: "/", name: name, expected: nil)) }
         #expect(harness.topology.isRetired(ReturningStoreTests.old, of: ReturningStoreTests.node))
     }
 
-    @Test func whatAnOperatorGaveUpIsNotWelcome() throws {
+    @Test func directoriesAreRetiredWhenAnOperatorReplacesTheNode() throws {
         var (harness, _) = try ReturningStoreTests.replaced()
         let node = ReturningStoreTests.node
         let new = ReturningStoreTests.new
@@ -72,8 +72,8 @@ import Topology
         #expect(harness.topology.isRetired(ReturningStoreTests.old, of: node))
     }
 
-    /// A queue whose other copies are no majority has no leader that could say that it goes on without the directory.
-    @Test func aQueueWithoutAMajorityKeepsNobodyWaiting() throws {
+    /// If its other replicas are not a majority, a queue has no leader to report that it has left the directory.
+    @Test func queueWithoutAnotherMajorityDoesNotCountAsDependent() throws {
         var harness = ReturningStoreTests.registered()
         var pair = QueueDeclaration.quorum("pair")
         pair.placement = .quorum(members: [NodeID(1), NodeID(2)], preferredLeader: NodeID(1))
@@ -84,8 +84,8 @@ import Topology
         #expect(!harness.topology.isRetired(old, of: node) && !harness.topology.isDependedOn(old))
     }
 
-    /// Two lines of a node list change places.
-    @Test func theStoreOfOneNodeIsNotAnothers() throws {
+    /// This happens when two lines of a node list are swapped.
+    @Test func directoryOfOneNodeIsRefusedForAnother() throws {
         var (harness, _) = try ReturningStoreTests.replaced()
         let third = StoreID(high: 1, low: 3)
         guard case .invalid(let reason) = harness.apply(.replaceStore(NodeID(1), StoreID(high: 1, low: 1), by: third))

@@ -14,7 +14,7 @@ import Topology
         #expect(harness.route("", "q") == [])
     }
 
-    @Test func directAndFanout() {
+    @Test func routesThroughDirectAndFanoutExchanges() {
         var harness = Harness.bootstrapped()
         for name in ["a", "b", "c"] { harness.declareQueue(name) }
         harness.bind("amq.direct", .queue("b"), "k")
@@ -34,7 +34,7 @@ import Topology
     }
 
     /// The bindings of RabbitMQ's test suite (`rabbit_exchange_type_topic`), with its expected queues.
-    @Test func topicsAsRabbitMQTestsThem() {
+    @Test func topicRoutingMatchesRabbitMQsTestSuite() {
         var harness = Harness.bootstrapped()
         harness.declareExchange("x", .topic)
         let bindings = [
@@ -104,8 +104,8 @@ import Topology
         #expect(harness.route("amq.headers", "") == ["ignores-x"])
     }
 
-    /// Definitions have no other way to write it.
-    @Test func aTextMatchesItsBytesAndANumberItsTime() {
+    /// A definitions file can express bytes only as a string, and a timestamp only as an integer.
+    @Test func stringsMatchBytesAndIntegersMatchTimestamps() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("time")
         harness.declareQueue("text")
@@ -117,7 +117,7 @@ import Topology
         #expect(harness.route("amq.headers", "", headers: ["a": .bytes(Bytes("5"))]) == ["text"])
     }
 
-    @Test func aResultSaysWhetherItDependsOnHeaders() {
+    @Test func routeResultReportsWhetherItDependsOnHeaders() {
         var harness = Harness.bootstrapped()
         harness.bind("amq.fanout", .exchange("amq.headers"))
         guard let vhost = harness.topology.virtualHostRef("/") else {
@@ -144,7 +144,7 @@ import Topology
         for name in ["a", "b", "c"] { #expect(harness.route(name, "k") == ["q", "r"]) }
     }
 
-    @Test func theKeyIsLookedAtByEveryExchangeOnTheWay() {
+    @Test func everyExchangeOnThePathMatchesTheRoutingKey() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         harness.bind("amq.topic", .exchange("amq.direct"), "a.*")
@@ -153,7 +153,7 @@ import Topology
         #expect(harness.route("amq.topic", "a.c") == [])
     }
 
-    @Test func theAlternateTakesWhatGoesNowhere() {
+    @Test func alternateExchangeReceivesUnroutableMessages() {
         var harness = Harness.bootstrapped()
         harness.declareQueue("q")
         harness.declareQueue("lost")
@@ -167,22 +167,22 @@ import Topology
         #expect(harness.route("x", "k") == ["q"])
     }
 
-    @Test func theGenerationMovesWithEveryChangeOfRouting() {
+    @Test func generationIncreasesWithEveryRoutingChange() {
         var harness = Harness.bootstrapped()
         var last = harness.topology.generation
-        func moved() -> Bool {
+        func didAdvance() -> Bool {
             defer { last = harness.topology.generation }
             return harness.topology.generation > last
         }
         harness.declareQueue("q")
-        #expect(moved())
+        #expect(didAdvance())
         harness.bind("amq.fanout", .queue("q"))
-        #expect(moved())
+        #expect(didAdvance())
         harness.bind("amq.fanout", .queue("q"))
-        #expect(!moved())
+        #expect(!didAdvance())
         harness.unbind("amq.fanout", .queue("q"))
-        #expect(moved())
+        #expect(didAdvance())
         harness.apply(.deleteQueue(vhost: "/", name: "q", expected: nil))
-        #expect(moved())
+        #expect(didAdvance())
     }
 }

@@ -15,7 +15,7 @@ import Topology
         #expect(harness.apply(.appendToSpool(id, offset: 0, Bytes("ab"))) == .done)
     }
 
-    @Test mutating func piecesAreAppendedOnceAndInOrder() throws {
+    @Test mutating func chunksAreAppendedOnceAndInOrder() throws {
         #expect(harness.apply(.appendToSpool(id, offset: 3, Bytes("d"))) == .stale)
         for _ in 0..<2 { #expect(harness.apply(.appendToSpool(id, offset: 2, Bytes("c"))) == .done) }
         for topology in [harness.topology, try harness.restored()] {
@@ -26,7 +26,7 @@ import Topology
         #expect(harness.topology.spools.isEmpty && harness.topology.spools.size == 0)
     }
 
-    @Test(arguments: 0..<3) mutating func aSpoolOutlastsItsWriter(ending: Int) throws {
+    @Test(arguments: 0..<3) mutating func spoolBecomesAnOrphanWhenItsWriterEnds(ending: Int) throws {
         let commands: [TopologyCommand] = [
             .nodeLost(id.writer, id.incarnation), .nodeIncarnation(id.writer, Incarnation(2)),
             .endSpool(id, isDelivered: false),
@@ -38,8 +38,8 @@ import Topology
         #expect(try harness.restored().spools.orphans(of: id.queue) == [id])
     }
 
-    /// Adds the pieces to 100 new spools.
-    private mutating func share(_ pieces: [Bytes]) -> [SpoolID] {
+    /// Appends the chunks to 100 new spools.
+    private mutating func appendToNewSpools(_ pieces: [Bytes]) -> [SpoolID] {
         let ids = (2...101).map {
             SpoolID(queue: id.queue, writer: id.writer, incarnation: id.incarnation, loop: 0, number: $0)
         }
@@ -50,10 +50,10 @@ import Topology
         return ids
     }
 
-    @Test mutating func spoolsShareEqualPieces() throws {
+    @Test mutating func spoolsShareIdenticalChunks() throws {
         let pieces = (0..<200).map { Bytes([UInt8](repeating: $0, count: 10_000)) }
         let whole = Bytes(pieces.flatMap { $0.toArray() })
-        let ids = share(pieces)
+        let ids = appendToNewSpools(pieces)
         for topology in [harness.topology, try harness.restored()] {
             #expect(topology.spools.size < whole.count * 5 / 4 && topology.spools.contents(of: id) == Bytes("ab"))
             #expect(topology.stateHash() == harness.topology.stateHash())
@@ -64,27 +64,27 @@ import Topology
         #expect(harness.topology.spools.size == 0)
     }
 
-    /// Writers go by the length, because a command's outcome is lost if it arrives in a snapshot.
-    @Test mutating func theLengthHasOnlyTheStoredPieces() {
+    /// Writers rely on the length, because a command's outcome is lost if the command arrives in a snapshot.
+    @Test mutating func lengthCountsOnlyStoredChunks() {
         let count = Spools.byteLimit / Spools.pieceLimit
-        let ids = share((0..<count).map { Bytes([UInt8](repeating: UInt8($0), count: Spools.pieceLimit)) })
+        let ids = appendToNewSpools((0..<count).map { Bytes([UInt8](repeating: UInt8($0), count: Spools.pieceLimit)) })
         let spools = harness.topology.spools
         #expect(spools.size <= Spools.byteLimit)
         #expect((count * 9 / 10..<count).contains(spools.length(of: ids[0]) / Spools.pieceLimit))
         #expect(spools.contents(of: ids[0]).count == spools.length(of: ids[0]))
     }
 
-    @Test mutating func aSpoolEndsWithItsQueue() {
+    @Test mutating func spoolIsDeletedWithItsQueue() {
         harness.apply(.deleteQueue(vhost: "/", name: "q", expected: nil))
         #expect(harness.apply(.appendToSpool(id, offset: 0, Bytes("ab"))) == .stale)
         #expect(harness.topology.spools.isEmpty && harness.topology.spools.size == 0)
     }
 
     @Test mutating func spoolsAreBounded() {
-        let piece = Bytes([UInt8](repeating: 1, count: Spools.pieceLimit))
-        let pieces = Spools.byteLimit / piece.count
+        let chunk = Bytes([UInt8](repeating: 1, count: Spools.pieceLimit))
+        let pieces = Spools.byteLimit / chunk.count
         let accepted = (0..<pieces).count {
-            harness.apply(.appendToSpool(id, offset: UInt32(2 + $0 * piece.count), piece)) == .done
+            harness.apply(.appendToSpool(id, offset: UInt32(2 + $0 * chunk.count), chunk)) == .done
         }
         #expect(accepted == pieces - 1)
     }

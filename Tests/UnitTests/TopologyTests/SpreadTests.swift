@@ -2,7 +2,7 @@ import Primitives
 import Testing
 import Topology
 
-/// Queues over nodes.
+/// Placement of queue replicas and leaders across nodes.
 @Suite struct SpreadTests {
     private func harness(queues: Int, on members: [UInt16], leader: UInt16) -> Harness {
         var harness = Harness.bootstrapped()
@@ -17,10 +17,10 @@ import Topology
         return harness
     }
 
-    /// Applies the moves and says how many copies and leaderships each node has.
+    /// Rebalances, and returns the number of moves and of each node's replicas and preferred leaderships.
     private func spread(
         _ harness: inout Harness, over nodes: [UInt16], down: [UInt16] = []
-    ) -> (moves: Int, copies: [Int], leads: [Int]) {
+    ) -> (moves: Int, replicaCounts: [Int], leads: [Int]) {
         let eligible = EligibleNodes(
             live: nodes.filter { !down.contains($0) }.map { NodeID($0) }, down: down.map { NodeID($0) })
         var spread = QueueRebalancer(harness.topology.queues, over: eligible)
@@ -41,36 +41,36 @@ import Topology
         )
     }
 
-    @Test func newNodesGetTheirShare() {
+    @Test func newNodesGetAnEqualNumberOfReplicas() {
         var harness = harness(queues: 100, on: [1, 2, 3], leader: 1)
-        let (_, copies, leads) = spread(&harness, over: [1, 2, 3, 4, 5])
-        #expect(copies == [60, 60, 60, 60, 60])
+        let (_, replicaCounts, leads) = spread(&harness, over: [1, 2, 3, 4, 5])
+        #expect(replicaCounts == [60, 60, 60, 60, 60])
         #expect(leads.allSatisfy { (19...21).contains($0) }, "\(leads)")
         #expect(spread(&harness, over: [1, 2, 3, 4, 5]).moves == 0)
     }
 
-    @Test func aNodeIsLeft() {
+    @Test func replicasMoveOffARemovedNode() {
         var harness = harness(queues: 10, on: [1, 2, 3], leader: 1)
-        let (moves, copies, _) = spread(&harness, over: [2, 3, 4])
-        #expect(moves == 10 && copies == [10, 10, 10])
+        let (moves, replicaCounts, _) = spread(&harness, over: [2, 3, 4])
+        #expect(moves == 10 && replicaCounts == [10, 10, 10])
         let few = spread(&harness, over: [2, 3])
-        #expect(few.copies == [10, 10] && harness.topology.queues.allSatisfy { $0.members.count == 2 })
+        #expect(few.replicaCounts == [10, 10] && harness.topology.queues.allSatisfy { $0.members.count == 2 })
     }
 
-    /// It may be back in a moment.
-    @Test func aNodeThatIsDownKeepsItsCopies() {
+    /// The node may come back soon.
+    @Test func downNodeKeepsItsReplicas() {
         var harness = harness(queues: 12, on: [1, 2, 3], leader: 3)
-        #expect(spread(&harness, over: [1, 2, 3], down: [3]).copies == [12, 12, 12])
-        // What another node had goes to those that are up, and so do leaderships.
+        #expect(spread(&harness, over: [1, 2, 3], down: [3]).replicaCounts == [12, 12, 12])
+        // The replicas and leaderships of a removed node move only to nodes that are up.
         let left = spread(&harness, over: [2, 3, 4, 5], down: [3, 5])
-        #expect(left.copies == [12, 12, 12, 0] && left.leads[3] == 0)
-        // Nor does it come to more copies than it had.
+        #expect(left.replicaCounts == [12, 12, 12, 0] && left.leads[3] == 0)
+        // A node that is down gets no additional replicas.
         harness = self.harness(queues: 12, on: [1, 2], leader: 1)
         #expect(spread(&harness, over: [1, 2, 3], down: [3]).moves == 6)
         #expect(harness.topology.queues.allSatisfy { $0.members == [NodeID(1), NodeID(2)] })
     }
 
-    @Test func lostCopiesComeBack() {
+    @Test func underReplicatedQueuesGrowToTheirTargetSize() {
         let harness = harness(queues: 6, on: [1, 2], leader: 1)
         func spread(over nodes: [NodeID]) -> (sizes: Set<Int>, short: Int) {
             var spread = QueueRebalancer(harness.topology.queues, over: EligibleNodes(live: nodes)) { _ in 3 }
@@ -80,7 +80,7 @@ import Topology
         #expect(spread(over: [1, 2, 3, 4].map { NodeID($0) }) == (sizes: [3], short: 0))
     }
 
-    @Test func transientQueuesStay() {
+    @Test func transientQueuesAreNotMoved() {
         var harness = Harness.bootstrapped()
         _ = harness.apply(
             .declareQueue(
@@ -91,7 +91,6 @@ import Topology
         #expect(spread.moves().isEmpty)
     }
 
-    /// What was decided about an older set of members says nothing of a newer one.
     @Test func aNewReplicaCountsOnlyOnceItHasTheData() throws {
         var harness = harness(queues: 1, on: [1, 2, 3], leader: 1)
         harness.apply(.raiseFeatureLevel(.newest))
@@ -106,7 +105,7 @@ import Topology
         #expect(holders() == [1, 2, 4])
     }
 
-    @Test func whoLeftIsKnownByRevision() throws {
+    @Test func leavingMembersAreTrackedByRevision() throws {
         var harness = harness(queues: 1, on: [1, 2, 3], leader: 1)
         let id = try #require(harness.topology.queues.first?.id)
         let moved = [NodeID(2), NodeID(3), NodeID(4)]
@@ -120,12 +119,12 @@ import Topology
         #expect(harness.apply(.queueMembersSettled(id, revision: queue.membershipRevision)) == .done)
         let settled = try #require(harness.topology.queues.first)
         #expect(settled.replicas.map(\.node) == settled.members && settled.replica(on: NodeID(1))?.since == 0)
-        // And so it is in a snapshot.
+        // A snapshot preserves the result.
         let restored = try harness.restored()
         #expect(restored.queues == [settled] && restored.stateHash() == harness.topology.stateHash())
     }
 
-    @Test func aForgottenNodeComesBackOnAnotherStore() throws {
+    @Test func removedNodeCanRejoinOnlyWithANewDataDirectory() throws {
         var harness = Harness.bootstrapped()
         harness.apply(.raiseFeatureLevel(.newest))
         func record(_ node: UInt16, _ store: UInt64) -> NodeRecord {

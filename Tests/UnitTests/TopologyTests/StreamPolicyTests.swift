@@ -56,7 +56,7 @@ import Topology
         #expect(try effective(stream, old)["max-age"] == .string("1h"))
     }
 
-    @Test func anOperatorLimitsTheAgeOfAHistory() throws {
+    @Test func operatorPolicyCapsHistoryMaxAge() throws {
         let limit = policy(["history-max-age": .string("2h")], kind: .operator)
         for (age, expected) in [("90m", "90m"), ("1D", "2h")] {
             let own = policy(["history-max-age": .string(age)])
@@ -64,7 +64,7 @@ import Topology
         }
     }
 
-    @Test func onlyStreamsCompareTheirArguments() throws {
+    @Test func streamArgumentsMustBeEquivalentOnlyForStreams() throws {
         var harness = Harness.bootstrapped()
         harness.apply(.declareQueue(.quorum("stream", arguments: stream)))
         harness.apply(.declareQueue(.quorum("untyped", arguments: ["x-max-age": .string("1h")])))

@@ -3,7 +3,7 @@ import Testing
 import Topology
 
 struct VersionTests {
-    @Test func aFollowerSeesEachVersionWhileTheOriginalIsAhead() {
+    @Test func followerReproducesEachVersionWhileTheOriginalIsAhead() {
         var main = Harness.bootstrapped()
         var loop = main
         var worker = main.topology

@@ -22,7 +22,7 @@ import Topology
         ("Routing_Key", "routing-key"), ("HEADER:Tenant:ID", "header:Tenant:ID"),
         ("property:correlationId", "property:correlation_id"), ("property:group-id", "property:app_id"),
     ])
-    func aSourceHasOneSpelling(written: String, meant: String) throws {
+    func groupBySourceIsNormalized(written: String, meant: String) throws {
         #expect(try effective(["x-group-by": .string(written)])["group-by"] == .string(meant))
     }
 
@@ -36,7 +36,7 @@ import Topology
         #expect(both == perMinute.setting("group-delivery-rate", to: .int(60)))
     }
 
-    @Test func anOperatorOnlyLowersTheConcurrency() throws {
+    @Test func operatorPolicyOnlyLowersGroupConcurrency() throws {
         let grouped: TopologyArguments = ["x-group-by": .string("routing-key")]
         let ceiling = policy(["group-concurrency": .int(5)], .operator)
         #expect(try effective(grouped, ceiling)["group-concurrency"] == nil)
@@ -44,7 +44,7 @@ import Topology
         #expect(try effective(grouped, unlimited, ceiling)["group-concurrency"] == .int(5))
     }
 
-    @Test func invalidValuesStreamsAndOlderClustersHaveNoSettings() throws {
+    @Test func settingsAreIgnoredIfInvalidOnStreamsOrBelowTheirLevel() throws {
         let stored: TopologyArguments = ["x-group-by": .string("tenant"), "x-max-unacknowledged": .int(0)]
         let limit: TopologyArguments = ["max-unacknowledged": .int(3)]
         #expect(try effective(stored, policy(limit)) == limit)

@@ -5,7 +5,7 @@ import Topology
 @Suite struct ZoneTests {
     private func ids(_ numbers: UInt16...) -> [NodeID] { numbers.map { NodeID($0) } }
 
-    @Test func zonesAndAnEighthNodeNeedTheirLevel() {
+    @Test func zonesAndAnEighthNodeRequireTheirFeatureLevel() {
         var harness = Harness.bootstrapped()
         harness.apply(.raiseFeatureLevel(ClusterFeature.streams.level))
         let refusal = harness.apply(.setZone(NodeID(1), "a"))
@@ -34,7 +34,7 @@ import Topology
         #expect(Harness(zones: "aa-").topology.criticalZones(of: ids(1, 2, 3)).isEmpty)
     }
 
-    @Test func theExposureFollowsZonesAndDeletions() throws {
+    @Test func zoneExposureIsUpdatedOnZoneChangesAndDeletions() throws {
         var harness = Harness(zones: "abc")
         for number in 0..<20 { harness.place("q\(number)", on: ids(1, 2, 3)) }
         #expect(harness.topology.zoneExposure(examples: 2).examples.isEmpty)
@@ -49,7 +49,7 @@ import Topology
         }
     }
 
-    @Test func aBurstOfDeclarationsIsSpread() {
+    @Test func burstOfDeclarationsIsSpreadAcrossZones() {
         let topology = Harness(zones: "aaabbc").topology
         var placer = DeclarationPlacer()
         var counts = [Int](repeating: 0, count: 6)
@@ -62,7 +62,7 @@ import Topology
         #expect(counts == [20, 20, 20, 30, 30, 60])
     }
 
-    @Test func aZoneThatIsDownGetsOnlyAMinority() {
+    @Test func downZonesGetAtMostAMinorityOfReplicas() {
         let topology = Harness(zones: "aaabbbccc").topology
         func place(_ size: Int, down: [NodeID]) -> [NodeID] {
             var placer = DeclarationPlacer()
@@ -80,7 +80,7 @@ import Topology
         #expect(place(100, down: []).count == TopologyLimit.replicas)
     }
 
-    @Test func aDepartureEndsWithTimeOrWithTheNode() throws {
+    @Test func departureEndsAfterATimeoutOrNodeRemoval() throws {
         var harness = Harness(zones: "---")
         let node = NodeID(2)
         let command = try #require(harness.topology.departure(of: node, at: .zero))
@@ -108,7 +108,7 @@ import Topology
         #expect(place(live: ids(1)) == .quorum(members: ids(1), preferredLeader: NodeID(1)))
     }
 
-    @Test func theQueueOfAHistoryExchangeIsSpread() throws {
+    @Test func historyQueueIsSpreadAcrossZones() throws {
         var harness = Harness(zones: "aaabbbccc")
         harness.apply(.declareExchange(ExchangeRecord(vhost: "/", name: "h", type: .recentHistory, durable: true)))
         let queue = try #require(harness.topology.queues.first)
@@ -125,7 +125,7 @@ import Topology
         #expect(members == [ids(1, 2, 6)])
     }
 
-    @Test func growthEndsAtTheLargestGroup() {
+    @Test func growthStopsAtSevenReplicas() {
         var harness = Harness(zones: "aaabbbccc")
         harness.place("q", on: ids(1))
         let topology = harness.topology
@@ -156,16 +156,16 @@ import Topology
         for move in spread.moves() { harness.apply(move.command) }
         let queues = harness.topology.queues
 
-        func share(_ node: NodeID, _ members: [NodeID]) -> Int {
+        func zoneCount(_ node: NodeID, _ members: [NodeID]) -> Int {
             members.count { $0 == node || before.zone(of: $0) != nil && before.zone(of: $0) == before.zone(of: node) }
         }
-        func largest(_ members: [NodeID]) -> Int { members.map { share($0, members) }.max() ?? 0 }
+        func largest(_ members: [NodeID]) -> Int { members.map { zoneCount($0, members) }.max() ?? 0 }
         for (old, new) in zip(before.queues.map(\.members), queues.map(\.members)) {
             #expect(new.count == old.count)
             #expect(largest(new) <= largest(old))
             #expect(down.intersection(new).isSubset(of: old))
             for unused in nodes where !new.contains(unused) && !down.contains(unused) {
-                #expect(share(unused, new) + 1 >= largest(new))
+                #expect(zoneCount(unused, new) + 1 >= largest(new))
             }
         }
         for node in nodes {
@@ -181,7 +181,7 @@ import Topology
 }
 
 extension Harness {
-    /// A node for each letter, which is its zone; `-` stands for none.
+    /// Creates one node per letter. The letter is the node's zone, and `-` means no zone.
     fileprivate init(zones: String) {
         self = .bootstrapped()
         apply(.raiseFeatureLevel(.newest))
