@@ -2,14 +2,14 @@ import LogStore
 import Primitives
 import Testing
 
-/// Records that are added to a store while its node does not run.
+/// Appending records to the log of a stopped node.
 @Suite struct AmendingTests {
     private func amend(_ disk: MemoryDisk, _ records: (RecoveredStore) -> [LogRecord]) throws(LogStoreFailure) {
         var random = SeededRandom(seed: 3)
         try NodeLog.amend(disk: disk, randomness: &random, records)
     }
 
-    @Test func whatIsAddedIsThereAtTheNextStart() throws {
+    @Test func appendedRecordsAreRecoveredAtNextStart() throws {
         var log = try LogFixture()
         try log.append([.groupCreated(group: GroupID(7), Bytes("p")), .entry(entry(1))])
         log.log.close()
@@ -19,7 +19,7 @@ import Testing
         #expect(store.report.cleanStop && store.mayVote && store.incarnation == Incarnation(3))
     }
 
-    @Test func aStoreIsNotMade() throws {
+    @Test func amendingEmptyDirectoryFailsAndCreatesNothing() throws {
         let disk = MemoryDisk()
         #expect(throws: LogStoreFailure.identityMissing) { try amend(disk) { _ in [] } }
         #expect(try disk.list().isEmpty)

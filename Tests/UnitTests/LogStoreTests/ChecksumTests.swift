@@ -10,7 +10,7 @@ import Testing
         #expect(CRC32C.checksum(Bytes("123456789")) == 0xE306_9283)
     }
 
-    @Test func lanesAgreeWithSingleBytes() {
+    @Test func bulkChecksumMatchesBytewiseChecksum() {
         var random = SeededRandom(seed: 5)
         let bytes = Bytes((0..<16_000).map { _ in UInt8(truncatingIfNeeded: random.next()) })
         for length in [0, 1, 7, 8, 1_007, 1_008, 1_009, 2_016, 6_143, 6_144, 7_152, 12_288, 13_300, 15_990] {

@@ -3,7 +3,7 @@ import Primitives
 import TestSeeds
 import Testing
 
-/// What a log must hold, in the simplest form.
+/// The reference model of a log's contents.
 private struct Model: Equatable {
     struct Group: Equatable {
         var term: UInt64 = 0
@@ -30,7 +30,7 @@ private struct Model: Equatable {
         }
     }
 
-    /// A few records that continue the model's log, and the model after them.
+    /// Returns a few random records that continue the log, and applies them to the model.
     mutating func next(_ random: inout SeededRandom) -> [LogRecord] {
         var records: [LogRecord] = []
         for _ in 0..<1 + random.next(below: 4) {
@@ -61,13 +61,13 @@ private struct Model: Equatable {
     }
 }
 
-/// Random work, random crashes, in the log and while it is opened: after each, the log holds everything that was
-/// completed, and beyond it only whole submissions in their order.
+/// Crashes at random points of a random workload and of recovery. The recovered log must hold every completed
+/// submission, followed only by whole submissions in their original order.
 @Suite struct CrashTests {
     private struct Run {
         var random: SeededRandom
         let disk = MemoryDisk()
-        /// After each submission since the last start; the first is what the start found.
+        /// The state that the last start recovered, then the state after each later submission.
         var states: [Model] = [Model()]
         /// Position in `states` of the last one known to be durable.
         var completed = 0
@@ -84,7 +84,7 @@ private struct Model: Equatable {
                     states.append(model)
                 }
                 if random.oneIn(6) { log.stageSyncMarker() }
-                // The last round ends in the middle of something.
+                // The last round stops at a random step of writing a frame.
                 let end = round == rounds ? random.next(below: 4) : 3
                 while let write = try log.prepareFrame() {
                     if end == 0 { return }
@@ -141,7 +141,7 @@ private struct Model: Equatable {
     }
 
     @Test(arguments: TestSeeds.sample(1...60))
-    func whatWasCompletedSurvives(seed: UInt64) throws {
+    func completedSubmissionsSurviveCrashes(seed: UInt64) throws {
         var run = Run(seed: seed)
         for _ in 0..<8 {
             var log = try run.start()

@@ -2,12 +2,12 @@ import LogStore
 import Primitives
 import Testing
 
-/// Every cut and every flipped byte: what was attested stays known, what was not may only disappear as a whole frame.
+/// Truncates and corrupts a log at every byte. A frame followed by a sync marker is known to have been durable, so
+/// recovery must report its damage. Any other frame may be dropped as a torn write, but only as a whole.
 @Suite struct DamageTests {
     private static let group = GroupID(7)
 
-    /// A log of three frames with all kinds of records; the disk, the locations, and where each frame begins and the
-    /// last ends.
+    /// Writes three frames. Returns the disk, the entry locations of each frame, and the frames' boundary offsets.
     private func sample() throws -> (disk: MemoryDisk, locations: [[EntryLocation]], bounds: [Int]) {
         let configuration = LogConfiguration(segmentSize: 20 << 10, firstSegmentSize: 20 << 10)
         var log = try LogFixture(configuration: configuration)
@@ -30,7 +30,7 @@ import Testing
         try LogFixture(disk: disk, configuration: LogFixture.small).store
     }
 
-    @Test func everyCutOfTheLastFrameDropsItWhole() throws {
+    @Test func truncatingLastFrameDropsWholeFrame() throws {
         let (disk, locations, bounds) = try sample()
         let image = disk.contents(firstSegment)
         let end = Int(locations[2][2].offset + locations[2][2].length)
@@ -41,15 +41,15 @@ import Testing
             copy.replace(firstSegment, with: bytes)
             let store = try open(copy)
             let group = try #require(store.group(7))
-            // A cut that takes only zeros takes nothing.
-            let isWhole = bytes == image
-            #expect(group.entries == Array(locations[0..<(isWhole ? 3 : 2)].joined()))
-            #expect(group.term == Term(isWhole ? 3 : 2) && group.vote == NodeID(isWhole ? 3 : 2))
+            // Zeroing bytes that were already zero leaves the frame intact.
+            let isIntact = bytes == image
+            #expect(group.entries == Array(locations[0..<(isIntact ? 3 : 2)].joined()))
+            #expect(group.term == Term(isIntact ? 3 : 2) && group.vote == NodeID(isIntact ? 3 : 2))
             #expect(group.mayVote && group.mayLead && store.report.lostFrames == 0)
         }
     }
 
-    @Test func everyFlippedByteOfTheLastFrameDropsItWhole() throws {
+    @Test func flippedByteInLastFrameNeverLeavesPartialFrame() throws {
         let (disk, locations, bounds) = try sample()
         let image = disk.contents(firstSegment)
         let end = Int(locations[2][2].offset + locations[2][2].length)
@@ -68,10 +68,10 @@ import Testing
         }
     }
 
-    @Test func everyFlippedByteOfAttestedFramesIsDamageWithAKnownIdentity() throws {
+    @Test func flippedByteInSyncedFrameMarksOnlyAffectedEntryDamaged() throws {
         let (disk, locations, bounds) = try sample()
-        var attested = try LogFixture(disk: disk)
-        try attested.attest()
+        var synced = try LogFixture(disk: disk)
+        try synced.attest()
         let image = disk.contents(firstSegment)
         let all = Array(locations.joined())
         for position in bounds[0]..<bounds[3] {
@@ -93,8 +93,8 @@ import Testing
         }
     }
 
-    /// The metadata know who was in the group from the beginning.
-    @Test func aGroupVotesWithoutTheRecordOfItsCreation() throws {
+    /// The creation record is not needed for voting, because the metadata has the group's initial members.
+    @Test func damagedCreationRecordDoesNotPreventVoting() throws {
         var log = try LogFixture()
         let text = "the only copy"
         try log.append([
@@ -110,10 +110,10 @@ import Testing
         #expect(group.created == nil && group.mayVote && group.mayLead && group.lostThrough == .zero)
     }
 
-    @Test func aLostSectorLosesNoIdentity() throws {
+    @Test func corruptSectorPreservesAllEntryIndexes() throws {
         let (disk, locations, bounds) = try sample()
-        var attested = try LogFixture(disk: disk)
-        try attested.attest()
+        var synced = try LogFixture(disk: disk)
+        try synced.attest()
         let image = disk.contents(firstSegment)
         for sector in stride(from: bounds[0], to: bounds[3], by: 512) {
             let copy = disk.clone()
@@ -124,7 +124,7 @@ import Testing
             let group = try #require(store.group(7))
             #expect(group.entries.map(\.index) == locations.joined().map(\.index))
             #expect(store.report.lostFrames == 0 && store.mayVote)
-            // It stays known when the store is opened again, and when the segment was sealed meanwhile.
+            // Recovery must report the same damaged entries after the segment has been sealed.
             var next = try LogFixture(disk: copy)
             try next.log.prepareSegments()
             for index in 10..<30 as Range<UInt64> { try next.append([.entry(entry(index, size: 900))]) }
@@ -134,8 +134,8 @@ import Testing
         }
     }
 
-    /// The device loses the page of the last frames, or has it as it was before them. They were acknowledged.
-    @Test func aLostPageOfAttestedFramesCostsTheVote() throws {
+    /// The device zeroes the page with the last acknowledged frames, or reverts the page to its earlier contents.
+    @Test func lostPageOfSyncedFramesDisablesVoting() throws {
         var log = try LogFixture()
         try log.append([.hardState(group: DamageTests.group, term: Term(1), vote: NodeID(1))])
         let before = log.disk.contents(firstSegment)
@@ -155,10 +155,10 @@ import Testing
         }
     }
 
-    @Test func twoLostFramesCostTheVote() throws {
+    @Test func losingTwoAdjacentFramesDisablesVoting() throws {
         let (disk, _, bounds) = try sample()
-        var attested = try LogFixture(disk: disk)
-        try attested.attest()
+        var synced = try LogFixture(disk: disk)
+        try synced.attest()
         var bytes = disk.contents(firstSegment)
         for position in bounds[0]..<bounds[2] { bytes[position] = 0 }
         disk.replace(firstSegment, with: bytes)
@@ -174,7 +174,7 @@ import Testing
         #expect(sealed.report.sealedSegments > 0 && sealed.report.lostFrames == 1 && !sealed.mayVote)
     }
 
-    @Test func whatIsTornIsClearedAndNeverComesBack() throws {
+    @Test func tornFrameIsZeroedAndNotRecoveredLater() throws {
         let (disk, locations, bounds) = try sample()
         var bytes = disk.contents(firstSegment)
         bytes[bounds[2] + 10] ^= 1
@@ -186,8 +186,8 @@ import Testing
         #expect(try open(disk).group(7)?.entries == Array(locations[0..<2].joined()) + location)
     }
 
-    /// For one start the footer of a recycled segment could not be read: what was written behind it stays.
-    @Test func aFooterThatComesBackTakesNothingAlong() throws {
+    /// The footer of a recycled segment is corrupt during one start and readable again at the next.
+    @Test func restoredFooterDoesNotDiscardLaterWrites() throws {
         var hosted = try HostedLog(disk: MemoryDisk())
         try hosted.write { $0.create() }
         var sealed: (name: String, disk: MemoryDisk, host: LogHost)?
@@ -217,7 +217,7 @@ import Testing
         var again = try HostedLog(disk: disk, nextGroup: host.nextGroup)
         try again.write { $0.append(1, size: 100) }
         bytes = disk.contents(name)
-        // The device gives what it had, unless that place was written since.
+        // Restore the original trailer, unless the log has overwritten that sector.
         if bytes.suffix(512).allSatisfy({ $0 == 0xA5 }) {
             bytes.replaceSubrange((bytes.count - 512)..., with: trailer)
             disk.replace(name, with: bytes)
@@ -225,9 +225,9 @@ import Testing
         #expect(try HostedLog(disk: disk, nextGroup: host.nextGroup).host.groups == again.host.groups)
     }
 
-    /// The segment in which the log went on is lost, and of the first frame behind it only the header came to the disk:
-    /// the log goes on elsewhere, with a frame of the same number.
-    @Test func whatIsTornBehindALostSegmentNeverComesBack() throws {
+    /// Segment 2 is lost, and only the header of the first frame in segment 3 reached the disk. The next frame reuses
+    /// the torn frame's number at another position.
+    @Test func tornFrameAfterLostSegmentDoesNotHideLaterWrites() throws {
         var log = try LogFixture()
         try log.log.prepareSegments()
         var index: UInt64 = 0
@@ -247,13 +247,13 @@ import Testing
         #expect(try open(disk).group(77)?.entries == location)
     }
 
-    @Test func theRecoveredTailIsWrittenAndSyncedAgain() throws {
+    @Test func recoveryRewritesAndSyncsTail() throws {
         var log = try LogFixture()
         try log.append([.entry(entry(1))])
         log.log.stage([.entry(entry(2))], ticket: 9)
         let prepared = try log.log.prepareFrame()
         let write = try #require(prepared)
-        // The sync fails: the next start finds the frame in memory only, and must not rely on it before it is durable.
+        // After the failed sync the frame is only in the page cache. Recovery must make it durable before using it.
         try log.disk.write(write.file, at: write.offset, write.parts)
         log.disk.failSyncs()
         #expect(throws: DiskFailure.self) { try log.disk.sync(write.file) }
@@ -267,8 +267,8 @@ import Testing
         }
     }
 
-    @Test func aForgedFrameInABodyIsNotAFrame() throws {
-        // The body imitates a frame of this very log, as an attacker would who saw the file of another store.
+    @Test func frameBytesInMessageBodyAreNotParsedAsFrame() throws {
+        // The message body contains a well-formed frame from another data directory.
         var other = try LogFixture(seed: 2)
         try other.append([.hardState(group: DamageTests.group, term: Term(99), vote: NodeID(1))])
         let forged = Array(other.disk.contents(firstSegment)[8_192..<12_288])

@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct FrameSizerTests {
     @Test(arguments: [1, 5, 20, 50] as [UInt64])
-    func aBacklogSharesOneSyncAndIsRecovered(milliseconds: UInt64) throws {
+    func stagedBacklogSharesOneSyncAndIsRecovered(milliseconds: UInt64) throws {
         let configuration = LogConfiguration(segmentSize: 64 << 20, firstSegmentSize: 20 << 10)
         var log = try LogFixture(configuration: configuration)
         for ticket: UInt64 in 1...4 { log.log.stage([.entry(entry(ticket, size: 600_000))], ticket: ticket) }
@@ -30,7 +30,8 @@ import Testing
         #expect(frames == [[1], [2], [3]])
     }
 
-    @Test(arguments: [1, 24] as [UInt64]) func aSlowDiskGathersAVoteAndTheFrameAfterIt(milliseconds: UInt64) throws {
+    @Test(arguments: [1, 24] as [UInt64])
+    func slowDiskDelaysVoteFrameAndNextFrameForBatching(milliseconds: UInt64) throws {
         var log = try LogFixture(configuration: LogFixture.small)
         var waits: [Bool] = []
         for ticket: UInt64 in 1...8 {
@@ -44,7 +45,7 @@ import Testing
         #expect(waits == (1...8).map { milliseconds > 1 && ($0 == 6 || $0 == 7) })
     }
 
-    @Test func theLimitFollowsTheDiskWithinItsBounds() {
+    @Test func frameSizeLimitAdaptsToSyncTimeWithinBounds() {
         var sizer = FrameSizer(LogConfiguration())
         let frames: [(mebibytes: Int, milliseconds: UInt64)] = [(1, 50), (0, 50), (5, 50), (16, 500), (1, 900)]
         let limits = frames.map { frame in

@@ -1,8 +1,7 @@
 import Primitives
 import Synchronization
 
-/// A disk with only so much space: what a write adds to a file must fit, and as much as fits is written before it
-/// fails.
+/// A disk with limited capacity. A write that exceeds the capacity stores the bytes that fit and then fails.
 final class FullDisk: Disk {
     typealias File = MemoryDisk.File
 
@@ -23,13 +22,13 @@ final class FullDisk: Disk {
         return sum
     }
 
-    /// No space beyond these bytes is left.
+    /// Limits the capacity so that exactly `bytes` bytes are free.
     func fill(leaving bytes: Int = 0) throws {
         let used = try used()
         state.withLock { $0.capacity = used + bytes }
     }
 
-    /// There is space again.
+    /// Removes the capacity limit and lets overwrites succeed again.
     func freeUpSpace() {
         state.withLock {
             $0.capacity = .max
@@ -37,10 +36,9 @@ final class FullDisk: Disk {
         }
     }
 
-    /// Even a write that adds nothing to a file wants space, as where files are copied on write.
+    /// Makes overwrites fail for lack of space too, as on a copy-on-write file system.
     func failWritesInPlace() { state.withLock { $0.writesInPlaceFail = true } }
 
-    /// The next sync fails.
     func failNextSync() { state.withLock { $0.nextSyncFails = true } }
 
     /// How many of `count` further bytes fit.

@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 import Testing
 
-/// A full disk holds the log up and costs nothing.
+/// A full disk stalls the log but loses no data.
 @Suite struct FullDiskTests {
     /// A log with one group and `count` entries of a frame each.
     private func filled(
@@ -24,8 +24,8 @@ import Testing
         try again.verifyEntries()
     }
 
-    @Test func aFrameWaitsUntilThereIsSpace() throws {
-        // No segment is ready: the file grows.
+    @Test func frameIsWrittenOnceSpaceIsFreed() throws {
+        // No segment is prepared, so the active file must grow.
         var hosted = try filled(entries: 0)
         try hosted.write { $0.append(1, size: 20_000) }
         let before = hosted.host.groups
@@ -47,8 +47,8 @@ import Testing
         try expectReopens(hosted)
     }
 
-    /// As where files are copied on write.
-    @Test func aWriteInPlaceIsMadeAgainUntilThereIsSpace() throws {
+    /// A copy-on-write file system needs space even for an overwrite.
+    @Test func overwriteCanBeRetriedOnceSpaceIsFreed() throws {
         var hosted = try filled(entries: 1)
         hosted.stage { $0.append(1, size: 900) }
         let prepared = try hosted.log.prepareFrame()
@@ -64,14 +64,14 @@ import Testing
         try expectReopens(hosted)
     }
 
-    /// What reclamation gives back is the only space there is.
+    /// On a full disk, reclaimed segments are the only source of space.
     @Test(arguments: [300, 900, 5_000])
-    func aSegmentThatBecomesReadyTakesTheFrameThatWaited(size: Int) throws {
+    func stalledFrameIsWrittenToNewlyPreparedSegment(size: Int) throws {
         var hosted = try filled(entries: 0)
         let preparation = hosted.log.beginPreparation()
         var next = try #require(preparation)
         let segment = try next.run()
-        // The last segment is filled to where nothing but small records fit.
+        // Fill the active segment until the next entry does not fit.
         var isFull = false
         try hosted.disk.fill(leaving: 1_024)
         while !isFull {
@@ -95,7 +95,7 @@ import Testing
         #expect(try StoreInspection(disk: hosted.disk.memory).verify().problems == [])
     }
 
-    @Test func aLogThatMayNotGrowWaitsForASegment() throws {
+    @Test func logAtGrowthLimitWaitsForNewSegment() throws {
         var configuration = HostedLog<FullDisk>.small
         configuration.growthLimit = 32 << 10
         var hosted = try filled(entries: 0, configuration: configuration)
@@ -105,7 +105,7 @@ import Testing
         hosted.stage { $0.append(1, size: 900) }
         for _ in 0..<3 {
             #expect(throws: LogStoreFailure.disk(.noSpace)) { try hosted.log.prepareFrame() }
-            // Nothing is left behind, neither as a file nor in the log's books.
+            // The failed attempt leaves neither a file nor a pending segment.
             #expect(try hosted.disk.list() == names)
             #expect(hosted.log.readySegmentCount == 0 && !hosted.log.isWaitingForSegment)
             hosted.stage { $0.append(1, size: 900) }
@@ -116,7 +116,7 @@ import Testing
         try expectReopens(hosted)
     }
 
-    @Test func littleIsToleratedWhereSpaceIsShort() throws {
+    @Test func lowDiskSpaceLowersReclaimThreshold() throws {
         var hosted = try filled(entries: 1)
         while hosted.log.activeSegment == 1 { try hosted.write { $0.append(1, size: 900) } }
         let last = try #require(hosted.host.groups[1]?.last)
@@ -127,8 +127,8 @@ import Testing
         try expectReopens(hosted)
     }
 
-    /// What was read leaves one entry in its segment, and everything else is unread.
-    @Test func aSparseSegmentGoesWhereSpaceIsShortWhateverIsLive() throws {
+    /// One entry of the first segment is live, and so is every entry of the later segments.
+    @Test func lowDiskSpaceReclaimsSparseSegmentOfMostlyLiveLog() throws {
         let configuration = LogConfiguration(segmentSize: 128 << 10, firstSegmentSize: 128 << 10)
         var hosted = try filled(entries: 0, configuration: configuration)
         for _ in 0..<40 {
@@ -145,26 +145,26 @@ import Testing
         try expectReopens(hosted)
     }
 
-    // MARK: The identity
+    // MARK: The identity file
 
     @Test func segmentsAreReclaimedOnAFullDisk() throws {
         var hosted = try filled(entries: 100)
         try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
         var retired = 0
         while true {
-            // Whatever is given back is taken by somebody else.
+            // Another process takes all space that reclamation frees.
             try hosted.disk.fill()
             let progress = try hosted.reclaimStep()
             if progress == .idle { break }
             if case .retired = progress { retired += 1 }
         }
         #expect(retired >= 6)
-        // One of their files becomes the next segment.
+        // The file of a retired segment is recycled as the next segment.
         try hosted.disk.fill()
         try hosted.log.prepareSegments()
         #expect(hosted.log.readySegmentCount == 1)
         try expectReopens(hosted)
-        // A start, too, finds all the space that it needs.
+        // Recovery needs no free space either.
         for _ in 0..<3 {
             try hosted.disk.fill()
             let again = try HostedLog(disk: hosted.disk, nextGroup: 2)
@@ -172,10 +172,10 @@ import Testing
         }
     }
 
-    @Test func aStoreWithoutAReserveWaitsForSpace() throws {
+    @Test func reclaimWithoutReserveFileWaitsForSpace() throws {
         var hosted = try filled(entries: 60)
         try hosted.write { $0.snapshot(1, at: 59, bytes: [1], chunk: 1) { _ in false } }
-        // As an older version left it.
+        // Older releases create no reserve file.
         hosted.disk.memory.lose("store.new")
         try hosted.disk.fill()
         let before = try hosted.disk.list()
@@ -189,7 +189,7 @@ import Testing
         try expectReopens(hosted)
     }
 
-    @Test func aReserveOfAnyContentIsNoIdentity() throws {
+    @Test func reserveFileIsNeverReadAsIdentity() throws {
         let log = try LogFixture()
         _ = try LogFixture(disk: log.disk)
         for bytes in [[], [UInt8](repeating: 0xFF, count: 100_000), log.disk.contents("store")] {
@@ -197,16 +197,16 @@ import Testing
             let incarnation = try LogFixture(disk: log.disk).store.incarnation
             #expect(try LogFixture(disk: log.disk.clone()).store.incarnation.rawValue == incarnation.rawValue + 1)
         }
-        // What is not called `store` is none, even when it was one.
+        // Only the file named `store` is the identity file, even if the reserve holds a valid identity.
         log.disk.lose("store")
         #expect(throws: LogStoreFailure.identityMissing) { try LogFixture(disk: log.disk) }
     }
 
-    @Test func aFailedSyncOfTheIdentityGivesTheReserveUp() throws {
+    @Test func failedIdentitySyncDeletesReserveFile() throws {
         var hosted = try filled(entries: 60)
         try hosted.write { $0.snapshot(1, at: 59, bytes: [1], chunk: 1) { _ in false } }
         hosted.disk.failNextSync()
-        // Nothing is copied: the first sync is the identity's.
+        // No record needs copying, so the first sync is that of the identity file.
         #expect(throws: LogStoreFailure.disk(.system(errno: 5, operation: "fdatasync", file: ""))) {
             try hosted.reclaim()
         }
@@ -219,7 +219,7 @@ import Testing
 
     // MARK: Spares
 
-    /// A log that keeps the file of a retired segment as a spare and has no segment ready; the spare's name.
+    /// Returns a log with no prepared segment, and the name of a retired segment's file that it keeps for recycling.
     private func withSpare() throws -> (hosted: HostedLog<FullDisk>, spare: String) {
         var hosted = try filled(entries: 60)
         try hosted.write { $0.snapshot(1, at: 59, bytes: [1], chunk: 1) { _ in false } }
@@ -230,7 +230,7 @@ import Testing
         return (hosted, spare)
     }
 
-    @Test func aSpareThatLackedSpaceIsUsedLater() throws {
+    @Test func spareFileIsKeptAfterNoSpaceError() throws {
         var (hosted, spare) = try withSpare()
         let before = try hosted.disk.list()
         for _ in 0..<3 {
@@ -247,7 +247,7 @@ import Testing
         try expectReopens(hosted)
     }
 
-    @Test func aSpareThatFailedOtherwiseIsGivenUp() throws {
+    @Test func spareFileIsDeletedAfterIOError() throws {
         var (hosted, spare) = try withSpare()
         let before = try hosted.disk.list()
         hosted.disk.failNextSync()

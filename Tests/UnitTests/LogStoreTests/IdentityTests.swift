@@ -12,12 +12,12 @@ import Testing
         return log
     }
 
-    @Test func storesDiffer() throws {
+    @Test func newDirectoriesGetDistinctStoreIDs() throws {
         #expect(try LogFixture(seed: 1).store.storeID != LogFixture(seed: 2).store.storeID)
     }
 
-    /// A store in the place of a lost one counts on from it, and so does one that was put back to an older copy.
-    @Test func aStartHasTheIncarnationThatItIsGivenAtLeast() throws {
+    /// A replaced or rolled-back data directory must continue from the node's last incarnation.
+    @Test func incarnationIncreasesAndRespectsRequestedMinimum() throws {
         let disk = MemoryDisk()
         var previous: UInt32 = 0
         for (first, expected) in [(700, 700), (5, 701), (900, 900), (900, 901)] as [(UInt32, UInt32)] {
@@ -31,13 +31,13 @@ import Testing
         }
     }
 
-    @Test func segmentsWithoutAStoreAreRefused() throws {
+    @Test func segmentsWithoutIdentityFileAreRejected() throws {
         let log = try filled()
         log.disk.lose("store")
         #expect(throws: LogStoreFailure.identityMissing) { try LogFixture(disk: log.disk) }
     }
 
-    @Test func oneCopyOfTheIdentityIsEnough() throws {
+    @Test func oneIntactIdentityCopyIsSufficient() throws {
         let log = try LogFixture()
         let image = log.disk.contents("store")
         for damage in [0..<48, 4_096..<4_144] {
@@ -51,17 +51,17 @@ import Testing
         #expect(throws: LogStoreFailure.identityDamaged) { try LogFixture(disk: log.disk) }
     }
 
-    @Test func anotherStoresSegmentIsRefused() throws {
+    @Test func segmentFromAnotherDirectoryIsRejected() throws {
         let log = try LogFixture(seed: 1)
         let other = try LogFixture(seed: 2)
         log.disk.replace(firstSegment, with: other.disk.contents(firstSegment))
         #expect(throws: LogStoreFailure.foreignSegment(firstSegment)) { try LogFixture(disk: log.disk) }
     }
 
-    @Test func anyMissingSegmentCostsTheVote() throws {
+    @Test func anyMissingSegmentDisablesVoting() throws {
         let log = try filled()
         for name in try log.disk.list() where name.hasPrefix("segment-") {
-            // Those behind the active one hold nothing yet.
+            // Segments after the active one are still empty.
             guard let number = UInt32(name.suffix(10)), number <= log.log.activeSegment else { continue }
             let copy = log.disk.clone()
             copy.lose(name)
@@ -71,8 +71,8 @@ import Testing
         }
     }
 
-    /// No footer names the segment that takes frames; those made ready behind it show that it was there.
-    @Test func aStoreThatLostTheSegmentInUseIsNotFresh() throws {
+    /// No footer refers to the active segment, but the prepared segments after it prove that it existed.
+    @Test func directoryThatLostActiveSegmentIsNotFresh() throws {
         var log = try LogFixture()
         try log.log.prepareSegments()
         try log.append([.entry(entry(1))])
@@ -81,7 +81,7 @@ import Testing
         #expect(!store.mayVote && !store.isFresh)
     }
 
-    @Test func aStoreThatLostItsOnlySegmentIsNotFresh() throws {
+    @Test func directoryThatLostItsOnlySegmentIsNotFresh() throws {
         let log = try LogFixture()
         log.disk.lose(firstSegment)
         for _ in 0..<3 {
@@ -90,7 +90,7 @@ import Testing
         }
     }
 
-    @Test func aNewerVersionIsRefusedRatherThanRepaired() throws {
+    @Test func newerFormatVersionIsRejected() throws {
         let log = try LogFixture()
         var bytes = log.disk.contents("store")
         for start in [0, 4_096] {
@@ -106,7 +106,7 @@ import Testing
         }
     }
 
-    @Test func aCrashAtAnyStepOfTheFirstStartLeavesAFreshStore() throws {
+    @Test func crashDuringFirstStartLeavesFreshDirectory() throws {
         for seed in 0..<40 as Range<UInt64> {
             var random = SeededRandom(seed: seed)
             let disk = StoppingDisk(stopAfter: Int(seed))
@@ -123,8 +123,7 @@ import Testing
 }
 
 extension IdentityTests {
-    /// What is written after a loss is there at the next start like everything else.
-    @Test(arguments: [0, 1, 2, 3]) func aStoreThatLostAllItsSegmentsKeepsWhatComesLater(loss: Int) throws {
+    @Test(arguments: [0, 1, 2, 3]) func writesAfterLosingAllSegmentsAreRecovered(loss: Int) throws {
         let sizes = LogConfiguration(segmentSize: 16 << 10, firstSegmentSize: 16 << 10, readySegments: 1)
         var log = try LogFixture(configuration: sizes)
         if loss < 2 { try log.log.prepareSegments() }

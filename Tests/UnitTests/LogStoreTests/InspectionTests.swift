@@ -3,11 +3,11 @@ import LogStore
 import Primitives
 import Testing
 
-/// What the inspection of a store tells, and that it changes nothing.
+/// Offline, read-only inspection of a data directory.
 @Suite struct InspectionTests {
     private static let group = GroupID(7)
 
-    /// Several segments, most of them sealed, with a snapshot; ends with an attested frame.
+    /// Returns a disk with several segments, most of them sealed. The log ends with a snapshot and a sync marker.
     private func sample() throws -> MemoryDisk {
         var log = try LogFixture()
         try log.append([
@@ -44,7 +44,7 @@ import Testing
         return copy
     }
 
-    @Test func aWholeStoreHasNoProblemsAndStaysAsItIs() throws {
+    @Test func intactDirectoryHasNoProblemsAndIsNotModified() throws {
         let disk = try sample()
         let names = try disk.list()
         let before = names.map { disk.contents($0) }
@@ -57,7 +57,7 @@ import Testing
         #expect(try disk.list() == names && names.map { disk.contents($0) } == before && disk.syncs == syncs)
     }
 
-    @Test func contentsAreWhatAStartFinds() throws {
+    @Test func reportedContentsMatchRecovery() throws {
         let disk = try sample()
         let contents = try StoreInspection(disk: disk).contents()
         let store = try LogFixture(disk: disk.clone()).store
@@ -75,7 +75,7 @@ import Testing
         #expect(contents.segments.reduce(0) { $0 + $1.frames } == 43)
     }
 
-    @Test func aDamagedRecordIsNamedWithItsPlace() throws {
+    @Test func damagedRecordIsReportedWithItsLocation() throws {
         let disk = try sample()
         for location in try LogFixture(disk: disk.clone()).store.group(7)?.entries ?? [] {
             let name = "segment-000000000\(location.segment)"
@@ -88,10 +88,10 @@ import Testing
         }
     }
 
-    @Test func everyByteOfASealedSegmentThatCountsIsCovered() throws {
+    @Test func flippingAnyNonzeroByteOfSealedSegmentIsDetected() throws {
         let disk = try sample()
         let image = disk.contents(firstSegment)
-        // What is zero is padding, or becomes visible with what stands beside it.
+        // Skip zero bytes, which may be unchecked padding.
         for position in stride(from: 0, to: image.count, by: 1) where image[position] != 0 {
             let result = try verify(flip(disk, firstSegment, position))
             #expect(!result.problems.isEmpty, "byte \(position)")
@@ -99,7 +99,7 @@ import Testing
         }
     }
 
-    @Test func everyByteOfTheStoreFileIsCovered() throws {
+    @Test func flippingAnyNonzeroByteOfIdentityFileIsDetected() throws {
         let disk = try sample()
         let image = disk.contents("store")
         for position in image.indices where image[position] != 0 {
@@ -111,7 +111,7 @@ import Testing
         #expect(try verify(disk).problems.map(\.description) == ["store: the file is missing"])
     }
 
-    @Test func aTornTailIsNamedAndIsNoProblem() throws {
+    @Test func tornTailIsReportedSeparatelyFromProblems() throws {
         var log = try LogFixture()
         try log.append([.entry(entry(1))])
         let last = try log.append([.entry(entry(2))])
@@ -119,13 +119,13 @@ import Testing
         let result = try verify(torn)
         #expect(result.problems == [] && result.tornTails.count == 1 && result.frames == 1)
         #expect(result.tornTails.first?.what.contains("torn tail of 512 bytes") == true)
-        // The next frame proves that it was synced: the same flip is damage then.
+        // A sync marker proves that the frame was durable, so the same bit flip now counts as damage.
         try log.attest()
         let damaged = try verify(flip(log.disk, firstSegment, Int(last[0].offset)))
         #expect(damaged.tornTails == [] && damaged.problems.map(\.index) == [LogIndex(2)])
     }
 
-    @Test func aMissingSegmentIsNamed() throws {
+    @Test func missingSegmentIsReported() throws {
         let disk = try sample()
         disk.lose("segment-0000000002")
         let problems = try verify(disk).problems.map(\.description)
@@ -134,8 +134,8 @@ import Testing
         #expect(try StoreInspection(disk: disk).contents().groups.first?.recovered.mayVote == false)
     }
 
-    /// Files of retired segments wait to be recycled, or a crash came before they were removed.
-    @Test func aSpareSegmentLeavesNoGap() throws {
+    /// A retired segment's file may remain, either for recycling or because of a crash before its removal.
+    @Test func retiredSegmentFileIsNotReportedAsGap() throws {
         var hosted = try HostedLog(disk: MemoryDisk())
         try hosted.write { $0.create() }
         for _ in 0..<200 {
@@ -149,8 +149,8 @@ import Testing
         #expect(try StoreInspection(disk: hosted.disk).contents().groups.allSatisfy(\.recovered.mayVote))
     }
 
-    /// No footer names the segment that took frames.
-    @Test func theFirstSegmentOfAYoungStoreIsMissed() throws {
+    /// No footer refers to the active segment yet.
+    @Test func missingUnsealedFirstSegmentIsReported() throws {
         var log = try LogFixture()
         try log.append([.entry(entry(1))])
         try log.log.prepareSegments()
@@ -159,7 +159,7 @@ import Testing
         #expect(try verify(log.disk).problems.map(\.segment) == [1])
     }
 
-    @Test func aTruncatedSegmentIsNamed() throws {
+    @Test func truncatedSegmentIsReported() throws {
         let disk = try sample()
         let image = disk.contents(firstSegment)
         for length in [0, 100, 4_096, 8_192, 9_000, image.count - 512, image.count - 1] {
@@ -170,11 +170,11 @@ import Testing
         }
     }
 
-    @Test func whatIsNoStoreIsRefused() {
+    @Test func directoryWithoutIdentityFileIsRejected() {
         #expect(throws: LogStoreFailure.identityMissing) { _ = try StoreInspection(disk: MemoryDisk()) }
     }
 
-    @Test func aReadOnlyDiskMakesNothingAndRespectsTheLock() throws {
+    @Test func readOnlyDiskCreatesNothingAndRespectsLock() throws {
         let path = "/tmp/warren-inspection-\(getpid())"
         #expect(throws: DiskFailure.notFound(path)) { _ = try ReadOnlyDisk(path: path) }
         #expect(access(path, F_OK) != 0)

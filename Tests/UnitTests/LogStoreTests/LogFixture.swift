@@ -19,7 +19,7 @@ struct LogFixture {
         (log, store) = try NodeLog.open(disk: disk, configuration: configuration, randomness: &random)
     }
 
-    /// Writes records as one frame and returns where the entries stand.
+    /// Writes the records as one frame and returns the entries' locations.
     @discardableResult
     mutating func append(_ records: [LogRecord]) throws -> [EntryLocation] {
         ticket += 1
@@ -29,7 +29,7 @@ struct LogFixture {
         return completions.flatMap(\.locations)
     }
 
-    /// Writes all that is staged.
+    /// Writes and syncs all staged records.
     @discardableResult
     mutating func flush() throws -> [LogCompletion] {
         var completions: [LogCompletion] = []

@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 import Testing
 
-/// What one group must hold, in the simplest form.
+/// The expected state of one Raft group.
 struct HostGroup: Equatable {
     struct Item: Equatable {
         var term: UInt64
@@ -38,7 +38,7 @@ struct HostGroup: Equatable {
     }
 }
 
-/// Plays the part of the shards: makes records, knows where entries stand, and says what is live.
+/// A stand-in for the shards that use the log. Generates records, tracks entry locations and reports which are live.
 struct LogHost {
     struct Key: Hashable {
         var group: UInt64
@@ -54,14 +54,14 @@ struct LogHost {
     var groups: [UInt64: HostGroup] = [:]
     var nextGroup: UInt64 = 1
     private(set) var locations: [Key: EntryLocation] = [:]
-    /// Snapshots on their way from a leader: their entries are here before they are part of the log.
+    /// Snapshot transfers in progress. Their entries are written before the snapshot becomes current.
     private(set) var incoming: [UInt64: Incoming] = [:]
-    /// Died and are not yet released.
+    /// Dead entries that have not been released to the log yet.
     private var releases: [SegmentRelease] = []
 
     init() {}
 
-    /// After a start.
+    /// Rebuilds the state from a recovered log.
     init(_ store: RecoveredStore, nextGroup: UInt64) {
         self.nextGroup = nextGroup
         for group in store.groups {
@@ -104,7 +104,7 @@ struct LogHost {
         return releases
     }
 
-    /// Bytes that are needed, each record with its share of a directory.
+    /// An estimate of the live bytes, including each record's entry in the frame directory.
     var liveBytes: Int {
         groups.values.reduce(0) { sum, group in
             sum + 4 * 100 + (group.snapshot?.count ?? 0) + 20 * group.entries.count
@@ -144,7 +144,7 @@ struct LogHost {
         return [.configuration(group: GroupID(id), Bytes(text))]
     }
 
-    /// Entries behind `index`, which is at or above the snapshot's, go.
+    /// Removes the entries after `index`, which must not be below the snapshot's index.
     mutating func truncate(_ id: UInt64, behind index: UInt64) -> [LogRecord] {
         guard var group = groups[id], index >= group.base else { return [] }
         for gone in group.entries.keys.filter({ $0 > index }).sorted() { drop(gone, of: id, &group) }
@@ -158,7 +158,7 @@ struct LogHost {
         ]
     }
 
-    /// A snapshot up to `index`; of the entries up to there those stay that `isKept` says.
+    /// Takes a snapshot at `index`. Entries up to `index` stay live only if `isKept` returns true.
     mutating func snapshot(
         _ id: UInt64, at index: UInt64, bytes: [UInt8], chunk: Int, keeping isKept: (UInt64) -> Bool
     ) -> [LogRecord] {
@@ -191,7 +191,7 @@ struct LogHost {
         return records + [.snapshotCurrent(mark)]
     }
 
-    /// Begins to take over a snapshot: entries above the end of the log, with gaps.
+    /// Starts a snapshot transfer by writing its live entries, with gaps, beyond the end of the log.
     mutating func beginInstall(_ id: UInt64, sizes: [Int]) -> [LogRecord] {
         guard var group = groups[id], incoming[id] == nil else { return [] }
         group.term += 1
@@ -208,7 +208,7 @@ struct LogHost {
         return records
     }
 
-    /// Makes it current; of the group's own entries those stay that `isKept` says.
+    /// Makes the transferred snapshot current. Earlier entries stay live only if `isKept` returns true.
     mutating func finishInstall(_ id: UInt64, bytes: [UInt8], keeping isKept: (UInt64) -> Bool) -> [LogRecord] {
         guard var group = groups[id], let transfer = incoming.removeValue(forKey: id) else { return [] }
         for gone in group.entries.keys.filter({ !isKept($0) }).sorted() { drop(gone, of: id, &group) }
@@ -224,7 +224,7 @@ struct LogHost {
         return [.truncate(group: GroupID(id), from: LogIndex(group.base + 1))] + records
     }
 
-    /// Undoes what has come so far, also before a start that nothing is known of.
+    /// Discards a transfer's entries. With `always`, truncates even if no transfer is known, as after a restart.
     mutating func abortInstall(_ id: UInt64, always: Bool = false) -> [LogRecord] {
         guard let group = groups[id], always || incoming[id] != nil else { return [] }
         forgetInstall(id)
@@ -262,7 +262,7 @@ extension LogHost.Key {
 }
 
 extension [UInt64] {
-    /// Ascending numbers as ranges.
+    /// Merges the ascending numbers into ranges.
     var ranges: [ClosedRange<LogIndex>] {
         var ranges: [ClosedRange<LogIndex>] = []
         for number in self {
@@ -276,7 +276,7 @@ extension [UInt64] {
     }
 }
 
-/// A host and its node log, on a disk that may stop.
+/// A `NodeLog` together with the `LogHost` that generates its records and models its expected contents.
 struct HostedLog<D: Disk> {
     let disk: D
     var log: NodeLog<D>
@@ -327,8 +327,7 @@ struct HostedLog<D: Disk> {
         return try log.reclaimStep { host.isLive($0) }
     }
 
-    /// Reclaims until nothing is worth it.
-    /// - Returns: the segments that were retired.
+    /// Reclaims until the log reports that it is idle. Returns the retired segments.
     @discardableResult
     mutating func reclaim(limit: Int = 100_000) throws -> [UInt32] {
         var retired: [UInt32] = []
@@ -344,7 +343,7 @@ struct HostedLog<D: Disk> {
         return retired
     }
 
-    /// Reads every entry that the host knows, where it believes it to be.
+    /// Checks that every entry can be read at the location that `host` has for it.
     func verifyEntries() throws {
         var reader = EntryReader(disk: disk)
         for (key, location) in host.locations.sorted(by: { ($0.key.group, $0.key.index) < ($1.key.group, $1.key.index) }
@@ -359,7 +358,7 @@ struct HostedLog<D: Disk> {
 }
 
 extension MemoryDisk {
-    /// Bytes of all segments' files.
+    /// Returns the total size of the segment files.
     func segmentBytes() throws -> Int {
         try list().filter { $0.hasPrefix("segment-") }.reduce(0) { $0 + contents($1).count }
     }

@@ -19,7 +19,7 @@ import Testing
         return log.disk
     }
 
-    @Test(arguments: [false, true]) func earlierSegmentsKeepTheirAccounts(losesPrepared: Bool) throws {
+    @Test(arguments: [false, true]) func earlierSegmentsKeepTheirLiveRecordCounts(losesPrepared: Bool) throws {
         let disk = try sample()
         for name in try disk.list() where name.hasPrefix("segment-") && name != firstSegment {
             if losesPrepared || name == Self.active { disk.lose(name) }
@@ -30,7 +30,7 @@ import Testing
         #expect(!log.store.mayVote)
     }
 
-    @Test func aPreparedSegmentReplacesTheLostOne() throws {
+    @Test func preparedSegmentReplacesLostActiveSegment() throws {
         let disk = try sample()
         disk.lose(Self.active)
         let names = try disk.list().filter { $0.hasPrefix("segment-") }
@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test(arguments: [(1, false), (30, false), (30, true)])
-    func aSegmentThatReturnsAfterLaterWritesStopsTheStart(frames: Int, isCompacted: Bool) throws {
+    func recoveryFailsIfLostSegmentReappearsAfterLaterWrites(frames: Int, isCompacted: Bool) throws {
         let disk = try sample()
         let bytes = disk.contents(Self.active)
         try disk.rename(Self.active, to: "away")
@@ -63,7 +63,7 @@ import Testing
         #expect(try LogFixture(disk: disk).store.group(7)?.term == Term(UInt64(frames) + 1))
     }
 
-    @Test func aSegmentThatReturnsBeforeAnyWriteIsRead() throws {
+    @Test func lostSegmentThatReappearsBeforeAnyWriteIsRecovered() throws {
         let disk = try sample()
         let entries = try #require(try LogFixture(disk: disk).store.group(7)).entries
         try disk.rename(Self.active, to: "away")

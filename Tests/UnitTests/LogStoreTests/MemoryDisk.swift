@@ -1,12 +1,12 @@
 import Primitives
 import Synchronization
 
-/// Counts down from any thread.
+/// A thread-safe countdown.
 final class CountDown: Sendable {
     private let left: Mutex<Int>
     init(_ count: Int) { left = Mutex(count) }
 
-    /// False when nothing is left.
+    /// Decrements the count. Returns false if it was already zero.
     func take() -> Bool {
         left.withLock { left in
             guard left > 0 else { return false }
@@ -16,7 +16,7 @@ final class CountDown: Sendable {
     }
 }
 
-/// A disk in memory that loses what was not synced: at a crash every such sector is kept, lost or torn for itself.
+/// An in-memory disk. In a crash, each unsynced sector is independently kept, lost or torn.
 final class MemoryDisk: Disk {
     struct File: Sendable {
         let node: Int
@@ -31,7 +31,7 @@ final class MemoryDisk: Disk {
 
     struct State: Sendable {
         var nodes: [Node] = []
-        /// Names as they are, and as they are durable.
+        /// The current directory entries. `durableNames` has those of the last directory sync.
         var names: [String: Int] = [:]
         var durableNames: [String: Int] = [:]
         var syncs = 0
@@ -49,15 +49,15 @@ final class MemoryDisk: Disk {
 
     var syncs: Int { state.withLock { $0.syncs } }
 
-    /// From now on every sync fails, or no longer does.
+    /// Sets whether subsequent syncs fail.
     func failSyncs(_ failing: Bool = true) { state.withLock { $0.failingSyncs = failing } }
 
-    /// The power fails.
+    /// Simulates a power failure.
     func crash(_ random: inout SeededRandom) {
         var generator = random
         state.withLock { state in
             for index in state.nodes.indices { state.nodes[index].crash(&generator) }
-            // Unsynced changes of the directory come through all together or not at all.
+            // Unsynced directory changes are either all kept or all lost.
             if generator.oneIn(2) { state.names = state.durableNames } else { state.durableNames = state.names }
         }
         random = generator
@@ -134,7 +134,7 @@ final class MemoryDisk: Disk {
     func sync(_ file: File) throws(DiskFailure) {
         let failed = state.withLock { state in
             if state.failingSyncs {
-                // As Linux has it: the pages count as clean, can still be read, and are lost at the next crash.
+                // As on Linux, the pages are marked clean and stay readable, but the next crash loses them.
                 state.nodes[file.node].dirty = []
                 return true
             }

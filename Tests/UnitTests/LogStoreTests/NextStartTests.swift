@@ -3,7 +3,7 @@ import LogStore
 import Primitives
 import Testing
 
-/// What a process leaves to the next start on its directory.
+/// The `next-start` file, in which a process leaves instructions for the next start on its data directory.
 @Suite struct NextStartTests {
     private static func withDisk(_ body: (FileDisk, String) throws -> Void) throws {
         let path = FileManager.default.temporaryDirectory.appending(path: "next-start-\(UUID())").path()
@@ -20,57 +20,57 @@ import Testing
         return store
     }
 
-    @Test func itIsReadAsItWasWrittenAndGoesWhenItIsNothing() throws {
+    @Test func fileRoundTripsAndIsDeletedWhenEmpty() throws {
         try NextStartTests.withDisk { disk, path in
             #expect(try NextStart(on: disk) == NextStart())
-            var order = NextStart()
-            order.leastIncarnation = Incarnation(1_700_000_000)
-            order.acceptsOlderCopy = true
-            try order.write(to: disk)
-            #expect(try NextStart(on: disk) == order)
+            var nextStart = NextStart()
+            nextStart.leastIncarnation = Incarnation(1_700_000_000)
+            nextStart.acceptsOlderCopy = true
+            try nextStart.write(to: disk)
+            #expect(try NextStart(on: disk) == nextStart)
             try NextStart().write(to: disk)
             #expect(try FileManager.default.contentsOfDirectory(atPath: path) == ["lock"])
         }
     }
 
-    @Test func whatADirectoryHeldIsKeptAside() throws {
+    @Test func setAsideMovesOldFilesToSubdirectory() throws {
         try NextStartTests.withDisk { disk, path in
             let old = try NextStartTests.open(disk, from: 40)
             disk.close(try disk.create("stream-7-1-0.seg"))
             let held = try disk.list().filter { $0 != "lock" }
-            // A volume's own directory, which nobody but root may move, and what an operator has put there.
+            // Only root may move a volume's lost+found directory, so it must stay in place.
             try FileManager.default.createDirectory(atPath: path + "/lost+found", withIntermediateDirectories: false)
-            var order = NextStart()
-            #expect(try order.scheduleSetAside(on: disk) == "set-aside-1")
-            order = try NextStart(on: disk)
-            try order.setAside(on: disk)
+            var nextStart = NextStart()
+            #expect(try nextStart.scheduleSetAside(on: disk) == "set-aside-1")
+            nextStart = try NextStart(on: disk)
+            try nextStart.setAside(on: disk)
             #expect(try disk.list() == ["lock", "lost+found", "next-start", "set-aside-1"])
             #expect(try FileManager.default.contentsOfDirectory(atPath: path + "/set-aside-1").sorted() == held)
-            // The others know the node by a number that the empty directory goes on from.
-            #expect(order.leastIncarnation == Incarnation(old.incarnation.rawValue + 1))
+            // Peers know the node's last incarnation, so the empty directory must continue after it.
+            #expect(nextStart.leastIncarnation == Incarnation(old.incarnation.rawValue + 1))
             let new = try NextStartTests.open(disk)
             #expect(new.isFresh && new.storeID != old.storeID)
-            #expect(try order.scheduleSetAside(on: disk) == "set-aside-2")
+            #expect(try nextStart.scheduleSetAside(on: disk) == "set-aside-2")
         }
     }
 
-    @Test func itShowsWhetherSettingAsideHasBegun() throws {
+    @Test func interruptedSetAsideIsDetected() throws {
         let path = FileManager.default.temporaryDirectory.appending(path: "next-start-\(UUID())").path()
         defer { try? FileManager.default.removeItem(atPath: path) }
-        var order = NextStart()
-        let name = try order.scheduleSetAside(on: FileDisk(path: path))
+        var nextStart = NextStart()
+        let name = try nextStart.scheduleSetAside(on: FileDisk(path: path))
         #expect(try NextStart.interruptedSetAside(on: ReadOnlyDisk(path: path)) == nil)
         try FileManager.default.createDirectory(atPath: "\(path)/\(name)", withIntermediateDirectories: false)
         #expect(try NextStart.interruptedSetAside(on: ReadOnlyDisk(path: path)) == name)
     }
 
-    @Test func whatHasNoRoomTwiceIsLeftWhereItIs() throws {
+    @Test func setAsideFailsWithoutSpaceForSecondCopy() throws {
         try NextStartTests.withDisk { disk, path in
             _ = try NextStartTests.open(disk)
             let before = try disk.list()
-            var order = NextStart()
-            _ = try order.scheduleSetAside(on: disk)
-            // A segment with a frame, of more bytes than any disk here has free; a spare one counts for nothing.
+            var nextStart = NextStart()
+            _ = try nextStart.scheduleSetAside(on: disk)
+            // Make a used segment larger than the free space of any test machine. Unused segments are not counted.
             let segments = try FileManager.default.contentsOfDirectory(atPath: path).filter { $0.hasPrefix("segment-") }
             for (name, byte) in zip(segments.sorted(), [1, 0] as [UInt8]) {
                 let file = try #require(FileHandle(forWritingAtPath: "\(path)/\(name)"))
@@ -79,7 +79,7 @@ import Testing
                 try file.write(contentsOf: [byte])
                 try file.close()
             }
-            let failure = #expect(throws: LogStoreFailure.self) { try order.setAside(on: disk) }
+            let failure = #expect(throws: LogStoreFailure.self) { try nextStart.setAside(on: disk) }
             guard case .noSpaceToSetAside(needed: 8 << 40, let free) = failure else {
                 Issue.record("\(String(describing: failure))")
                 return
@@ -89,7 +89,7 @@ import Testing
         }
     }
 
-    @Test func noNumberOfAStartIsUsedTwice() throws {
+    @Test func incarnationIsNeverReused() throws {
         try NextStartTests.withDisk { disk, _ in
             let starts = try [50, 3, 60, 60].map { try NextStartTests.open(disk, from: $0).incarnation.rawValue }
             #expect(starts == [50, 51, 60, 61])

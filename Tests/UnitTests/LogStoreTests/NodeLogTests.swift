@@ -3,7 +3,7 @@ import Primitives
 import Testing
 
 @Suite struct NodeLogTests {
-    @Test func everyKindComesBack() throws {
+    @Test func everyRecordKindIsRecovered() throws {
         var first = try LogFixture()
         #expect(first.store.isFresh && first.store.mayVote && first.store.incarnation == Incarnation(1))
         let group = GroupID(7)
@@ -35,7 +35,7 @@ import Testing
         #expect(second.store.group(9)?.created == nil)
     }
 
-    @Test func hardStateIsTheHighestTermAndAVoteOverNone() throws {
+    @Test func recoveredHardStatePrefersHighestTermThenVote() throws {
         var log = try LogFixture()
         let group = GroupID(7)
         try log.append([
@@ -47,12 +47,12 @@ import Testing
         #expect(recovered.term == Term(5) && recovered.vote == NodeID(3))
     }
 
-    @Test func anEmptyStoreStaysFreshUntilARecordIsDurable() throws {
+    @Test func directoryStaysFreshUntilFirstRecordIsDurable() throws {
         var log = try LogFixture()
         let again = try LogFixture(disk: log.disk)
         #expect(again.store.isFresh && again.store.incarnation == Incarnation(2))
         log = again
-        // Staged and even written, but never synced: nobody was told.
+        // The frame is partly written and never synced, so nothing was acknowledged.
         log.log.stage([.entry(entry(1))], ticket: 1)
         let prepared = try log.log.prepareFrame()
         let write = try #require(prepared)
@@ -63,7 +63,7 @@ import Testing
         #expect(try !LogFixture(disk: log.disk).store.isFresh)
     }
 
-    @Test func aSubmissionStaysInOneFrameAndOrderIsKept() throws {
+    @Test func submissionsAreNotSplitAcrossFramesOrReordered() throws {
         var log = try LogFixture()
         for ticket in 1...5 { log.log.stage([.entry(entry(UInt64(ticket), size: 600_000))], ticket: UInt64(ticket)) }
         var frames: [[UInt64]] = []
@@ -90,7 +90,7 @@ import Testing
         #expect(completed.map(\.ticket) == [10, 11])
     }
 
-    @Test func theLastFrameIsAttestedOnce() throws {
+    @Test func syncMarkerIsWrittenOnlyOnceAfterLastFrame() throws {
         var log = try LogFixture()
         #expect(!log.log.needsSyncMarker)
         try log.append([.entry(entry(1))])
@@ -126,7 +126,7 @@ import Testing
         }
     }
 
-    @Test func theFileGrowsWhenNoSegmentIsReady() throws {
+    @Test func activeFileGrowsWhenNoSegmentIsPrepared() throws {
         var log = try LogFixture()
         for index in 1...40 as ClosedRange<UInt64> { try log.append([.entry(entry(index, size: 900))]) }
         #expect(log.log.activeSegment == 1)
@@ -143,7 +143,7 @@ import Testing
         #expect(again.store.report.sealedSegments == 1)
     }
 
-    @Test func anUrgentSegmentIsReadyBeforeItIsFilled() throws {
+    @Test func urgentPreparationFinishesWithoutZeroFilling() throws {
         var log = try LogFixture()
         let preparationBegun = log.log.beginPreparation()
         var preparation = try #require(preparationBegun)
@@ -161,13 +161,13 @@ import Testing
         #expect(again.store.group(7)?.entries == locations)
     }
 
-    @Test func growthEndsAtTheLimit() throws {
+    @Test func activeFileStopsGrowingAtLimit() throws {
         var configuration = LogFixture.small
         configuration.growthLimit = 32 << 10
         var log = try LogFixture(configuration: configuration)
         for index in 1...30 as ClosedRange<UInt64> { try log.append([.entry(entry(index, size: 900))]) }
         #expect(log.log.activeSegment == 2)
-        // While one is being made, the log waits for it.
+        // The log waits for a segment whose preparation has already begun.
         var waiting = try LogFixture(configuration: configuration)
         let preparationBegun = waiting.log.beginPreparation()
         let preparation = try #require(preparationBegun)
@@ -183,7 +183,7 @@ import Testing
         #expect(waiting.log.activeSegment == 2)
     }
 
-    @Test func aFailedPreparationIsTriedAgain() throws {
+    @Test func failedSegmentPreparationIsRetried() throws {
         var log = try LogFixture()
         let preparationBegun = log.log.beginPreparation()
         var preparation = try #require(preparationBegun)
@@ -195,7 +195,7 @@ import Testing
         #expect(try log.disk.list() == [firstSegment, "segment-0000000002", "store", "store.new"])
     }
 
-    @Test func aRepairedEntryReplacesTheDamagedOne() throws {
+    @Test func repairedEntryReplacesDamagedEntry() throws {
         var log = try LogFixture()
         let locations = try log.append([.entry(entry(1)), .entry(entry(2)), .entry(entry(3))])
         try log.attest()

@@ -2,9 +2,9 @@ import LogStore
 import Primitives
 import Testing
 
-/// What the device does not give is damage, and never the end of the log.
+/// Recovery must treat a read error as damage, never as the end of the log.
 @Suite struct ReadErrorTests {
-    /// A log of three frames with three entries each, the last not attested; where the entries stand.
+    /// Writes three frames of three entries each, without a final sync marker. Returns the disk and the locations.
     private func sample() throws -> (disk: MemoryDisk, locations: [EntryLocation]) {
         var log = try LogFixture()
         var locations: [EntryLocation] = []
@@ -35,7 +35,7 @@ import Testing
         #expect(disk.opens < ids.count)
     }
 
-    @Test func noUnreadableSectorMakesAShortLogThatVotes() throws {
+    @Test func unreadableSectorNeverSilentlyShortensLog() throws {
         let (memory, locations) = try sample()
         let last = try #require(locations.last)
         let end = (Int(last.offset + last.length) + 511) & ~511
@@ -45,7 +45,7 @@ import Testing
             let store = try open(disk)
             #expect(store.report.readErrors > 0)
             guard store.mayVote else {
-                // Only the directory of the last frame has no copy yet.
+                // Voting may be disabled only by damage to the last frame, whose directory has no second copy yet.
                 #expect(sector >= Int(locations[6].offset) / 512 * 512 - 512)
                 continue
             }
@@ -57,26 +57,26 @@ import Testing
         }
     }
 
-    @Test func anUnreadableEndMayHideAFrame() throws {
+    @Test func unreadableSectorAtPossibleFrameStartDisablesVoting() throws {
         let (memory, locations) = try sample()
         let last = try #require(locations.last)
         let end = (Int(last.offset + last.length) + 511) & ~511
         let hidden = RefusingDisk(memory.clone())
         hidden.refuse(firstSegment, end..<end + 512)
         #expect(try !open(hidden).mayVote)
-        // After a pause a frame begins with the next page.
+        // After an idle period, the next frame starts at a page boundary.
         let page = (end + 4_095) / 4_096 * 4_096
         let later = RefusingDisk(memory.clone())
         later.refuse(firstSegment, page..<page + 4_096)
         #expect(try !open(later).mayVote)
-        // None begins anywhere else.
+        // No frame can start at any other offset.
         let other = RefusingDisk(memory.clone())
         other.refuse(firstSegment, page + 512..<page + 1_024)
         let store = try open(other)
         #expect(store.mayVote && store.group(7)?.lastIndex == LogIndex(9))
     }
 
-    @Test func oneCopyOfAHeaderIsEnough() throws {
+    @Test func oneReadableHeaderCopyIsSufficient() throws {
         let (memory, _) = try sample()
         for (name, copy) in [(firstSegment, 0), (firstSegment, 4_096), ("store", 0), ("store", 4_096)] {
             let disk = RefusingDisk(memory.clone())
@@ -87,8 +87,8 @@ import Testing
         }
     }
 
-    /// A part of a page is written only when the rest of it can be read.
-    @Test func aStoreWithAnUnreadablePageAtItsEndOpensAndGoesOn() throws {
+    /// A partial write to a page fails if the rest of the page is unreadable.
+    @Test func logWithUnreadableLastPageOpensAndAcceptsWrites() throws {
         let (memory, locations) = try sample()
         let last = try #require(locations.last)
         let end = (Int(last.offset + last.length) + 511) & ~511
@@ -111,7 +111,7 @@ import Testing
         }
     }
 
-    @Test func anErrorThatPassesChangesNothing() throws {
+    @Test func transientReadErrorDoesNotAffectRecovery() throws {
         let (memory, locations) = try sample()
         let untouched = RefusingDisk(memory.clone())
         _ = try open(untouched)
@@ -124,7 +124,7 @@ import Testing
         }
     }
 
-    @Test func anUnreadableEntryDoesNotCostItsNeighbours() throws {
+    @Test func unreadableEntryDoesNotAffectAdjacentEntries() throws {
         let (memory, locations) = try sample()
         let disk = RefusingDisk(memory)
         disk.refuse(firstSegment, Int(locations[4].offset)..<Int(locations[4].offset) + 1)

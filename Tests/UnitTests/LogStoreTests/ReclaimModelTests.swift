@@ -3,17 +3,17 @@ import Primitives
 import TestSeeds
 import Testing
 
-/// Random work with reclamation between its steps, on disks that stop at any operation and then lose power: what was
-/// completed is recovered with its bytes, and the disk does not fill with what is dead.
+/// Interleaves a random workload with reclamation, on a disk that fails at a random operation and then loses power.
+/// Completed submissions must be recovered intact, and dead records must not fill the disk.
 @Suite struct ReclaimModelTests {
     private struct Run {
         var random: SeededRandom
         let disk = MemoryDisk()
-        /// After each submission since the last start; the first is what the start found.
+        /// The state that the last start recovered, then the state after each later submission.
         var states: [[UInt64: HostGroup]] = [[:]]
         var completed = 0
         var nextGroup: UInt64 = 1
-        /// Segments retired over all lives.
+        /// The number of segments retired across all restarts.
         var retired = 0
 
         init(seed: UInt64) { random = SeededRandom(seed: seed) }
@@ -34,7 +34,7 @@ import Testing
 
         private mutating func change(_ id: UInt64, _ host: inout LogHost) -> [LogRecord] {
             if host.incoming[id] != nil && random.oneIn(2) {
-                // Meanwhile it takes no other records, but for its term.
+                // During a snapshot transfer, a group writes no other records except term changes.
                 guard random.oneIn(2) else { return host.vote(id, for: nil) }
                 let bytes = [UInt8](repeating: 3, count: Int(random.next(below: 2_000)))
                 let isKept = random.oneIn(2)
@@ -67,8 +67,8 @@ import Testing
             }
         }
 
-        /// One life: ends when the disk stops.
-        mutating func live(steps: Int) throws {
+        /// Opens the log, runs the workload until it ends or the disk fails, and then simulates a power failure.
+        mutating func runUntilCrash(steps: Int) throws {
             let stopping = StoppingDisk(disk, stopAfter: Int(20 + random.next(below: 400)))
             do {
                 var hosted = try HostedLog(disk: stopping, nextGroup: nextGroup, seed: random.next())
@@ -85,14 +85,14 @@ import Testing
             disk.crash(&random)
         }
 
-        /// A transfer that a crash cut off is undone, as it is when the leader gives it up.
-        private mutating func clean<D: Disk>(_ hosted: inout HostedLog<D>) {
+        /// Discards interrupted snapshot transfers, as a replica does when the leader abandons one.
+        private mutating func abortTransfers<D: Disk>(_ hosted: inout HostedLog<D>) {
             hosted.stage { host in host.groups.keys.sorted().flatMap { host.abortInstall($0, always: true) } }
             states.append(hosted.host.groups)
         }
 
         private mutating func work(_ hosted: inout HostedLog<StoppingDisk>, steps: Int) throws {
-            clean(&hosted)
+            abortTransfers(&hosted)
             for _ in 0..<steps {
                 if random.oneIn(3) { try hosted.log.prepareSegments() }
                 for _ in 0..<1 + random.next(below: 3) {
@@ -101,7 +101,7 @@ import Testing
                     random = generator.random
                     states.append(hosted.host.groups)
                 }
-                // Reclamation goes on while some of it is not durable.
+                // Reclaim while some submissions are not yet durable.
                 for _ in 0..<random.next(below: 4) { try step(&hosted) }
                 if !random.oneIn(4) { try hosted.flush() }
                 for _ in 0..<random.next(below: 12) {
@@ -130,19 +130,19 @@ import Testing
             #expect(store.groups.allSatisfy { $0.mayVote && $0.mayLead && $0.missing.isEmpty })
         }
 
-        /// The last life: nothing stops it.
+        /// Opens the log once more without faults and checks its contents and disk usage.
         mutating func end() throws {
             var hosted = try HostedLog(disk: disk, nextGroup: nextGroup, seed: random.next())
             try check(hosted.store)
             try hosted.verifyEntries()
-            clean(&hosted)
+            abortTransfers(&hosted)
             for _ in 0..<30 {
                 try hosted.log.prepareSegments()
                 var generator = self
                 try hosted.write { generator.records(&$0) }
                 random = generator.random
             }
-            clean(&hosted)
+            abortTransfers(&hosted)
             try hosted.flush()
             retired += try hosted.reclaim().count
             try hosted.verifyEntries()
@@ -155,11 +155,11 @@ import Testing
                 \(used) used, \(hosted.host.liveBytes) live, \(hosted.log.readySegmentCount) ready; \
                 \(hosted.log.segmentAccounts.map { ($0.segment, $0.size, $0.liveBytes, $0.liveRecords) })
                 """)
-            // Nothing of it depends on memory only.
+            // A restart must recover the same state.
             let again = try HostedLog(disk: disk, nextGroup: 1, seed: random.next())
             #expect(again.host.groups == hosted.host.groups && again.host.locations == hosted.host.locations)
             try again.verifyEntries()
-            // Nothing is counted that is dead. A start counts truncations and removals that had been found unneeded.
+            // No dead record is counted as live. Recovery may count more: obsolete truncations and removals.
             for (account, found) in zip(hosted.log.segmentAccounts, again.log.segmentAccounts) {
                 #expect(account.segment == found.segment && account.size <= found.size)
                 #expect(account.liveRecords <= found.liveRecords && account.liveRecordBytes <= found.liveRecordBytes)
@@ -168,11 +168,11 @@ import Testing
     }
 
     @Test(arguments: TestSeeds.sample(0..<20))
-    func whatIsLiveSurvivesReclamationAndCrashes(block: UInt64) throws {
+    func liveRecordsSurviveReclamationAndCrashes(block: UInt64) throws {
         var retired = 0
         for seed in 50 * block..<50 * (block + 1) {
             var run = Run(seed: seed)
-            for _ in 0..<4 { try run.live(steps: 40) }
+            for _ in 0..<4 { try run.runUntilCrash(steps: 40) }
             try run.end()
             retired += run.retired
         }

@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 import Testing
 
-/// What counts as live, and what becomes of a segment in which little is.
+/// Live-record accounting and the reclamation of sparse segments.
 @Suite struct ReclaimTests {
     /// A log with one group and many small segments, everything in it durable.
     private func filled(
@@ -32,7 +32,7 @@ import Testing
 
     // MARK: Accounts
 
-    @Test func liveBytesAreTheSameBeforeAndAfterAStart() throws {
+    @Test func liveBytesAreUnchangedByRestart() throws {
         var hosted = try filled()
         try hosted.write {
             $0.snapshot(1, at: 30, bytes: [UInt8](repeating: 7, count: 999), chunk: 300) { $0.isMultiple(of: 3) }
@@ -59,7 +59,7 @@ import Testing
             try hosted.write { $0.vote(1, for: 2) + $0.configure(1, "configuration \(round)") }
         }
         #expect(hosted.log.segmentAccounts.map(\.liveRecords) == [3])
-        // A lower term, and no vote where there was one, change nothing.
+        // A hard state with a lower term, or without the vote of the current one, is dead at once.
         hosted.log.stage([.hardState(group: GroupID(1), term: Term(3), vote: NodeID(1))], ticket: 100)
         hosted.log.stage([.hardState(group: GroupID(1), term: Term(20), vote: nil)], ticket: 101)
         try hosted.flush()
@@ -83,12 +83,12 @@ import Testing
 
     // MARK: Reclamation
 
-    @Test func nothingIsCopiedWhileMostIsLive() throws {
+    @Test func mostlyLiveSegmentsAreNotReclaimed() throws {
         var hosted = try filled(size: 1_800)
         #expect(try hosted.reclaim().isEmpty)
     }
 
-    @Test func deadSegmentsGoAndTheirNumbersStayKnown() throws {
+    @Test func deadSegmentsAreRetiredAndTheirNumbersNotReused() throws {
         var hosted = try filled(entries: 100)
         let before = try hosted.disk.segmentBytes()
         try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
@@ -116,7 +116,7 @@ import Testing
         let moved = hosted.host.locations.filter { old[$0.key] != $0.value }
         #expect(!moved.isEmpty)
         _ = try reopened(hosted)
-        // The old places give an error, or the entry as long as the file is kept, never other bytes.
+        // Reading an old location returns the entry while the file exists and an error afterwards, never other bytes.
         let names = try hosted.disk.list()
         for (key, location) in old where hosted.host.locations[key] != location && retired.contains(location.segment) {
             var reader = EntryReader(disk: hosted.disk)
@@ -129,7 +129,7 @@ import Testing
         }
     }
 
-    @Test func anOpenDescriptorOfARecycledSegmentGivesNoOtherData() throws {
+    @Test func openDescriptorOfRecycledSegmentNeverReturnsWrongEntry() throws {
         var hosted = try filled(entries: 100)
         let old = hosted.host.locations.values.sorted { $0.index < $1.index }
         var reader = EntryReader(disk: hosted.disk)
@@ -155,13 +155,13 @@ import Testing
         }
     }
 
-    @Test func filesAreRecycledWithoutBeingFilledAgain() throws {
+    @Test func retiredSegmentFilesAreRecycled() throws {
         var hosted = try filled(entries: 100)
         try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
         #expect(try !hosted.reclaim().isEmpty)
         let names = try hosted.disk.list()
         let count = names.count
-        // The next segment is made of an old file: no file more, and its old frames do not count.
+        // New segments reuse old files. Recovery must ignore the old frames in those files.
         for _ in 0..<100 {
             try hosted.log.prepareSegments()
             try hosted.write { $0.append(1, size: 700) }
@@ -172,7 +172,7 @@ import Testing
         for _ in 0..<3 { _ = try reopened(hosted) }
     }
 
-    @Test func aLiveRecordThatCannotBeReadKeepsItsSegment() throws {
+    @Test func unreadableLiveRecordPreventsReclaimingItsSegment() throws {
         var hosted = try filled(entries: 100)
         let location = try #require(hosted.host.locations[LogHost.Key(group: 1, index: 10)])
         let name = name(of: location.segment)
@@ -182,20 +182,20 @@ import Testing
         try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0.isMultiple(of: 10) } }
         #expect(try !hosted.reclaim().contains(location.segment))
         #expect(try hosted.disk.list().contains(name))
-        // Repaired from a peer's copy, it does not hold the file any more.
+        // Once the entry is repaired from a peer's copy, the segment can be reclaimed.
         try hosted.write { _ in [.entry(entry(10, term: location.term.rawValue, group: 1, size: 900))] }
         #expect(try hosted.reclaim().contains(location.segment))
         _ = try reopened(hosted)
     }
 
-    @Test func aTruncationOutlivesWhatItSuppresses() throws {
+    @Test func truncationRecordOutlivesTruncatedEntries() throws {
         var hosted = try filled(entries: 40)
         try hosted.write { $0.truncate(1, behind: 20) }
         for _ in 0..<30 {
             try hosted.log.prepareSegments()
             try hosted.write { $0.append(1, size: 900) }
         }
-        // Step by step, with a start from a copy of the disk after each.
+        // Reclaim step by step, and recover from a copy of the disk after each retired segment.
         for _ in 0..<2_000 {
             let progress = try hosted.reclaimStep()
             if progress == .idle { break }
@@ -210,15 +210,15 @@ import Testing
             if progress == .waiting { try hosted.flush() }
             if case .retired = progress { _ = try reopened(hosted) }
         }
-        // With the segments the removal went, or will.
+        // The removed group's segments have been reclaimed.
         #expect(hosted.log.segmentAccounts.count <= 3)
     }
 
-    /// Without a snapshot of the metadata the next start replays the command that created the group.
-    @Test func aRemovalIsForgottenOnceTheMetadataIsSnapshotted() throws {
+    /// Until a metadata snapshot covers the removal, a restart replays the command that created the group.
+    @Test func removalRecordIsDroppedOnceMetadataSnapshotCoversIt() throws {
         var hosted = try filled()
         try hosted.write { $0.remove(1) }
-        func turnOver(_ hosted: inout HostedLog<MemoryDisk>) throws -> [GroupID] {
+        func cycleSegments(_ hosted: inout HostedLog<MemoryDisk>) throws -> [GroupID] {
             for _ in 0..<200 {
                 try hosted.log.prepareSegments()
                 hosted.log.stage([], ticket: 1_000)
@@ -227,18 +227,18 @@ import Testing
             }
             return try HostedLog(disk: hosted.disk.clone()).store.removedGroups
         }
-        #expect(try turnOver(&hosted) == [GroupID(1)])
-        // The state of a metadata snapshot may be older than a removal that comes before its mark.
+        #expect(try cycleSegments(&hosted) == [GroupID(1)])
+        // A metadata snapshot that is written after a removal may still have a lower index than the removal.
         try hosted.write { _ in [.groupRemoved(group: GroupID(75), at: LogIndex(75))] }
         try hosted.write { _ in LogHost.snapshotRecords(0, at: 70, term: 1, bytes: [1], chunk: 1, live: []) }
-        #expect(try turnOver(&hosted) == [GroupID(75)])
+        #expect(try cycleSegments(&hosted) == [GroupID(75)])
         try hosted.write { _ in LogHost.snapshotRecords(0, at: 80, term: 1, bytes: [1], chunk: 1, live: []) }
-        #expect(try turnOver(&hosted) == [])
+        #expect(try cycleSegments(&hosted) == [])
     }
 
-    // MARK: What is missing
+    // MARK: Lost and damaged data
 
-    @Test func aRetiredSegmentIsNoLossAndALostOneIs() throws {
+    @Test func lostSegmentDisablesVotingButRetiredSegmentDoesNot() throws {
         var hosted = try filled(entries: 100)
         try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { $0 > 60 } }
         let retired = try hosted.reclaim()
@@ -252,10 +252,10 @@ import Testing
         }
     }
 
-    @Test func aStoreWhoseRecordsAllDiedIsNotFresh() throws {
+    @Test func directoryWithoutLiveRecordsIsNotFresh() throws {
         var hosted = try filled(entries: 60)
         try hosted.write { $0.remove(1) }
-        // Attestations alone fill segments, until even the removal is needed no more.
+        // Fill and reclaim segments with empty frames, so that all of the group's segments are retired.
         for _ in 0..<200 {
             try hosted.log.prepareSegments()
             hosted.log.stage([], ticket: 1_000)
@@ -266,7 +266,7 @@ import Testing
         #expect(!again.store.isFresh && again.store.mayVote)
     }
 
-    @Test func theSignOfADamagedSnapshotOutlivesItsSegment() throws {
+    @Test func snapshotDamageIsRememberedAfterItsSegmentIsReclaimed() throws {
         var hosted = try filled(entries: 60)
         let pattern = (0..<200).map { UInt8(255 - $0) }
         try hosted.write { $0.snapshot(1, at: 60, bytes: pattern, chunk: 300) { _ in false } }
@@ -280,36 +280,36 @@ import Testing
         let index = try #require(bytes.indices.dropLast(199).first { Array(bytes[$0..<$0 + 200]) == pattern })
         bytes[index] ^= 1
         hosted.disk.replace(name, with: bytes)
-        for life in 100..<104 as Range<UInt64> {
+        for newGroup in 100..<104 as Range<UInt64> {
             var again = try HostedLog(disk: hosted.disk, nextGroup: 2)
             let group = try #require(again.store.groups.first)
             #expect(!group.mayVote && !group.mayLead && group.snapshot == nil)
-            // The host drops what it cannot use, and another group leaves sparse segments, which are copied.
+            // Drop the unusable group. A new group then leaves sparse segments, which reclamation copies.
             again.host = LogHost()
-            again.host.nextGroup = life
+            again.host.nextGroup = newGroup
             try again.write { $0.create() }
             for _ in 0..<60 {
                 try again.log.prepareSegments()
-                try again.write { $0.append(life, size: 900) }
+                try again.write { $0.append(newGroup, size: 900) }
             }
-            try again.write { $0.snapshot(life, at: 60, bytes: [1], chunk: 1) { $0.isMultiple(of: 4) } }
+            try again.write { $0.snapshot(newGroup, at: 60, bytes: [1], chunk: 1) { $0.isMultiple(of: 4) } }
             retired += try again.reclaim()
         }
-        // The segment with the mark went, too.
+        // The segment with the snapshot mark has been retired too.
         #expect(retired.contains(segment))
-        // One at a lower index, of a replica that begins anew, does not heal it: what was there is still missing.
-        var anew = try HostedLog(disk: hosted.disk, nextGroup: 2)
-        try anew.write { _ in LogHost.snapshotRecords(1, at: 40, term: 1, bytes: [1], chunk: 1, live: []) }
+        // A snapshot at a lower index does not repair the group, because later entries are still missing.
+        var restarted = try HostedLog(disk: hosted.disk, nextGroup: 2)
+        try restarted.write { _ in LogHost.snapshotRecords(1, at: 40, term: 1, bytes: [1], chunk: 1, live: []) }
         let short = try #require(try HostedLog(disk: hosted.disk, nextGroup: 2).store.groups.first)
         #expect(!short.mayVote && !short.mayLead && short.snapshot?.index == LogIndex(40))
-        // Another snapshot heals it.
-        var healed = try HostedLog(disk: hosted.disk, nextGroup: 2)
-        try healed.write { _ in LogHost.snapshotRecords(1, at: 70, term: 1, bytes: [1], chunk: 1, live: []) }
+        // A snapshot at a higher index repairs the group.
+        var repaired = try HostedLog(disk: hosted.disk, nextGroup: 2)
+        try repaired.write { _ in LogHost.snapshotRecords(1, at: 70, term: 1, bytes: [1], chunk: 1, live: []) }
         let group = try #require(try HostedLog(disk: hosted.disk, nextGroup: 2).store.groups.first)
         #expect(group.mayVote && group.mayLead && group.snapshot?.index == LogIndex(70))
     }
 
-    @Test func aDamagedFooterStopsNeitherAStartNorReclamation() throws {
+    @Test func damagedFooterBlocksNeitherRecoveryNorReclamation() throws {
         let hosted = try filled(entries: 100)
         for number in 2...4 {
             let copy = hosted.disk.clone()
@@ -367,19 +367,19 @@ import Testing
                 }
             }
         }
-        // Opening, the snapshot, a dozen copies and retirements.
+        // Opening the log, the snapshot, and a dozen copies and retirements take more than 50 disk operations.
         #expect(operations > 50)
     }
 
-    @Test func theListOfRetiredSegmentsIsKeptTwice() throws {
+    @Test func retiredSegmentListSurvivesDamageToOneCopy() throws {
         var hosted = try filled(entries: 100)
         try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
         try hosted.reclaim()
         let image = hosted.disk.contents("store")
         #expect(image.count > 12_288)
-        let isListed = image.indices.filter { $0 >= 8_192 && image[$0] != 0 }
-        #expect(isListed.count >= 16)
-        for index in isListed {
+        let listOffsets = image.indices.filter { $0 >= 8_192 && image[$0] != 0 }
+        #expect(listOffsets.count >= 16)
+        for index in listOffsets {
             let copy = hosted.disk.clone()
             var bytes = image
             bytes[index] ^= 4

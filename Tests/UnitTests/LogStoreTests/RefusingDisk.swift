@@ -1,7 +1,7 @@
 import Primitives
 import Synchronization
 
-/// A disk that does not give some of what stands on it.
+/// A disk that injects read errors.
 final class RefusingDisk: Disk {
     typealias File = MemoryDisk.File
     let memory: MemoryDisk
@@ -12,7 +12,7 @@ final class RefusingDisk: Disk {
         var names: [Int: String] = [:]
         var reads = 0
         var opens = 0
-        var passing = 0..<0
+        var transientFailures = 0..<0
         var cancelled = Int.max
         var refusesPartsOfPages = false
     }
@@ -21,25 +21,25 @@ final class RefusingDisk: Disk {
 
     var opens: Int { state.withLock { $0.opens } }
 
-    /// A copy of the files, which refuses the same ranges.
+    /// Returns a copy of the files with the same unreadable ranges.
     func clone() -> RefusingDisk {
         let copy = RefusingDisk(memory.clone())
         for (name, range) in state.withLock({ $0.refused }) { copy.refuse(name, range) }
         return copy
     }
 
-    /// From now on no read of that range succeeds.
+    /// Makes every read fail that overlaps `range`.
     func refuse(_ name: String, _ range: Range<Int>) { state.withLock { $0.refused[name] = range } }
 
-    /// The next reads but `count` fail, `failures` of them.
+    /// Lets `count` more reads succeed and then fails the next `failures` reads.
     func refuse(after count: Int, failures: Int) {
-        state.withLock { $0.passing = $0.reads + count..<$0.reads + count + failures }
+        state.withLock { $0.transientFailures = $0.reads + count..<$0.reads + count + failures }
     }
 
-    /// After `count` more reads the reading is called off.
+    /// Lets `count` more reads succeed and then throws `.cancelled` from every read.
     func cancel(after count: Int) { state.withLock { $0.cancelled = $0.reads + count } }
 
-    /// A write of a part of a page that cannot be read fails; one of a whole page makes it readable.
+    /// Makes a partial write to an unreadable page fail. Overwriting the whole page makes it readable again.
     func refusesPartsOfUnreadablePages() { state.withLock { $0.refusesPartsOfPages = true } }
 
     var reads: Int { state.withLock { $0.reads } }
@@ -62,7 +62,7 @@ final class RefusingDisk: Disk {
             state.reads += 1
             if state.reads > state.cancelled { return .cancelled }
             let isRefused = state.names[file.node].flatMap { state.refused[$0] }?.overlaps(offset..<offset + count)
-            guard isRefused ?? false || state.passing.contains(state.reads - 1) else { return nil }
+            guard isRefused ?? false || state.transientFailures.contains(state.reads - 1) else { return nil }
             return .system(errno: 5, operation: "read", file: "")
         }
         if let failure { throw failure }
@@ -75,9 +75,9 @@ final class RefusingDisk: Disk {
             guard state.refusesPartsOfPages, count > 0, let name = state.names[file.node],
                 let range = state.refused[name], range.overlaps(offset..<offset + count)
             else { return false }
-            let isWhole = offset <= range.lowerBound && offset + count >= range.upperBound
-            if isWhole { state.refused[name] = nil }
-            return !isWhole
+            let coversRange = offset <= range.lowerBound && offset + count >= range.upperBound
+            if coversRange { state.refused[name] = nil }
+            return !coversRange
         }
         if isRefused { throw .system(errno: 5, operation: "write", file: "") }
         try memory.write(file, at: offset, parts)

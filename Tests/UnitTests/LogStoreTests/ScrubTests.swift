@@ -4,14 +4,14 @@ import Primitives
 import Synchronization
 import Testing
 
-/// What reading cold segments finds, and what becomes of it.
+/// The background check of sealed segments, and the handling of the damage that it finds.
 @Suite struct ScrubTests {
     private static func name(of segment: UInt32) -> String {
         let digits = String(segment)
         return "segment-" + String(repeating: "0", count: 10 - digits.count) + digits
     }
 
-    /// A group with its records at the beginning and many small segments.
+    /// Returns a log of many small segments. The first segment has the group's control records.
     private func filled(entries count: Int = 70, size: Int = 900) throws -> HostedLog<MemoryDisk> {
         var hosted = try HostedLog(disk: MemoryDisk())
         try hosted.write { $0.create() + $0.vote(1, for: 2) + $0.configure(1, "three nodes") }
@@ -22,8 +22,8 @@ import Testing
         return hosted
     }
 
-    /// One pass; the reports of the segments in which something is wrong.
-    private func pass(_ hosted: inout HostedLog<MemoryDisk>) -> [ScrubReport] {
+    /// Runs one scrub pass and returns the reports of the damaged segments.
+    private func scrub(_ hosted: inout HostedLog<MemoryDisk>) -> [ScrubReport] {
         var reports: [ScrubReport] = []
         while let job = hosted.log.nextScrub() {
             let report = hosted.log.scrubbed(job.run(on: hosted.disk))
@@ -49,12 +49,12 @@ import Testing
             }
             #expect(read == hosted.log.segmentAccounts.filter(\.isSealed).map(\.segment) && read.count >= 3)
         }
-        // The same behind a start, which knows the segments from their footers.
+        // Repeat after a restart, when the log knows the segments only from their footers.
         var again = try HostedLog(disk: hosted.disk.clone(), nextGroup: 2)
-        #expect(pass(&again).isEmpty)
+        #expect(scrub(&again).isEmpty)
     }
 
-    @Test func aPassEndsAlthoughTheLogGrows() throws {
+    @Test func passEndsEvenIfLogKeepsGrowing() throws {
         var hosted = try filled()
         var read = 0
         let sealed = hosted.log.segmentAccounts.count { $0.isSealed }
@@ -74,7 +74,7 @@ import Testing
         #expect(hosted.log.nextScrub() == nil)
     }
 
-    @Test func everyByteOfASealedSegmentThatCountsIsCovered() throws {
+    @Test func flippingAnyNonzeroByteOfSealedSegmentIsDetected() throws {
         var hosted = try filled()
         let image = hosted.disk.contents(ScrubTests.name(of: 1))
         for position in image.indices where image[position] != 0 {
@@ -88,30 +88,29 @@ import Testing
         }
     }
 
-    @Test func aDamagedEntryIsNamedWithItsPlace() throws {
+    @Test func damagedEntryIsReportedWithItsLocation() throws {
         var hosted = try filled()
         for (_, location) in hosted.host.locations where location.segment < hosted.log.activeSegment {
             flip(hosted.disk, location.segment, Int(location.offset + location.length) - 1)
-            let reports = pass(&hosted)
+            let reports = scrub(&hosted)
             #expect(reports.map(\.entries) == [[location]])
             #expect(reports.allSatisfy { $0.problems.isEmpty && $0.records.isEmpty })
             flip(hosted.disk, location.segment, Int(location.offset + location.length) - 1)
         }
-        #expect(pass(&hosted).isEmpty)
+        #expect(scrub(&hosted).isEmpty)
     }
 
-    @Test func anEntryThatWasRepairedIsNotMissed() throws {
+    @Test func repairedEntryIsReadFromItsNewLocation() throws {
         var hosted = try filled()
         let location = try #require(hosted.host.locations[LogHost.Key(group: 1, index: 10)])
         flip(hosted.disk, location.segment, Int(location.offset) + 70)
-        #expect(pass(&hosted).flatMap(\.entries) == [location])
+        #expect(scrub(&hosted).flatMap(\.entries) == [location])
         try hosted.write { _ in [.entry(entry(10, term: location.term.rawValue, group: 1, size: 900))] }
         try hosted.verifyEntries()
         #expect(hosted.host.locations[LogHost.Key(group: 1, index: 10)] != location)
     }
 
-    /// A start tells a damaged configuration from none at all.
-    @Test func aDamagedConfigurationIsNotTakenForNone() throws {
+    @Test func damagedConfigurationIsDistinguishedFromAbsentOne() throws {
         let hosted = try filled()
         let (segment, index) = try #require(find(Array("three nodes".utf8), hosted))
         flip(hosted.disk, segment, index)
@@ -119,11 +118,11 @@ import Testing
         let (_, store) = try NodeLog.open(disk: hosted.disk, configuration: LogFixture.small, randomness: &random)
         let group = try #require(store.group(1))
         #expect(group.configuration == Bytes() && !group.mayVote && !group.mayLead)
-        // It says nothing of the log but how far it may have gone.
+        // `lostThrough` is only an upper bound on the last index of the log.
         #expect(group.lostThrough == group.entries.last?.index)
     }
 
-    @Test func recordsBesideTheEntriesAreNamedAsLongAsTheyAreNeeded() throws {
+    @Test func damagedControlRecordsAreReportedOnlyWhileLive() throws {
         var hosted = try filled()
         let state = (0..<200).map { UInt8(255 - $0) }
         try hosted.write { $0.snapshot(1, at: 40, bytes: state, chunk: 300) { _ in true } }
@@ -137,15 +136,15 @@ import Testing
         for (text, kind) in texts {
             let (segment, index) = try #require(find(text, hosted))
             flip(hosted.disk, segment, index)
-            let reports = pass(&hosted)
+            let reports = scrub(&hosted)
             let record = try #require(reports.flatMap(\.records).first { $0.kind == kind })
             #expect(record.group == GroupID(1) && record.segment == segment)
             #expect(record.offset <= index && record.offset > index - 20)
         }
-        // Once another has taken its place nobody needs it.
+        // Damage to a superseded record is not reported.
         try hosted.write { $0.configure(1, "five nodes") + [.groupCreated(group: GroupID(1), Bytes("group 1"))] }
         try hosted.write { $0.snapshot(1, at: 60, bytes: [1], chunk: 1) { _ in true } }
-        #expect(pass(&hosted).isEmpty)
+        #expect(scrub(&hosted).isEmpty)
     }
 
     private func find(_ text: [UInt8], _ hosted: HostedLog<MemoryDisk>) -> (UInt32, Int)? {
@@ -163,60 +162,59 @@ import Testing
 
     // MARK: Segments
 
-    /// What is live in a segment with a damaged header copy, frame or footer goes elsewhere, and the next start finds
-    /// it.
-    @Test func aDamagedSegmentIsEmptied() throws {
-        // Nothing but the damage makes a segment worth reclaiming.
+    /// Live records are copied out of a segment with a damaged header, frame or footer, and survive a restart.
+    @Test func damagedSegmentIsEvacuatedAndRetired() throws {
+        // The segments are mostly live, so only damage triggers reclamation.
         let hosted = try filled(size: 1_800)
         let length = hosted.disk.contents(ScrubTests.name(of: 2)).count
         // Both header copies, the first frame's header, the footer, and the trailer.
         for position in [10, 2_060, 4_100, length - 600, length - 512 + 20] {
             var copy = try HostedLog(disk: hosted.disk.clone(), nextGroup: 2)
-            #expect(pass(&copy).isEmpty)
+            #expect(scrub(&copy).isEmpty)
             flip(copy.disk, 2, position)
-            let reports = pass(&copy)
+            let reports = scrub(&copy)
             let report = try #require(reports.first)
             #expect(report.segment == 2 && !report.problems.isEmpty, "byte \(position)")
             let retired = try copy.reclaim()
             #expect(retired == [2], "byte \(position)")
             try copy.verifyEntries()
-            #expect(pass(&copy).isEmpty)
+            #expect(scrub(&copy).isEmpty)
             let again = try HostedLog(disk: copy.disk.clone(), nextGroup: 2)
             #expect(again.host.groups == hosted.host.groups && again.host.locations == copy.host.locations)
             #expect(again.store.mayVote && again.store.groups.allSatisfy { $0.mayLead })
         }
     }
 
-    /// Without a footer, and with a frame that nothing names, the segment's contents are not known: it must stay.
-    @Test func aSegmentThatIsNotFullyKnownStays() throws {
+    /// With both the footer and the last frame's header damaged, the segment may hold unknown live records.
+    @Test func segmentWithUnknownContentsIsNotRetired() throws {
         var hosted = try filled(size: 1_800)
         let name = ScrubTests.name(of: 2)
         var bytes = hosted.disk.contents(name)
         let last = try #require(hosted.host.locations.values.filter { $0.segment == 2 }.max { $0.offset < $1.offset })
-        // The header of the last frame, which only the next segment could tell of, and the footer.
+        // Damage the footer and the header of the last frame, whose only copy is in the next segment.
         bytes[Int(last.offset) / 512 * 512 + 8] ^= 1
         bytes[bytes.count - 600] ^= 1
         hosted.disk.replace(name, with: bytes)
-        #expect(pass(&hosted).contains { $0.segment == 2 && !$0.problems.isEmpty })
+        #expect(scrub(&hosted).contains { $0.segment == 2 && !$0.problems.isEmpty })
         let retired = try hosted.reclaim()
         #expect(retired == [])
         try hosted.verifyEntries()
     }
 
-    /// Reclamation met the damage first, and left the segment alone.
-    @Test func aDamagedSegmentWithoutAnythingLiveGoes() throws {
+    /// Reclamation skips the damaged segment until a scrub has checked it.
+    @Test func damagedSegmentWithoutLiveRecordsIsRetiredAfterScrub() throws {
         var hosted = try filled(entries: 100)
         flip(hosted.disk, 2, hosted.disk.contents(ScrubTests.name(of: 2)).count - 500)
         try hosted.write { $0.snapshot(1, at: 99, bytes: [1], chunk: 1) { _ in false } }
         let retired = try hosted.reclaim()
         #expect(retired.contains(3) && !retired.contains(2))
-        #expect(pass(&hosted).map(\.segment) == [2])
+        #expect(scrub(&hosted).map(\.segment) == [2])
         #expect(try hosted.reclaim() == [2])
         try hosted.verifyEntries()
     }
 
-    /// A volume that gives nothing for a moment has no damaged segments.
-    @Test func whatCannotBeReadOnceIsNotDamaged() throws {
+    /// A transient read error is not damage.
+    @Test func unreadableSegmentIsReportedOnlyAfterTwoConsecutivePasses() throws {
         var hosted = try filled()
         let disk = RefusingDisk(hosted.disk)
         disk.refuse(ScrubTests.name(of: 2), 0..<1 << 30)
@@ -238,10 +236,10 @@ import Testing
     @Test func aSegmentThatIsMissingIsReported() throws {
         var hosted = try filled()
         hosted.disk.lose(ScrubTests.name(of: 2))
-        #expect(pass(&hosted).map(\.segment) == [2])
+        #expect(scrub(&hosted).map(\.segment) == [2])
     }
 
-    @Test func aSegmentThatWasRecycledMeanwhileGivesNoFinding() throws {
+    @Test func segmentRecycledDuringScrubIsNotReported() throws {
         var hosted = try filled(entries: 100)
         var jobs: [ScrubJob] = []
         while let job = hosted.log.nextScrub() { jobs.append(job) }
@@ -257,14 +255,14 @@ import Testing
             let outcome = job.run(on: hosted.disk)
             #expect(hosted.log.scrubbed(outcome).isClean, "segment \(job.segment)")
         }
-        #expect(pass(&hosted).isEmpty)
+        #expect(scrub(&hosted).isEmpty)
     }
 
-    @Test func anOldDescriptorOfARecycledSegmentGivesNoFinding() throws {
+    @Test func staleDescriptorOfRecycledSegmentIsNotReported() throws {
         var hosted = try filled(entries: 100)
         let disk = SwitchingDisk(hosted.disk)
-        // The job opens the file, and what it reads through the descriptor is by then another segment's.
-        // The first segment holds records beside the entries, which live on.
+        // The job's descriptor refers to a file that has since been recycled as another segment. Skip the first
+        // segment, because it holds live control records.
         _ = hosted.log.nextScrub()
         let next = hosted.log.nextScrub()
         let job = try #require(next)
@@ -278,7 +276,7 @@ import Testing
         #expect(hosted.log.scrubbed(job.run(on: disk)).isClean)
     }
 
-    @Test func whatIsCalledOffReadsNoFurther() throws {
+    @Test func cancelledScrubStopsReading() throws {
         var hosted = try filled()
         let next = hosted.log.nextScrub()
         let job = try #require(next)
@@ -288,14 +286,14 @@ import Testing
             let disk = RefusingDisk(hosted.disk)
             disk.cancel(after: count)
             _ = job.run(on: disk)
-            // Each part of the check may find out for itself.
+            // Each stage of the check may attempt one more read before it sees the cancellation.
             #expect(disk.reads <= count + 4, "called off after \(count)")
         }
     }
 
     // MARK: The thread
 
-    @Test func theWriterScrubsBesideItsWork() async throws {
+    @Test func writerScrubsInBackground() async throws {
         let disk = MemoryDisk()
         var hosted = try HostedLog(disk: disk)
         try hosted.write { $0.create() }
@@ -325,7 +323,7 @@ import Testing
         #expect(totals.passes >= 3 && totals.segments >= 6 && totals.bytes > 6 * (16 << 10))
     }
 
-    @Test func aScrubUnderWayDoesNotHoldUpTheStop() async throws {
+    @Test func runningScrubDoesNotDelayShutdown() async throws {
         let hosted = try filled()
         var random = SeededRandom(seed: 2)
         let (log, _) = try NodeLog.open(

@@ -46,7 +46,7 @@ import Testing
         }
     }
 
-    @Test func aDiskAlarmCopiesNothingOutOfAFileThatAStreamKeeps() throws {
+    @Test func diskAlarmDoesNotReclaimSegmentLinkedByStream() throws {
         try Self.withLog(liveRecords: 3) { log, disk in
             try disk.link(LogSegmentName.name(of: 1), as: Self.link)
             log.hasDiskAlarm = true
@@ -57,7 +57,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [false, true]) func onlyASegmentAfterALinkedOneIsNotFilledWithZeros(isLinked: Bool) throws {
+    @Test(arguments: [false, true]) func zeroFillIsSkippedOnlyAfterLinkedSegment(isLinked: Bool) throws {
         try Self.withLog { log, disk in
             let probe = try disk.create("probe")
             defer { disk.close(probe) }

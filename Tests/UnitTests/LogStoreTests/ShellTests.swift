@@ -4,12 +4,12 @@ import Primitives
 import Synchronization
 import Testing
 
-/// A name for a directory that is not there yet.
+/// Returns an unused temporary path.
 private func newDirectory() -> String {
     FileManager.default.temporaryDirectory.appending(path: "logstore-\(UUID())").path()
 }
 
-/// Collects what threads report and lets the test wait for it.
+/// Collects values from callback threads so that the test can await them.
 private final class Inbox<Element: Sendable>: Sendable {
     private let items = Mutex<[Element]>([])
     private let arrived: AsyncStream<Void>
@@ -26,7 +26,7 @@ private final class Inbox<Element: Sendable>: Sendable {
 
     func wait(for count: Int) async -> [Element] { await wait { $0.count >= count } }
 
-    /// What has come when `condition` holds.
+    /// Waits until the collected items satisfy `condition`, and returns them.
     func wait(until condition: ([Element]) -> Bool) async -> [Element] {
         var iterator = arrived.makeAsyncIterator()
         while true {
@@ -49,7 +49,7 @@ private final class SharedHost: Sendable {
     func location(_ index: UInt64) -> EntryLocation? {
         host.withLock { $0.locations[LogHost.Key(group: 1, index: index)] }
     }
-    /// Whether the store has the same groups, and at the places that were named last.
+    /// Returns whether the recovered log has the same groups and entry locations as the host.
     func holds(_ store: RecoveredStore) -> Bool {
         let found = LogHost(store, nextGroup: 1)
         return host.withLock { $0.groups == found.groups && $0.locations == found.locations }
@@ -59,7 +59,7 @@ private final class SharedHost: Sendable {
 @Suite struct ShellTests {
     private let configuration = LogConfiguration(segmentSize: 64 << 10, firstSegmentSize: 64 << 10)
 
-    @Test func theWriterCompletesEverythingInOrderAndTheReaderFindsIt() async throws {
+    @Test func writerCompletesInOrderAndReaderReturnsEntries() async throws {
         let directory = newDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let completions = Inbox<LogCompletion>()
@@ -98,7 +98,7 @@ private final class SharedHost: Sendable {
         reader.shutdown()
     }
 
-    @Test func theWriterReclaimsSegmentsBesideItsWork() async throws {
+    @Test func writerReclaimsSegmentsInBackground() async throws {
         let directory = newDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let completions = Inbox<LogCompletion>()
@@ -168,7 +168,7 @@ private final class SharedHost: Sendable {
         #expect(host.holds(store))
     }
 
-    @Test func aFailedSyncEndsTheWriterAndConfirmsNothing() async throws {
+    @Test func failedSyncStopsWriterWithoutCompletions() async throws {
         let disk = MemoryDisk()
         var random = SeededRandom(seed: 1)
         let (log, _) = try NodeLog.open(disk: disk, configuration: LogFixture.small, randomness: &random)
@@ -178,15 +178,15 @@ private final class SharedHost: Sendable {
         let writer = DiskLogWriter(
             log: log, onCompletion: { completions.add($0) }, onFailure: { failures.add([$0]) })
         writer.submit([.entry(entry(1))], ticket: 1)
-        let met = await failures.wait(for: 1)
-        #expect(met == [.disk(.system(errno: 5, operation: "fdatasync", file: ""))])
+        let reported = await failures.wait(for: 1)
+        #expect(reported == [.disk(.system(errno: 5, operation: "fdatasync", file: ""))])
         writer.submit([.entry(entry(2))], ticket: 2)
         writer.shutdown()
         #expect(completions.all.isEmpty && failures.all.count == 1)
     }
 
-    /// A writer on a full disk that has `ready` segments left, after its first record.
-    private func stalling(
+    /// Returns a writer on a full disk with `ready` prepared segments.
+    private func writerOnFullDisk(
         _ disk: FullDisk, ready: Int, _ completions: Inbox<LogCompletion>, _ spaces: Inbox<LogSpace>
     ) throws -> DiskLogWriter<FullDisk> {
         var random = SeededRandom(seed: 1)
@@ -200,12 +200,12 @@ private final class SharedHost: Sendable {
             onFailure: { Issue.record("the log failed: \($0)") }, onSpaceChange: { spaces.add([$0]) })
     }
 
-    @Test func aFullDiskHoldsTheWriterUpAndLosesNothing() async throws {
+    @Test func fullDiskStallsWriterWithoutDataLoss() async throws {
         let disk = FullDisk()
         let completions = Inbox<LogCompletion>()
         let spaces = Inbox<LogSpace>()
-        let writer = try stalling(disk, ready: 0, completions, spaces)
-        // The first segment takes some of these, and the disk no other.
+        let writer = try writerOnFullDisk(disk, ready: 0, completions, spaces)
+        // Only some of these entries fit into the first segment, and the disk has no space for another.
         let count: UInt64 = 60
         for index in 1...count { writer.submit([.entry(entry(index, size: 900))], ticket: index) }
         _ = await spaces.wait { $0.contains(.exhausted) }
@@ -226,8 +226,8 @@ private final class SharedHost: Sendable {
         let disk = FullDisk()
         let completions = Inbox<LogCompletion>()
         let spaces = Inbox<LogSpace>()
-        let writer = try stalling(disk, ready: 2, completions, spaces)
-        // More than the first segment holds, less than there is.
+        let writer = try writerOnFullDisk(disk, ready: 2, completions, spaces)
+        // The entries exceed the first segment but fit into the prepared ones.
         for index in 1...10 as ClosedRange<UInt64> {
             writer.submit([.entry(entry(index, size: 900))], ticket: index)
             _ = await completions.wait(for: Int(index))
@@ -242,7 +242,7 @@ private final class SharedHost: Sendable {
         let disk = FullDisk()
         let completions = Inbox<LogCompletion>()
         let spaces = Inbox<LogSpace>()
-        let writer = try stalling(disk, ready: 0, completions, spaces)
+        let writer = try writerOnFullDisk(disk, ready: 0, completions, spaces)
         writer.submit([.entry(entry(1))], ticket: 1)
         _ = await completions.wait(for: 1)
         writer.submit([.entry(entry(2, size: 100_000))], ticket: 2)
@@ -255,7 +255,7 @@ private final class SharedHost: Sendable {
         #expect(store.mayVote && !store.report.cleanStop && store.group(7)?.entries.count == 1)
     }
 
-    @Test func aDirectoryHasOneOwner() throws {
+    @Test func directoryLockRejectsSecondOpen() throws {
         let directory = newDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let disk = try FileDisk(path: directory)
@@ -265,7 +265,7 @@ private final class SharedHost: Sendable {
         #expect(try disk.list() == [FileDisk.lockName])
     }
 
-    @Test func manyPartsAreWrittenInOneGo() throws {
+    @Test func writeWithThousandsOfPartsIsComplete() throws {
         let directory = newDirectory()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let disk = try FileDisk(path: directory)

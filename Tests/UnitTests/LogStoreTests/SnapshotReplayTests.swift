@@ -2,7 +2,7 @@ import LogStore
 import Primitives
 import Testing
 
-/// What a start makes of snapshots, and of the gaps that they leave.
+/// Recovery of snapshots and of the gaps that they leave in the log.
 @Suite struct SnapshotReplayTests {
     private static let group = GroupID(7)
 
@@ -23,7 +23,7 @@ import Testing
         try #require(try LogFixture(disk: log.disk).store.group(7))
     }
 
-    /// Flips a bit of the last chunk in each segment that holds 10 ..< 29.
+    /// In each segment, flips a bit in the last snapshot chunk that consists of the bytes `10..<29`.
     private func damageChunk(_ log: LogFixture) throws {
         let pattern = [UInt8](10..<29)
         var count = 0
@@ -38,21 +38,21 @@ import Testing
         #expect(count > 0)
     }
 
-    /// The log goes on behind a snapshot at 9 that holds 10 ..< 29, and then this is damaged.
-    private func losingItsSnapshot(_ log: inout LogFixture) throws -> RecoveredGroup {
+    /// Appends entries after the snapshot at index 9, damages that snapshot, and returns the recovered group.
+    private func recoverAfterSnapshotDamage(_ log: inout LogFixture) throws -> RecoveredGroup {
         try log.append(entries(10...14, term: 2))
         try log.attest()
-        let whole = try recovered(log)
-        #expect(whole.snapshot != nil && whole.mayLead && numbers(whole.entries) == Array(10...14))
+        let intact = try recovered(log)
+        #expect(intact.snapshot != nil && intact.mayLead && indexes(intact.entries) == Array(10...14))
         try damageChunk(log)
         let group = try recovered(log)
-        #expect(group.snapshot == nil && numbers(group.entries) == Array(1...14))
+        #expect(group.snapshot == nil && indexes(group.entries) == Array(1...14))
         return group
     }
 
-    private func numbers(_ locations: [EntryLocation]) -> [UInt64] { locations.map(\.index.rawValue) }
+    private func indexes(_ locations: [EntryLocation]) -> [UInt64] { locations.map(\.index.rawValue) }
 
-    @Test func aSnapshotDropsWhatIsNotLive() throws {
+    @Test func snapshotDropsEntriesOutsideItsLiveRanges() throws {
         var log = try LogFixture()
         try log.append(entries(1...20))
         try log.append(snapshot(at: 15, live: [2...3, 9...9, 15...15]))
@@ -61,32 +61,32 @@ import Testing
         let found = try #require(group.snapshot)
         #expect(found.index == LogIndex(15) && found.term == Term(1) && found.bytes.toArray() == Array(0..<100))
         #expect(found.live == [LogIndex(2)...LogIndex(3), LogIndex(9)...LogIndex(9), LogIndex(15)...LogIndex(15)])
-        #expect(numbers(group.retained) == [2, 3, 9, 15] && numbers(group.entries) == Array(16...22))
+        #expect(indexes(group.retained) == [2, 3, 9, 15] && indexes(group.entries) == Array(16...22))
         #expect(group.missing.isEmpty && group.mayVote && group.mayLead && group.lastIndex == LogIndex(22))
     }
 
-    @Test func theNewestWholeSnapshotCounts() throws {
+    @Test func newestCompleteSnapshotIsRecovered() throws {
         var log = try LogFixture()
         try log.append(entries(1...20))
         try log.append(snapshot(at: 10, bytes: [1, 2, 3], live: [4...5]))
         try log.append(snapshot(at: 18, bytes: [], live: [5...5]))
         let group = try recovered(log)
         #expect(group.snapshot?.index == LogIndex(18) && group.snapshot?.bytes.isEmpty == true)
-        #expect(numbers(group.retained) == [5] && numbers(group.entries) == [19, 20])
+        #expect(indexes(group.retained) == [5] && indexes(group.entries) == [19, 20])
     }
 
-    @Test func aSnapshotBeyondTheLogReplacesIt() throws {
+    @Test func snapshotBeyondLastIndexReplacesLog() throws {
         var log = try LogFixture()
         try log.append(entries(1...5))
         try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(101))])
         try log.append(entries(40...40) + entries(90...90))
         try log.append(snapshot(at: 100, live: [3...3, 40...40, 90...90]))
         let group = try recovered(log)
-        #expect(numbers(group.retained) == [3, 40, 90] && group.entries.isEmpty && group.lastIndex == LogIndex(100))
+        #expect(indexes(group.retained) == [3, 40, 90] && group.entries.isEmpty && group.lastIndex == LogIndex(100))
         #expect(group.mayVote && group.mayLead)
     }
 
-    @Test func aLiveEntryThatIsNotThereIsNamed() throws {
+    @Test func missingLiveEntryIsReported() throws {
         var log = try LogFixture()
         try log.append(entries(1...5))
         try log.append(snapshot(at: 9, live: [2...3, 7...8]))
@@ -94,24 +94,24 @@ import Testing
         #expect(group.missing == [LogIndex(7), LogIndex(8)] && !group.mayLead && group.mayVote)
         try log.append(entries(7...8))
         let repaired = try recovered(log)
-        #expect(repaired.missing.isEmpty && repaired.mayLead && numbers(repaired.retained) == [2, 3, 7, 8])
+        #expect(repaired.missing.isEmpty && repaired.mayLead && indexes(repaired.retained) == [2, 3, 7, 8])
     }
 
-    @Test func aTransferThatCameToNothingLeavesNothing() throws {
+    @Test func abandonedTransferEntriesAreIgnored() throws {
         var log = try LogFixture()
         try log.append(entries(1...5))
         try log.append(entries(40...40) + entries(42...43))
         let group = try recovered(log)
-        #expect(numbers(group.entries) == Array(1...5) && group.mayVote && group.mayLead && group.damaged.isEmpty)
-        // Later entries pass the place, and a truncation clears it.
+        #expect(indexes(group.entries) == Array(1...5) && group.mayVote && group.mayLead && group.damaged.isEmpty)
+        // The log grows past the transfer's entries, which a truncation removes first.
         try log.append(entries(6...8))
-        #expect(try numbers(recovered(log).entries) == Array(1...8))
+        #expect(try indexes(recovered(log).entries) == Array(1...8))
         try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(9))])
         try log.append(entries(9...39))
-        #expect(try numbers(recovered(log).entries) == Array(1...39))
+        #expect(try indexes(recovered(log).entries) == Array(1...39))
     }
 
-    @Test func aTransferToAnEmptyLogThatCameToNothingIsNoLoss() throws {
+    @Test func abandonedTransferToEmptyLogIsNotDataLoss() throws {
         var log = try LogFixture()
         try log.append(entries(4...6))
         let group = try recovered(log)
@@ -119,8 +119,8 @@ import Testing
         #expect(group.strayThrough == LogIndex(6))
     }
 
-    /// The same entries as a transfer leaves them, and the mark that tells the difference.
-    @Test func aLogThatBeginsBehindItsDamagedFirstSnapshotHasLostRecords() throws {
+    /// An abandoned transfer leaves the same entries. Only the snapshot mark shows that records were lost.
+    @Test func entriesAfterDamagedFirstSnapshotIndicateDataLoss() throws {
         var log = try LogFixture()
         try log.append(snapshot(at: 3) + entries(4...6))
         try log.attest()
@@ -129,18 +129,18 @@ import Testing
         #expect(group.entries.isEmpty && !group.mayVote && !group.mayLead && group.lostThrough == LogIndex(6))
     }
 
-    /// Why a replica whose transfer was interrupted cuts behind the end of its log.
-    @Test(arguments: [false, true]) func whatATransferCutOffComesBackUnlessItIsTruncated(isTruncated: Bool) throws {
+    /// Shows why a replica must truncate after its last entry when a transfer was interrupted.
+    @Test(arguments: [false, true]) func strayTransferEntryReappearsUnlessTruncated(isTruncated: Bool) throws {
         var log = try LogFixture()
         try log.append(entries(1...3) + entries(4...4, term: 3))
         try log.append(entries(2...2, term: 2))
-        #expect(try numbers(recovered(log).entries) == [1, 2])
+        #expect(try indexes(recovered(log).entries) == [1, 2])
         if isTruncated { try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(3))]) }
         try log.append(entries(3...3, term: 2))
-        #expect(try numbers(recovered(log).entries) == (isTruncated ? [1, 2, 3] : [1, 2, 3, 4]))
+        #expect(try indexes(recovered(log).entries) == (isTruncated ? [1, 2, 3] : [1, 2, 3, 4]))
     }
 
-    @Test func aNewEntryDropsOlderTermsBehindItAndNoOthers() throws {
+    @Test func newEntryDropsOnlyLaterEntriesOfOlderTerms() throws {
         var log = try LogFixture()
         try log.append(entries(1...6))
         try log.append(entries(20...20, term: 3))
@@ -150,14 +150,14 @@ import Testing
         #expect(group.retained.map(\.term.rawValue) == [1, 2, 3] && group.missing.isEmpty)
     }
 
-    @Test func aTruncationSparesTheSnapshot() throws {
+    @Test func truncationKeepsSnapshotAndRetainedEntries() throws {
         var log = try LogFixture()
         try log.append(entries(1...20))
         try log.append(snapshot(at: 10, live: [4...5]))
         try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(13))])
         try log.append(entries(13...14, term: 2))
         let group = try recovered(log)
-        #expect(numbers(group.retained) == [4, 5] && numbers(group.entries) == [11, 12, 13, 14])
+        #expect(indexes(group.retained) == [4, 5] && indexes(group.entries) == [11, 12, 13, 14])
         #expect(group.entries.map(\.term.rawValue) == [1, 1, 2, 2])
     }
 
@@ -172,8 +172,8 @@ import Testing
         #expect(group.snapshot == nil && group.entries.isEmpty && group.mayLead)
     }
 
-    /// A copy left the node and came back, its creation was written again, and reclamation has taken the one before.
-    @Test func aCreationThatWasWrittenAgainBehindARemovalKeepsTheLog() throws {
+    /// A replica is removed and added again. Its creation record is written twice, and the first one is reclaimed.
+    @Test func repeatedCreationRecordAfterRemovalKeepsLog() throws {
         let id = SnapshotReplayTests.group
         let created = LogRecord.groupCreated(group: id, Bytes("again"))
         var log = try LogFixture()
@@ -199,24 +199,24 @@ import Testing
         }
         try #require(log.log.takeRetiredSegments() == [middle])
         let group = try recovered(log)
-        #expect(numbers(group.entries) == Array(1...8) && group.vote == NodeID(2))
+        #expect(indexes(group.entries) == Array(1...8) && group.vote == NodeID(2))
     }
 
-    @Test func chunksWithoutTheirMarkMeanNothingAndOthersMayFollow() throws {
+    @Test func snapshotNeedsAllChunksAndItsMark() throws {
         var log = try LogFixture()
         try log.append(entries(1...5))
         try log.append(Array(snapshot(at: 4, bytes: Array(100..<200)).dropLast()))
         #expect(try recovered(log).snapshot == nil)
-        // Begun anew, with other bytes in other chunks.
+        // Write the snapshot again with different bytes and chunk sizes.
         try log.append(snapshot(at: 4, bytes: Array(0..<90), chunk: 45))
         #expect(try recovered(log).snapshot?.bytes.toArray() == Array(0..<90))
         // A mark whose chunks are not all there does not count.
         try log.append(Array(snapshot(at: 5).dropFirst()))
         let group = try recovered(log)
-        #expect(group.snapshot?.index == LogIndex(4) && numbers(group.entries) == [5] && group.mayLead)
+        #expect(group.snapshot?.index == LogIndex(4) && indexes(group.entries) == [5] && group.mayLead)
     }
 
-    @Test func everyFlippedByteOfASnapshotIsNoticed() throws {
+    @Test func flippedByteInSnapshotFallsBackToOlderSnapshot() throws {
         var log = try LogFixture()
         try log.append([.groupCreated(group: SnapshotReplayTests.group, Bytes("p"))] + entries(1...6))
         try log.append(snapshot(at: 3, bytes: [9, 9], live: [2...2]))
@@ -234,18 +234,18 @@ import Testing
             copy.replace(firstSegment, with: bytes)
             let group = try #require(try LogFixture(disk: copy).store.group(7))
             if group.snapshot?.index == LogIndex(6) {
-                #expect(group.snapshot?.bytes.toArray() == Array(0..<100) && numbers(group.retained) == [2, 4])
+                #expect(group.snapshot?.bytes.toArray() == Array(0..<100) && indexes(group.retained) == [2, 4])
             } else {
-                // Everything behind the older one is still there, so nothing is lost.
+                // All entries after the older snapshot still exist, so nothing is lost.
                 fallbacks += 1
-                #expect(group.snapshot?.bytes.toArray() == [9, 9] && numbers(group.retained) == [2])
-                #expect(numbers(group.entries) == [4, 5, 6] && group.mayLead)
+                #expect(group.snapshot?.bytes.toArray() == [9, 9] && indexes(group.retained) == [2])
+                #expect(indexes(group.entries) == [4, 5, 6] && group.mayLead)
             }
         }
         #expect(fallbacks >= 100)
     }
 
-    @Test func aGapBehindADamagedSnapshotCostsVoteAndLead() throws {
+    @Test func gapLeftByDamagedSnapshotDisablesVotingAndLeading() throws {
         var log = try LogFixture()
         try log.append(entries(1...6))
         try log.append(snapshot(at: 9))
@@ -253,46 +253,46 @@ import Testing
         try log.attest()
         try damageChunk(log)
         let group = try recovered(log)
-        #expect(group.snapshot == nil && numbers(group.entries) == Array(1...6))
+        #expect(group.snapshot == nil && indexes(group.entries) == Array(1...6))
         #expect(!group.mayVote && !group.mayLead)
-        // It never went beyond its last entry, which may have been acknowledged.
+        // The replica may have acknowledged entries up to the last one written, but none beyond it.
         #expect(group.lostThrough == LogIndex(12))
     }
 
-    /// The log below a leader's snapshot was another branch; what is left of it must not be joined to what followed.
-    @Test func aDamagedSnapshotThatReplacedTheLogCostsVoteAndLead() throws {
+    /// The entries below the leader's snapshot are from a divergent log. They must not be joined to the later entries.
+    @Test func damagedSnapshotThatReplacedLogDisablesVotingAndLeading() throws {
         var log = try LogFixture()
         try log.append(entries(1...12))
         let truncation = LogRecord.truncate(group: SnapshotReplayTests.group, from: LogIndex(10))
         try log.append([truncation] + snapshot(at: 9, bytes: Array(10..<29), replacesLog: true))
         #expect(try recovered(log).snapshot?.replacesLog == true)
-        let group = try losingItsSnapshot(&log)
+        let group = try recoverAfterSnapshotDamage(&log)
         #expect(!group.mayVote && !group.mayLead && group.lostThrough == LogIndex(14))
     }
 
-    /// A transfer put its entries over the end of another branch, with which they look like one log; the snapshot that
-    /// followed found its last entry there and cut nothing.
-    @Test func aDamagedSnapshotOverAnotherBranchCostsVoteAndLead() throws {
+    /// A transfer overwrote the end of a divergent log, so the entries look like one contiguous log. The snapshot's
+    /// last entry was therefore present, and no truncation was written.
+    @Test func damagedSnapshotOverDivergentLogDisablesVotingAndLeading() throws {
         var log = try LogFixture()
         try log.append(entries(1...9))
         try log.append(entries(6...9, term: 2))
         try log.append(snapshot(at: 9, bytes: Array(10..<29), live: [6...9], replacesLog: true))
-        let group = try losingItsSnapshot(&log)
+        let group = try recoverAfterSnapshotDamage(&log)
         #expect(!group.mayVote && !group.mayLead && group.lostThrough == LogIndex(14))
     }
 
-    /// A replica whose doubt is settled cuts behind the end of its log; its own snapshot there replaces nothing.
-    @Test func aDamagedSnapshotAtTheEndOfALogThatWasCutThereCostsNothing() throws {
+    /// A replica truncates after its last entry once its log is verified. Its own snapshot there replaces no entries.
+    @Test func damagedOwnSnapshotAtTruncationPointKeepsVoting() throws {
         var log = try LogFixture()
         try log.append(entries(1...9))
         try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(10))])
         try log.append(snapshot(at: 9, bytes: Array(10..<29)))
-        let group = try losingItsSnapshot(&log)
+        let group = try recoverAfterSnapshotDamage(&log)
         #expect(group.mayVote && group.mayLead)
     }
 
     /// Reclamation copies the mark to another segment.
-    @Test func aCopiedMarkStillSaysThatItReplacedALog() throws {
+    @Test func copiedSnapshotMarkKeepsReplacesLogFlag() throws {
         var log = try LogFixture()
         var dead: [EntryLocation] = []
         func fill(_ range: ClosedRange<UInt64>) throws {
@@ -302,7 +302,7 @@ import Testing
             }
         }
         try log.append([.groupCreated(group: GroupID(8), Bytes("p"))])
-        // One that is needed among many that are not, in segment after segment.
+        // Put one live entry among many dead ones in each segment.
         for index in 1...9 as ClosedRange<UInt64> {
             try log.append(entries(index...index))
             try fill(index * 20...index * 20 + 19)
@@ -319,7 +319,7 @@ import Testing
             if progress == .idle { break }
         }
         #expect(log.log.takeRetiredSegments().contains(marked))
-        let group = try losingItsSnapshot(&log)
+        let group = try recoverAfterSnapshotDamage(&log)
         #expect(!group.mayVote && !group.mayLead)
     }
 }

@@ -2,9 +2,9 @@ import LogStore
 import Primitives
 import Testing
 
-/// Which emptied files become segments again.
+/// Which files of retired segments are kept as spares for recycling.
 @Suite struct SpareTests {
-    /// Larger than what is cleared of a recycled file.
+    /// A segment is larger than the region that recycling zeroes.
     private let configuration = LogConfiguration(segmentSize: 128 << 10, firstSegmentSize: 128 << 10, readySegments: 1)
     private let page = (96 << 10)..<(100 << 10)
 
@@ -28,8 +28,8 @@ import Testing
         return try hosted.disk.list().contains(firstSegment)
     }
 
-    /// Nobody has met the page when its file is emptied.
-    @Test func noLogEndsBeforeAnUnreadablePageOfAnEarlierSegment() throws {
+    /// The unreadable page has not been noticed yet when its segment is retired.
+    @Test func fileWithUnreadablePageIsNotRecycled() throws {
         var hosted = try drained()
         hosted.disk.refuse(firstSegment, page)
         #expect(try !keepsFirstFile(&hosted))
@@ -47,7 +47,7 @@ import Testing
     }
 
     @Test(arguments: [false, true])
-    func aFileInWhichTheScrubMetDamageGoes(isDamaged: Bool) throws {
+    func fileWithDamageFoundByScrubIsNotRecycled(isDamaged: Bool) throws {
         var hosted = try drained()
         var bytes = hosted.disk.memory.contents(firstSegment)
         if isDamaged { for index in page { bytes[index] ^= 1 } }
@@ -57,7 +57,7 @@ import Testing
     }
 
     @Test(arguments: [false, true])
-    func aDiskAlarmDeletesASpareUnlessAReadySegmentIsMissing(isReady: Bool) throws {
+    func diskAlarmDeletesSpareOnlyIfSegmentIsPrepared(isReady: Bool) throws {
         var hosted = try drained()
         if isReady { try hosted.log.prepareSegments() }
         #expect(try keepsFirstFile(&hosted))
@@ -67,7 +67,7 @@ import Testing
         #expect(try HostedLog(disk: hosted.disk.clone(), configuration: configuration).store.mayVote)
     }
 
-    @Test func anErrorThatPassesCostsNoFile() throws {
+    @Test func transientReadErrorDoesNotPreventRecycling() throws {
         var untouched = try drained()
         let before = untouched.disk.reads
         #expect(try keepsFirstFile(&untouched))

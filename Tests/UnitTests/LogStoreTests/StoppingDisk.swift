@@ -1,6 +1,6 @@
 import Primitives
 
-/// Fails every changing operation after the first so many.
+/// A disk that fails every modifying operation after the first `stopAfter` ones.
 final class StoppingDisk: Disk {
     typealias File = MemoryDisk.File
     let memory: MemoryDisk
