@@ -4,7 +4,7 @@ import PeerLink
 import Primitives
 import Testing
 
-/// Nothing that follows the proofs is believed unless it was made with the secret.
+/// After the handshake's proofs, a frame is trusted only if it is signed with the shared secret.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct AuthenticationTests {
     private typealias Pair = (dialler: Side, acceptor: Side)
 
@@ -37,8 +37,8 @@ import Testing
         return try #require(try frames(writer.take()).first)
     }
 
-    /// Returns what both sides make of an unsigned refusal that arrives in place of the welcome.
-    private func hear(unsigned payload: [UInt8], _ pair: Pair) throws -> [PeerRefusal?] {
+    /// Sends an unsigned refusal in place of the welcome. Returns the refusal that each side reports.
+    private func deliverRefusal(unsigned payload: [UInt8], _ pair: Pair) throws -> [PeerRefusal?] {
         var (dialler, acceptor) = pair
         _ = acceptor.start()
         let proof = try dialler.receive(try acceptor.receive(dialler.start()))
@@ -57,17 +57,17 @@ import Testing
         // The code, an empty text and a later incarnation; then the same with a counter and a wrong signature.
         let plain = [code.rawValue, 0, 9, 0, 0, 0]
         for payload in [plain, plain + [UInt8](repeating: 1, count: 40)] {
-            #expect(try hear(unsigned: payload, try sides(.heartbeat)) == [nil, nil])
-            #expect(try hear(unsigned: payload, try sides(.data)) == [nil, nil])
+            #expect(try deliverRefusal(unsigned: payload, try sides(.heartbeat)) == [nil, nil])
+            #expect(try deliverRefusal(unsigned: payload, try sides(.data)) == [nil, nil])
         }
         let harmless = PeerRefusal(code == .stale ? .stale : .malformed, "")
-        #expect(try hear(unsigned: plain, try sides(.heartbeat, newest: 2)) == [harmless, harmless])
-        // This is how a node of the previous release tells an upgraded one to go.
-        let whole = PeerRefusal(code, "", known: Incarnation(9))
-        #expect(try hear(unsigned: plain, try sides(.data, newest: 2)) == [whole, whole])
+        #expect(try deliverRefusal(unsigned: plain, try sides(.heartbeat, newest: 2)) == [harmless, harmless])
+        // A node of the previous release sends its final refusals to an upgraded node in this form.
+        let unchanged = PeerRefusal(code, "", known: Incarnation(9))
+        #expect(try deliverRefusal(unsigned: plain, try sides(.data, newest: 2)) == [unchanged, unchanged])
     }
 
-    @Test func aSignedFrameCountsOnceAndOnlyWhereItWasSent() throws {
+    @Test func signedFrameIsAcceptedOnceAndOnlyOnItsConnection() throws {
         let (dialler, acceptor) = try established(try sides())
         var sender = dialler.handshake.authenticator
         var receiver = acceptor.handshake.authenticator
@@ -107,7 +107,7 @@ import Testing
         #expect(try opens(diallerSees: "proxy", acceptorSees: "proxy", newest: 2))
     }
 
-    @Test func protocolTwoKeepsItsBytes() throws {
+    @Test func protocolTwoWireFormatIsUnchanged() throws {
         var dialling = try parameters(1, nonce: 0xa)
         var accepting = try parameters(2, nonce: 0xb)
         dialling.protocols = 1...2
@@ -123,7 +123,7 @@ import Testing
     }
 
     @Test(arguments: [2, 3] as [UInt16])
-    func anUnsignedHeartbeatCountsOnlyFromAnOlderPeer(newest: UInt16) async throws {
+    func unsignedHeartbeatIsAcceptedOnlyFromOlderPeer(newest: UInt16) async throws {
         try await withGroup { group in
             let node = try await lonely(group)
             var parameters = try fake(incarnation: 1)

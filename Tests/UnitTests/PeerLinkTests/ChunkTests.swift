@@ -2,13 +2,13 @@ import PeerLink
 import Primitives
 import Testing
 
-/// Large messages: cut into chunks, put together again, and what is refused on the way.
+/// Splitting large messages into chunks, reassembling them, and rejecting invalid chunks.
 @Suite struct ChunkTests {
     private func pattern(_ count: Int, seed: UInt8 = 0) -> Bytes {
         Bytes((0..<count).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ $0 >> 8) &+ seed })
     }
 
-    /// Everything that the backlog holds, as frames.
+    /// Drains the backlog into frames.
     private func frames(_ backlog: inout PeerBacklog, announcesTotal: Bool) -> [PeerFrame] {
         var frames: [PeerFrame] = []
         while let piece = backlog.next(announcesTotal: announcesTotal) {
@@ -67,7 +67,7 @@ import Testing
     }
 
     @Test("a length beyond the limit is refused with the first chunk, however large it claims to be")
-    func announcedTooLong() {
+    func announcedLengthOverLimitIsRejected() {
         for total in [11, 1 << 20, UInt32.max] {
             var assembler = PeerMessageAssembler(limit: 10)
             #expect(throws: PeerFrameFailure.messageTooLong(limit: 10)) {
@@ -77,7 +77,7 @@ import Testing
     }
 
     @Test("chunks that do not add up are refused")
-    func sums() throws {
+    func chunksThatDoNotMatchAnnouncedLengthAreRejected() throws {
         var short = PeerMessageAssembler(limit: 10)
         #expect(try short.add(chunk(8, 3, isContinued: true)) == nil)
         #expect(throws: PeerFrameFailure.chunks) { _ = try short.add(chunk(nil, 4, isContinued: false)) }
@@ -91,7 +91,7 @@ import Testing
     }
 
     @Test("a length is told once, by the first of several chunks")
-    func placement() throws {
+    func onlyFirstOfSeveralChunksMayAnnounceLength() throws {
         var twice = PeerMessageAssembler(limit: 10)
         #expect(try twice.add(chunk(8, 3, isContinued: true)) == nil)
         #expect(throws: PeerFrameFailure.chunks) { _ = try twice.add(chunk(8, 3, isContinued: true)) }

@@ -2,11 +2,11 @@ import PeerLink
 import Primitives
 import Testing
 
-/// Where a peer is looked for, in which order, and what changes that.
+/// The addresses at which a peer is dialled, and their order.
 @Suite struct DialCandidatesTests {
     private func address(_ text: String) throws -> PeerAddress { try #require(PeerAddress(text)) }
 
-    /// What is dialled when nobody answers, until all places have failed.
+    /// Fails every dial for one round and returns the addresses that were tried.
     private func round(_ candidates: inout DialCandidates, _ kind: PeerConnectionKind = .data) -> [String] {
         var dialled: [String] = []
         while let candidate = candidates.next(for: kind), dialled.count < 20 {
@@ -17,7 +17,7 @@ import Testing
     }
 
     @Test("what the configuration says comes first, then what the peer says, then where it was seen")
-    func order() throws {
+    func configuredThenAdvertisedThenObservedAddressIsTried() throws {
         var candidates = DialCandidates(try address("b:1"))
         #expect(candidates.next(for: .data) == nil)
         #expect(candidates.names == ["b"])
@@ -33,17 +33,17 @@ import Testing
     }
 
     @Test("numeric addresses need nobody to look them up, and no place is there twice")
-    func numeric() throws {
+    func numericAddressesNeedNoLookupAndAreDeduplicated() throws {
         var candidates = DialCandidates(try address("10.0.0.2:1"))
         candidates.opened(.data, .accepted(from: "10.0.0.2"), listen: try address("10.0.0.2:1"))
         #expect(candidates.names.isEmpty)
         #expect(round(&candidates) == ["10.0.0.2:1"])
-        // The port counts, whatever else it says.
+        // Of a wildcard listen address, only the port is used.
         for everywhere in ["0.0.0.0:7", "[::]:7"] {
             candidates.opened(.data, .dialled, listen: try address(everywhere))
             #expect(candidates.all.map(\.description) == ["10.0.0.2:1", "10.0.0.2:7"])
         }
-        // Of an older version, and of one that has not said which port it got.
+        // An older release advertises no address. A peer that advertises port 0 is treated the same way.
         var older = DialCandidates(try address("10.0.0.2:1"))
         older.opened(.data, .accepted(from: "10.9.0.2"), listen: nil)
         #expect(round(&older) == ["10.0.0.2:1", "10.9.0.2:1"])
@@ -52,7 +52,7 @@ import Testing
     }
 
     @Test("a failure moves on, a success stays, each kind of connection for itself")
-    func success() throws {
+    func successfulAddressIsPreferredPerConnectionKind() throws {
         var candidates = DialCandidates(try address("b:1"))
         candidates.resolved("b", to: ["10.0.0.2", "10.0.0.3", "10.0.0.4"])
         #expect(candidates.next(for: .data)?.host == "10.0.0.2")
@@ -62,13 +62,13 @@ import Testing
         #expect(round(&candidates) == ["10.0.0.3:1", "10.0.0.2:1", "10.0.0.4:1"])
         #expect(candidates.next(for: .data)?.host == "10.0.0.3")
         #expect(candidates.next(for: .heartbeat)?.host == "10.0.0.2")
-        // Where it succeeded is not the peer's any more.
+        // The last successful address no longer belongs to the peer.
         candidates.resolved("b", to: ["10.0.0.5"])
         #expect(candidates.next(for: .data)?.host == "10.0.0.5")
     }
 
     @Test("the end of a round tells what came of each place")
-    func lastErrors() throws {
+    func lastFailureOfRoundReportsErrorOfEachAddress() throws {
         var one = DialCandidates(try address("10.0.0.2:1"))
         _ = one.next(for: .data)
         #expect(one.failed(.data, "refused") == "refused")
@@ -81,17 +81,17 @@ import Testing
     }
 
     @Test("a place whose dial failed while the peer was heard of has another turn, behind the new ones")
-    func changes() throws {
+    func failedAddressIsRetriedIfPeerConnectedMeanwhile() throws {
         var candidates = DialCandidates(try address("10.0.0.2:1"))
         _ = candidates.next(for: .data)
         candidates.opened(.heartbeat, .accepted(from: "10.0.0.2"), listen: try address("10.0.0.2:2"))
-        // It may have failed because the peer was about to start.
+        // The dial may have failed only because the peer was still starting.
         #expect(candidates.failed(.data, "refused") == nil)
         #expect(round(&candidates) == ["10.0.0.2:2", "10.0.0.2:1"])
     }
 
     @Test("a peer that is heard of again and again keeps no place from its turn, and each has another")
-    func turns() throws {
+    func incomingConnectionsDoNotStarveAnyAddress() throws {
         var candidates = DialCandidates(try address("b:1"))
         let hosts = ["10.0.0.2", "10.0.0.3", "10.0.0.4"]
         candidates.resolved("b", to: hosts)
@@ -106,7 +106,7 @@ import Testing
     }
 
     @Test("a name keeps its addresses when it cannot be looked up, and has no more than are tried")
-    func names() throws {
+    func resolvedAddressesAreCappedAndSurviveFailedLookup() throws {
         var candidates = DialCandidates(try address("b:1"))
         candidates.resolved("b", to: (1...100).map { "10.0.0.\($0)" })
         #expect(candidates.all.count == DialCandidates.addressLimit)
@@ -117,7 +117,7 @@ import Testing
     }
 
     @Test("a name that looks like an address is a name")
-    func hosts() throws {
+    func onlyAddressLiteralsAreNumeric() throws {
         for host in ["10.0.0.1", "::1", "fe80::1%eth0", "127.1"] { #expect(PeerAddress(host: host, port: 1).isNumeric) }
         for host in ["localhost", "10.example", "127.0.0.1.example", "a"] {
             #expect(!PeerAddress(host: host, port: 1).isNumeric)

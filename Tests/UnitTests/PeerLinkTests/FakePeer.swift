@@ -3,12 +3,12 @@ import NIOPosix
 import PeerLink
 import Primitives
 
-/// A peer made of nothing but a socket and the handshake, which can die without a farewell.
+/// A peer that consists only of a socket and the handshake, so it can disconnect without a farewell frame.
 final class FakePeer: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// What the test needs to continue a connection by hand.
+    /// The state that a test needs to continue the connection manually.
     struct Opening: Sendable {
         /// The end of this side's handshake, if it was withheld.
         var welcome = Bytes()
@@ -86,7 +86,7 @@ final class FakePeer: ChannelInboundHandler {
     func channelInactive(context: ChannelHandlerContext) { opened.fail(ChannelError.eof) }
 }
 
-/// A fake peer's connection, on which the test sends what it likes.
+/// A fake peer's connection, on which the test sends raw frames.
 struct FakeConnection {
     let channel: any Channel
     let identity: PeerIdentity

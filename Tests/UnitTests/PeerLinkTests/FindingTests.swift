@@ -5,17 +5,17 @@ import Primitives
 import Synchronization
 import Testing
 
-/// Nodes that are elsewhere than expected, and processes that nobody wants any more.
+/// Peers whose address has changed, and processes that are stale or refused.
 @Suite(.serialized, .timeLimit(.minutes(2))) struct FindingTests {
     @Test("a peer that is elsewhere than its configured name says is found where it says itself")
-    func moved() async throws {
+    func peerIsFoundAtAdvertisedAddress() async throws {
         try await withGroup { group in
             let old = PeerEndpoint(node: NodeID(2), address: PeerAddress(host: "localhost", port: 1))
             let first = try await Node.start(1, peers: [old], on: group)
             let second = try await Node.start(2, peers: [first.endpoint()], on: group)
-            // Of two nodes the lower dials the link.
+            // The node with the lower ID dials the link.
             _ = await first.recorder.wait { $0 == .up(second.identity, Bytes("hello from n2")) }
-            // And heartbeats come both ways.
+            // Heartbeats arrive in both directions.
             for (node, other) in [(first, NodeID(2)), (second, NodeID(1))] {
                 while try await node.run({ $0.lastHeartbeat(of: other) }) == nil { await Task.yield() }
             }
@@ -25,7 +25,7 @@ import Testing
     }
 
     @Test("a node with a host name listens on all interfaces, whatever the name stands for on its own machine")
-    func hostName() async throws {
+    func nodeWithHostNameListensOnAllInterfaces() async throws {
         try await withGroup { group in
             let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
             let node = try await Node.start(2, peers: [nowhere], host: "this-is-no-name.invalid", on: group)
@@ -36,7 +36,7 @@ import Testing
     }
 
     @Test("a process that comes after a later one of its node is told so")
-    func staleIncarnation() async throws {
+    func staleIncarnationIsToldOfNewerOne() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             try await first.stop()
@@ -51,7 +51,7 @@ import Testing
     }
 
     @Test("whom the owner refuses has no heartbeats either, until it changes its mind")
-    func refusedHeartbeats() async throws {
+    func refusedPeerCannotOpenHeartbeatConnection() async throws {
         try await withGroup { group in
             let node = try await lonely(group)
             var beating = try fake(incarnation: 1)
@@ -68,8 +68,7 @@ import Testing
                 _ = try await FakePeer.connect(beating, port: node.port, on: group.next())
             }
             node.recorder.refusedStores.withLock { $0 = [] }
-            // It is asked again when the refused one comes again, and has answered before the next time or the one
-            // after.
+            // Each refused attempt asks the delegate again, so a later attempt succeeds.
             while (try? await FakePeer.connect(beating, port: node.port, on: group.next())) == nil {
                 beating.attempt += 1
             }

@@ -23,7 +23,7 @@ func encode(_ frames: [PeerFrame]) -> [UInt8] {
     return writer.take().toArray()
 }
 
-/// In hexadecimal digits, to be compared with what older releases write.
+/// Returns the bytes in hexadecimal, for comparison with the output of older releases.
 func digits(_ bytes: Bytes) -> String {
     bytes.toArray().map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
 }
@@ -37,7 +37,7 @@ func digits(_ bytes: Bytes) -> String {
     ]
 
     @Test("frames survive any split of the stream", arguments: 1...40)
-    func splits(step: Int) throws {
+    func framesSurviveAnyStreamSplit(step: Int) throws {
         var reader = PeerFrameReader(limit: 1_000)
         let result = try read(encode(FrameTests.frames), step: step, with: &reader)
         #expect(result.map(\.kind) == FrameTests.frames.map(\.kind))
@@ -48,7 +48,7 @@ func digits(_ bytes: Bytes) -> String {
     }
 
     @Test("no flipped bit goes unnoticed")
-    func flips() {
+    func everyFlippedBitIsDetected() {
         let bytes = encode([PeerFrame(kind: .message, payload: Bytes("a payload of some bytes"))])
         for index in bytes.indices {
             for bit in 0..<8 {
@@ -56,14 +56,14 @@ func digits(_ bytes: Bytes) -> String {
                 damaged[index] ^= 1 << UInt8(bit)
                 var reader = PeerFrameReader(limit: 1_000)
                 let frames = try? read(damaged, step: bytes.count, with: &reader)
-                // A length that grew waits for the rest, which cannot have the right checksum either.
+                // If the flip increased the length, the reader waits for more bytes and returns no frame either.
                 #expect((frames ?? []).isEmpty, "byte \(index), bit \(bit)")
             }
         }
     }
 
     @Test("a length beyond the limit is refused with the header alone")
-    func limit() throws {
+    func lengthOverLimitIsRejectedFromHeader() throws {
         let bytes = encode([PeerFrame(kind: .message, payload: Bytes([UInt8](repeating: 1, count: 101)))])
         var reader = PeerFrameReader(limit: 100)
         #expect(throws: PeerFrameFailure.tooLong(length: 101, limit: 100)) {
@@ -96,7 +96,7 @@ func digits(_ bytes: Bytes) -> String {
     }
 
     @Test("chunks become one message, within the bound")
-    func chunks() throws {
+    func chunksAreAssembledUpToLimit() throws {
         var assembler = PeerMessageAssembler(limit: 10)
         func chunk(_ text: String, _ isContinued: Bool) -> PeerFrame {
             PeerFrame(kind: .message, isContinued: isContinued, payload: Bytes(text))
@@ -126,7 +126,7 @@ func digits(_ bytes: Bytes) -> String {
         #expect(try decode(bytes) == heartbeat)
         #expect(try decode(bytes + [1, 2, 3]) == heartbeat)
         for count in 0..<bytes.count {
-            // Without the last fields it is that of an older version.
+            // Skip the lengths that are valid heartbeats of older releases.
             let older = FrameTests.olderHeartbeat.count / 2
             if count == older || count == older + 8 || count == older + 16 { continue }
             #expect(throws: DecodingFailure.truncated) { _ = try decode(Array(bytes[0..<count])) }
@@ -152,7 +152,7 @@ func digits(_ bytes: Bytes) -> String {
         return writer.take()
     }
 
-    /// As releases before the frame write it.
+    /// A heartbeat as encoded by releases without the `frame` field.
     private static let olderHeartbeat =
         "03000900000000000000000100004d00000000000000404b4c00000000000094357700000000ffffffffffffffff"
 

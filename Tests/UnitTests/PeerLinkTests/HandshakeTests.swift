@@ -9,7 +9,7 @@ struct Side {
     private(set) var established: (peer: AuthenticatedPeer, bootstrap: Bytes)?
     private(set) var refused: PeerRefusal?
     private(set) var refusedByPeer: PeerRefusal?
-    /// Frames received, for replays.
+    /// The bytes that this side has sent, for replays.
     private(set) var sent: [Bytes] = []
 
     init(_ handshake: PeerHandshake, bootstrap: String = "") {
@@ -61,7 +61,7 @@ func parameters(
         listen: PeerAddress(host: "127.0.0.\(node)", port: 25_672), nonce: Bytes([UInt8](repeating: nonce, count: 32)))
 }
 
-/// Lets both sides talk until both are silent.
+/// Exchanges bytes between the two sides until neither has more to send.
 func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     _ = acceptor.start()
     var toAcceptor = dialler.start()
@@ -85,7 +85,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("both sides learn who the other is and what it told")
-    func agreement() throws {
+    func handshakeExchangesIdentityAndBootstrap() throws {
         let (dialler, acceptor) = try pair { first, second in
             first.features = 0b0110
             second.features = 0b0011
@@ -107,7 +107,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("a hello without what its sender found is that of an older version, byte for byte")
-    func olderHello() throws {
+    func helloWithoutRecoveredPositionMatchesOlderFormat() throws {
         // No cluster yet; no features, and the first attempt.
         let zeros = String(repeating: "00", count: 16)
         let older =
@@ -134,8 +134,8 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("an acceptor that does not know the secret is refused by the dialler")
-    func falseAcceptor() throws {
-        // It lets anybody in, as an impostor would, and still cannot prove itself.
+    func acceptorWithoutSecretIsRefused() throws {
+        // The impostor accepts any dialler but cannot produce a valid proof.
         var dialler = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         let impostor = try parameters(2, nonce: 2, secrets: ["guess"])
         var helper = Side(PeerHandshake(accepting: impostor))
@@ -151,7 +151,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("a secret can be changed step by step")
-    func rotation() throws {
+    func secretCanBeRotated() throws {
         let (dialler, acceptor) = try pair { first, second in
             first.secrets = [try secret("new"), try secret("old")]
             second.secrets = [try secret("old"), try secret("new")]
@@ -160,7 +160,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("what was recorded does not open a second connection")
-    func replay() throws {
+    func replayedHandshakeIsRefused() throws {
         let (recorded, _) = try pair()
         var fresh = Side(PeerHandshake(accepting: try parameters(2, nonce: 0xc)))
         _ = fresh.start()
@@ -170,7 +170,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("a proof sent back to its author proves nothing")
-    func reflection() throws {
+    func reflectedProofIsRefused() throws {
         // The attacker answers the dialler with the dialler's own frames.
         var victim = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         let hello = victim.start()
@@ -194,7 +194,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("versions without an overlap are refused with both ranges")
-    func version() throws {
+    func disjointProtocolVersionsAreRefused() throws {
         let (dialler, acceptor) = try pair { first, second in
             first.protocols = 1...2
             second.protocols = 3...4
@@ -210,7 +210,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("identities that do not fit are refused")
-    func identities() throws {
+    func mismatchedIdentitiesAreRefused() throws {
         let (_, cluster) = try pair { first, second in
             first.cluster = ClusterID(high: 0, low: 1)
             second.cluster = ClusterID(high: 0, low: 2)
@@ -225,7 +225,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("the caller may refuse an authenticated peer")
-    func admission() throws {
+    func callerCanRefuseAuthenticatedPeer() throws {
         var dialler = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         var acceptor = PeerHandshake(accepting: try parameters(2, nonce: 2))
         _ = acceptor.start()
@@ -244,8 +244,8 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
         #expect(dialler.refusedByPeer == PeerRefusal(.notAdmitted, "another store"))
     }
 
-    /// What the dialler hears when the acceptor refuses it once it has proved itself, and the refusal's payload
-    /// without the 40 bytes of its signature.
+    /// Refuses an authenticated dialler. Returns the refusal that the dialler reports, and the refusal's payload
+    /// without its 40-byte signature.
     private func refusal(_ reason: PeerRefusal) throws -> (heard: PeerRefusal?, payload: Bytes) {
         var dialler = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         var acceptor = PeerHandshake(accepting: try parameters(2, nonce: 2))
@@ -263,7 +263,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("a refusal tells the later start that is known, behind what older versions read")
-    func staleIncarnation() throws {
+    func refusalAppendsKnownIncarnationToOlderFormat() throws {
         let older = "0703" + digits(Bytes("old"))
         let plain = try refusal(PeerRefusal(.stale, "old"))
         #expect(plain.heard == PeerRefusal(.stale, "old") && digits(plain.payload) == older)
@@ -274,7 +274,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("nobody who has proved nothing ends a node")
-    func strangersRefusals() throws {
+    func refusalFromUnauthenticatedPeerIsNeverFinal() throws {
         for code in [PeerRefusalCode.notAdmitted, .retired, .wentBack, .stale] {
             let (_, payload) = try refusal(PeerRefusal(code, "x", known: Incarnation(9)))
             var dialler = PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1))
@@ -289,7 +289,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("frames out of turn, in chunks or cut are refused, whatever they hold")
-    func garbage() throws {
+    func unexpectedChunkedOrTruncatedFramesAreRefused() throws {
         var whole = try parameters(1, nonce: 1)
         whole.found = StoreMark(incarnation: Incarnation(3), frame: 7)
         var recorded = Side(PeerHandshake(dialling: NodeID(2), whole))
@@ -308,7 +308,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
         }
         #expect(
             try refusal(of: PeerFrame(kind: .hello, isContinued: true, payload: hello.payload))?.code == .malformed)
-        // Without the last fields it is that of an older version.
+        // Skip the lengths that are valid hellos of older releases.
         let withoutFound = hello.payload.count - 12
         let withoutListen = withoutFound - whole.listen.host.utf8.count - 3
         for count in 0..<hello.payload.count where count != withoutFound && count != withoutListen {
@@ -328,7 +328,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
     }
 
     @Test("a secret does not show, and an empty one is none")
-    func secrecy() throws {
+    func secretIsNotPrintedAndMustNotBeEmpty() throws {
         #expect(PeerSecret("") == nil)
         let value = try secret("sesame")
         var dumped = ""

@@ -10,7 +10,7 @@ import Testing
         PeerIdentity(node: NodeID(1), store: StoreID(high: 1, low: 1), incarnation: Incarnation(incarnation))
     }
 
-    @Test func aConnectionOpensOnlyIfNoLaterOneOfItsNodeHas() {
+    @Test func connectionIsRejectedIfNewerOneFromSameNodeIsOpen() {
         var order = ConnectionOrder()
         let first = order.begin()
         let second = order.begin()
@@ -23,20 +23,20 @@ import Testing
         #expect(opened == [true, false, true, true])
     }
 
-    @Test func onlyAFallingFrameOfOneProcessCountsAsRewound() {
-        var witness = DurableFrameTracker()
+    @Test func onlyDecreasingFrameOfSameIncarnationIsRollback() {
+        var tracker = DurableFrameTracker()
         for (incarnation, frame) in [(1, 7), (1, 7), (1, 9), (2, 3), (1, 1)] as [(UInt32, UInt64)] {
-            witness.heard(frame: frame, from: process(incarnation))
+            tracker.heard(frame: frame, from: process(incarnation))
         }
-        #expect(!witness.isRolledBack(process(1)) && !witness.isRolledBack(process(2)))
-        witness.heard(frame: 2, from: process(2))
-        #expect(witness.isRolledBack(process(2)))
-        #expect(witness.frames(of: process(1).store).map(\.frame) == [9, 3])
-        for incarnation in 3...9 as ClosedRange<UInt32> { witness.heard(frame: 5, from: process(incarnation)) }
-        #expect(witness.frames(of: process(1).store).map(\.incarnation.rawValue) == [6, 7, 8, 9])
+        #expect(!tracker.isRolledBack(process(1)) && !tracker.isRolledBack(process(2)))
+        tracker.heard(frame: 2, from: process(2))
+        #expect(tracker.isRolledBack(process(2)))
+        #expect(tracker.frames(of: process(1).store).map(\.frame) == [9, 3])
+        for incarnation in 3...9 as ClosedRange<UInt32> { tracker.heard(frame: 5, from: process(incarnation)) }
+        #expect(tracker.frames(of: process(1).store).map(\.incarnation.rawValue) == [6, 7, 8, 9])
     }
 
-    @Test func lateHeartbeatsDoNotLookLikeARewoundLog() async throws {
+    @Test func lateHeartbeatsAreNotMistakenForRollback() async throws {
         try await withGroup { group in
             let node = try await lonely(group)
             var parameters = try fake(incarnation: 1)

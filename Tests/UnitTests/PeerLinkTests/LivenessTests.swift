@@ -2,7 +2,7 @@ import PeerLink
 import Primitives
 import Testing
 
-/// A detector with a clock in milliseconds.
+/// A failure detector with a manual clock in milliseconds.
 struct Timeline {
     static let one = NodeID(1)
     static let two = NodeID(2)
@@ -29,7 +29,7 @@ struct Timeline {
         liveness.heartbeat(heartbeat, now: Timeline.instant(now), into: &verdicts)
     }
 
-    /// Lets `milliseconds` pass, with a turn of the detector every 25, and heartbeats of `beating` with each.
+    /// Advances the clock. Every 25 ms, the nodes in `beating` send a heartbeat and the detector ticks.
     mutating func pass(_ milliseconds: UInt64, beating: [NodeID] = []) {
         let end = now + milliseconds
         while now < end {
@@ -57,7 +57,7 @@ struct Timeline {
     private let first = Incarnation(1)
 
     @Test("a node that beats is up, and stays it without further words")
-    func up() {
+    func nodeWithHeartbeatsIsReportedUpOnce() {
         var timeline = Timeline()
         #expect(timeline.liveness.status(of: one) == .unknown)
         timeline.beat()
@@ -81,7 +81,7 @@ struct Timeline {
     }
 
     @Test("silence of 300 ms is suspicious, and the deadline says when")
-    func silence() {
+    func nodeIsSuspectedAfter300MillisecondsOfSilence() {
         var timeline = Timeline()
         timeline.pass(2_000, beating: [one, two])
         _ = timeline.newVerdicts()
@@ -97,13 +97,13 @@ struct Timeline {
     }
 
     @Test("a killed process is suspected in the call that reports its FIN")
-    func reset() {
+    func linkResetCausesImmediateSuspicion() {
         var timeline = Timeline()
         timeline.pass(500, beating: [one, two])
         _ = timeline.newVerdicts()
         timeline.reset()
         #expect(timeline.newVerdicts() == [.suspected(one, .linkReset)])
-        // The other connections of the process end as well, and what it sent there before is read.
+        // The process's other connections end too, and heartbeats that it sent earlier are still read.
         timeline.reset()
         timeline.beat()
         timeline.beat()
@@ -115,7 +115,7 @@ struct Timeline {
     }
 
     @Test("a node whose connection was cut, and not its process, is up again after two intervals of heartbeats")
-    func cut() {
+    func liveNodeIsUpAgainTwoIntervalsAfterLinkReset() {
         var timeline = Timeline()
         timeline.pass(500, beating: [one, two])
         timeline.reset()
@@ -127,14 +127,14 @@ struct Timeline {
     }
 
     @Test("a restarted process is recognised by its incarnation, even when nobody saw the old one end")
-    func restart() {
+    func restartIsDetectedByIncarnation() {
         var timeline = Timeline()
         timeline.pass(500, beating: [one, two])
         _ = timeline.newVerdicts()
         timeline.now += 10
         timeline.beat(one, incarnation: 2)
         #expect(timeline.newVerdicts() == [.suspected(one, .newIncarnation(Incarnation(2))), .up(one, Incarnation(2))])
-        // What is left of the old one counts no more: neither its heartbeats, nor its end, nor its farewell.
+        // Heartbeats, link resets and farewells of the old incarnation are ignored.
         timeline.beat(one, incarnation: 1)
         timeline.reset(1)
         timeline.liveness.stopping(one, first, now: Timeline.instant(timeline.now), into: &timeline.verdicts)
@@ -142,14 +142,14 @@ struct Timeline {
         #expect(timeline.liveness.status(of: one) == .up(Incarnation(2)))
         timeline.reset(2)
         #expect(timeline.newVerdicts() == [.suspected(one, .linkReset)])
-        // Suspected already: the restart is one verdict, and needs no second heartbeat.
+        // The node is already suspected, so its restart yields one verdict without waiting for a second heartbeat.
         timeline.liveness.connected(
             one, Incarnation(3), now: Timeline.instant(timeline.now), into: &timeline.verdicts)
         #expect(timeline.newVerdicts() == [.up(one, Incarnation(3))])
     }
 
     @Test("a stalled disk or loop is suspicious as long as it is reported")
-    func stalls() {
+    func nodeIsSuspectedWhileItReportsStall() {
         var timeline = Timeline()
         timeline.beat()
         _ = timeline.newVerdicts()
@@ -163,14 +163,14 @@ struct Timeline {
         #expect(timeline.newVerdicts() == [.up(one, first)])
         timeline.beat(loop: .milliseconds(1_200))
         #expect(timeline.newVerdicts() == [.suspected(one, .loopStall(.milliseconds(1_200)))])
-        // A process that dies while it is suspected is dead all the same, which is news.
+        // A link reset is reported even if the node is already suspected for a stall.
         timeline.reset()
         timeline.beat()
         #expect(timeline.newVerdicts() == [.suspected(one, .linkReset)])
     }
 
     @Test("a farewell is final for the process that said it")
-    func closeReason() {
+    func farewellIsFinalForItsIncarnation() {
         var timeline = Timeline()
         timeline.pass(100, beating: [one, two])
         _ = timeline.newVerdicts()
@@ -184,7 +184,7 @@ struct Timeline {
     }
 
     @Test("a detector that stood still suspects nobody for it, and says that it did")
-    func ownStall() {
+    func detectorStallIsReportedAndCausesNoSuspicion() {
         var timeline = Timeline()
         timeline.pass(1_000, beating: [one, two])
         _ = timeline.newVerdicts()
@@ -195,14 +195,14 @@ struct Timeline {
         #expect(timeline.newVerdicts().isEmpty)
         timeline.pass(25)
         #expect(timeline.newVerdicts().count == 2)
-        // Evidence that arrives first after the standstill is judged like this too.
+        // The stall is also detected if a heartbeat arrives before the next tick.
         timeline.beat(one)
         timeline.beat(two)
         _ = timeline.newVerdicts()
         timeline.now += 400
         timeline.beat(one)
         #expect(timeline.newVerdicts() == [.stalled(.milliseconds(400))])
-        // A short delay discards the window silently.
+        // A short stall restarts the silence timer without a verdict.
         timeline.pass(200, beating: [one])
         timeline.now += 76
         timeline.liveness.tick(now: Timeline.instant(timeline.now), into: &timeline.verdicts)
@@ -213,7 +213,7 @@ struct Timeline {
     }
 
     @Test("an irregular node gets more patience, up to the maximum, and loses it again")
-    func adaptation() {
+    func thresholdAdaptsToLateHeartbeats() {
         var timeline = Timeline()
         timeline.pass(1_000, beating: [one, two])
         func threshold() -> Interval { timeline.liveness.threshold(of: one, now: Timeline.instant(timeline.now)) }
@@ -235,7 +235,7 @@ struct Timeline {
         #expect(threshold() == .seconds(1))
         timeline.pass(75_000, beating: [one, two])
         #expect(threshold() == .milliseconds(300))
-        // A real absence teaches nothing.
+        // A real outage does not raise the threshold.
         timeline.pass(3_000, beating: [two])
         timeline.beat(one)
         #expect(threshold() == .milliseconds(300))
@@ -253,12 +253,12 @@ struct Timeline {
     }
 
     @Test("what is late when an outage ends teaches nothing about the next one")
-    func aftermath() {
+    func lateHeartbeatsAfterOutageDoNotRaiseThreshold() {
         var timeline = Timeline()
         func threshold() -> Interval { timeline.liveness.threshold(of: one, now: Timeline.instant(timeline.now)) }
         timeline.pass(1_000, beating: [one, two])
         timeline.pass(1_400, beating: [two])
-        // What the system sends again on the old connection; then nothing until a new one stands.
+        // TCP retransmits on the old connection. Silence follows until a new connection is open.
         timeline.beat(one)
         #expect(timeline.newVerdicts().last == .up(one, first))
         timeline.pass(250, beating: [two])
@@ -268,7 +268,7 @@ struct Timeline {
         timeline.beat(one)
         #expect(timeline.newVerdicts() == [.up(one, first)])
         #expect(threshold() == .milliseconds(300))
-        // Two seconds after the outage what is late counts again.
+        // Two seconds after the outage, late heartbeats raise the threshold again.
         timeline.pass(1_200, beating: [one, two])
         timeline.pass(250, beating: [two])
         timeline.beat(one)
@@ -280,7 +280,7 @@ struct Timeline {
     }
 
     @Test("repeated and reordered heartbeats say nothing")
-    func repeated() {
+    func duplicateAndReorderedHeartbeatsAreIgnored() {
         var timeline = Timeline()
         let instant = Timeline.instant(1_000)
         func heartbeat(_ sequence: UInt64, disk: Interval) -> Heartbeat {
@@ -294,7 +294,7 @@ struct Timeline {
     }
 
     @Test("peers come and go; strangers count for nothing")
-    func membership() {
+    func onlyRegisteredNodesAreTracked() {
         var timeline = Timeline()
         let three = NodeID(3)
         timeline.liveness.heartbeat(
@@ -310,7 +310,7 @@ struct Timeline {
     }
 
     @Test("verdicts alternate, and nothing is suspected wrongly, under random timelines", arguments: 0..<40)
-    func random(seed: Int) {
+    func randomTimelinesCauseNoFalseSuspicion(seed: Int) {
         var random = SeededRandom(seed: UInt64(seed))
         var timeline = Timeline()
         var isUp: [NodeID: Bool] = [:]

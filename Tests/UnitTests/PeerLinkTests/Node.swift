@@ -5,9 +5,9 @@ import PeerLink
 import Primitives
 import Synchronization
 
-/// A node on loopback: links, their loop and what they reported.
+/// A node on loopback: its peer links, their event loop and the recorded events.
 struct Node {
-    /// What its heartbeats call durable.
+    /// The durable frame number that the node's heartbeats report.
     final class Log: Sendable {
         let frame = Mutex<UInt64>(42)
     }
@@ -30,7 +30,7 @@ struct Node {
         var configuration = PeerLinkConfiguration(
             identity: identity, cluster: nil, listen: listen, peers: peers, secrets: [try secret(text)])
         configuration.encryption = encryption
-        // A loaded machine must not turn a test of something else into a test of silence.
+        // The default is long, so that a loaded machine does not cause false suspicions.
         configuration.liveness.minimumSilence = silence
         configuration.liveness.maximumSilence = silence
         configuration.limits.silentLinkTimeout = silence / 2
@@ -73,7 +73,7 @@ struct Node {
     }
 }
 
-/// Event loops for as long as `body` takes.
+/// Runs `body` with a temporary event loop group.
 func withGroup(_ body: (MultiThreadedEventLoopGroup) async throws -> Void) async throws {
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
     do {
@@ -96,18 +96,18 @@ func pair(
     return (first, second)
 }
 
-/// A node numbered 2 that waits for a fake peer, which never accepts what is dialled to it.
+/// Starts node 2 for a fake peer to connect to. The node's own dials to that peer always fail.
 func lonely(_ group: MultiThreadedEventLoopGroup) async throws -> Node {
     let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
     return try await Node.start(2, peers: [nowhere], on: group)
 }
 
-/// What a peer that is made of a socket says of itself.
+/// Returns the handshake parameters of a fake node 1.
 func fake(incarnation: UInt32, attempt: UInt64 = 1) throws -> PeerHandshake.Parameters {
     var result = try parameters(1, nonce: UInt8(incarnation))
     result.identity.incarnation = Incarnation(incarnation)
     result.attempt = attempt
-    // Where it says that it listens is dialled, too.
+    // The node also dials the advertised address.
     result.listen = PeerAddress(host: "127.0.0.1", port: 1)
     return result
 }

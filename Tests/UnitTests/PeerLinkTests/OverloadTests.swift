@@ -7,13 +7,13 @@ import Testing
     private let peer = NodeID(2)
 
     /// Returns the number of suspicions after the peer has reported these stalls, one after the other.
-    private func suspicions(stalls: [UInt64], pause: UInt64 = 100, timeout: UInt64 = 200, ofDisk: Bool = false) -> Int {
+    private func suspicions(stalls: [UInt64], gap: UInt64 = 100, timeout: UInt64 = 200, ofDisk: Bool = false) -> Int {
         var now = Instant.zero
         var liveness = NodeLiveness(
             configuration: LivenessConfiguration(timeout: .milliseconds(timeout)), nodes: [peer], now: now)
         var verdicts: [LivenessVerdict] = []
-        let calm = [UInt64](repeating: 0, count: Int(pause / 50))
-        for age in stalls.flatMap({ Array(stride(from: 0, through: $0, by: 50)) + calm }) {
+        let healthyAges = [UInt64](repeating: 0, count: Int(gap / 50))
+        for age in stalls.flatMap({ Array(stride(from: 0, through: $0, by: 50)) + healthyAges }) {
             now = now + .milliseconds(50)
             var heartbeat = Heartbeat(node: peer, incarnation: Incarnation(1), sequence: now.nanoseconds, sentAt: now)
             if ofDisk { heartbeat.diskAge = .milliseconds(age) } else { heartbeat.loopAge = .milliseconds(age) }
@@ -25,7 +25,7 @@ import Testing
 
     @Test func repeatedLoopStallsRaiseOneSuspicion() {
         #expect(suspicions(stalls: [1_500, 1_500, 2_500, 1_500]) == 1)
-        #expect(suspicions(stalls: [1_500, 1_500], pause: 61_000) == 2)
+        #expect(suspicions(stalls: [1_500, 1_500], gap: 61_000) == 2)
         #expect(suspicions(stalls: [20_000, 20_000]) == 2)
     }
 
@@ -35,7 +35,7 @@ import Testing
         #expect(suspicions(stalls: [5_000], timeout: 5_000, ofDisk: ofDisk) == 1)
     }
 
-    @Test func onlyTheSilenceOfAResponsivePeerEndsAConnection() {
+    @Test func watchdogClosesSilentConnectionOnlyIfPeerIsResponsive() {
         var watchdog = ConnectionWatchdog()
         let withData = (1...20).map { watchdog.tick(received: $0, isPeerResponsive: true) }
         let whileBusy = (1...20).map { _ in watchdog.tick(received: 20, isPeerResponsive: false) }

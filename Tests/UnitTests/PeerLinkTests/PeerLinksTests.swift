@@ -7,7 +7,7 @@ import Testing
 
 @Suite(.serialized, .timeLimit(.minutes(2))) struct PeerLinksTests {
     @Test("two nodes find each other, exchange messages of all sizes in order, and part with a farewell")
-    func exchange() async throws {
+    func nodesExchangeMessagesInOrderAndStopCleanly() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             let before = await first.recorder.wait { $0 == .up(second.identity, Bytes("hello from n2")) }
@@ -62,7 +62,7 @@ import Testing
     }
 
     @Test("heartbeats carry the digest for their receiver, and the last frame of a process is kept")
-    func digest() async throws {
+    func heartbeatsCarryDigestAndDurableFrame() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             _ = await first.recorder.wait { $0 == .verdict(.up(NodeID(2), Incarnation(1))) }
@@ -84,7 +84,7 @@ import Testing
     }
 
     @Test("a process whose frame falls is known for it")
-    func rewinding() async throws {
+    func decreasingDurableFrameIsDetectedAsRollback() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             let process = second.identity
@@ -112,7 +112,7 @@ import Testing
             while try await second.run({ $0.snapshot()[0].silence }) < .milliseconds(200) { await Task.yield() }
             first.log.frame.withLock { $0 = 43 }
             try await first.run { $0.add(endpoint) }
-            // Frames are noted even from a heartbeat that the failure detector takes for a repeat.
+            // The frame is recorded even if the failure detector treats the heartbeat as a duplicate.
             while try await second.run({ $0.frames(of: process.store).last?.frame }) != 43 { await Task.yield() }
             #expect(try await second.run { $0.lastHeartbeat(of: process.node)?.frame } == 43)
             try await first.stop()
@@ -121,7 +121,7 @@ import Testing
     }
 
     @Test("a process that dies is noticed by the end of its connection, and its successor by the incarnation")
-    func death() async throws {
+    func crashAndRestartOfPeerAreDetected() async throws {
         try await withGroup { group in
             let node = try await lonely(group)
             let channel = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
@@ -134,7 +134,7 @@ import Testing
                 Issue.record("\(down)")
                 return
             }
-            // The successor appears while nothing has been seen of its predecessor's end, too.
+            // A new incarnation is also detected while the old one's connection is still open.
             _ = try await FakePeer.connect(try fake(incarnation: 2), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
             _ = try await FakePeer.connect(try fake(incarnation: 3), port: node.port, on: group.next())
@@ -153,7 +153,7 @@ import Testing
     }
 
     @Test("the end of a heartbeat connection is evidence as well")
-    func heartbeatReset() async throws {
+    func closedHeartbeatConnectionCausesSuspicion() async throws {
         try await withGroup { group in
             let node = try await lonely(group)
             var beating = try fake(incarnation: 1)
@@ -168,11 +168,11 @@ import Testing
     }
 
     @Test("a process that stands still is suspected for its silence, and its link given up")
-    func silence() async throws {
+    func silentPeerIsSuspectedAndDisconnected() async throws {
         try await withGroup { group in
             let nowhere = PeerEndpoint(node: NodeID(1), address: PeerAddress(host: "127.0.0.1", port: 1))
             let node = try await Node.start(2, peers: [nowhere], silence: .milliseconds(200), on: group)
-            // Its sockets stay open, as those of a stopped process do, and nothing beats.
+            // Like a frozen process, the fake peer keeps its socket open and sends no heartbeats.
             let channel = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
             let events = await node.recorder.wait { $0 == .down(NodeID(1), .silent) }
             let reasons = events.compactMap { event -> SuspicionReason? in
@@ -189,14 +189,14 @@ import Testing
     }
 
     @Test("a peer that does not read backs its link up, and loses it before memory runs out")
-    func overflow() async throws {
+    func peerThatDoesNotReadIsDisconnectedOnOverflow() async throws {
         try await withGroup { group in
             let node = try await lonely(group)
             let channel = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
             _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
             let message = Bytes([UInt8](repeating: 3, count: 1 << 20))
             try await channel.setOption(.autoRead, value: false).get()
-            // The sockets hold a part of it.
+            // The socket buffers absorb some of these messages.
             let isBackedUp = try await node.run { links in
                 for _ in 0..<16 { links.send(message, to: NodeID(1)) }
                 links.flush()
@@ -275,7 +275,7 @@ import Testing
     }
 
     @Test("bytes that are no frames close their link, and only that")
-    func garbage() async throws {
+    func malformedBytesCloseOnlyTheirLink() async throws {
         try await withGroup { group in
             let node = try await lonely(group)
             let channel = try await FakePeer.connect(try fake(incarnation: 1), port: node.port, on: group.next())
@@ -330,7 +330,7 @@ import Testing
     }
 
     @Test("a node that starts again is dialled at once, by whichever side")
-    func rejoin() async throws {
+    func restartedNodeIsReconnected() async throws {
         try await withGroup { group in
             let (first, second) = try await pair(group)
             _ = await first.recorder.wait { if case .up = $0 { true } else { false } }

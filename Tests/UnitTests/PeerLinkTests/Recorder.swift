@@ -3,7 +3,7 @@ import PeerLink
 import Primitives
 import Synchronization
 
-/// What a `PeerLinks` told its delegate.
+/// An event that `PeerLinks` reported to its delegate.
 enum LinkEvent: Equatable, Sendable {
     case up(PeerIdentity, Bytes)
     case down(NodeID, PeerLinkDownReason)
@@ -17,7 +17,7 @@ enum LinkEvent: Equatable, Sendable {
 final class Recorder: PeerLinksDelegate, Sendable {
     let events: AsyncStream<LinkEvent>
     private let continuation: AsyncStream<LinkEvent>.Continuation
-    /// The stores that are refused.
+    /// The data directories whose peers are refused.
     let refusedStores = Mutex<[StoreID]>([])
 
     init() { (events, continuation) = AsyncStream.makeStream() }
@@ -34,7 +34,7 @@ final class Recorder: PeerLinksDelegate, Sendable {
         for verdict in verdicts { continuation.yield(.verdict(verdict)) }
     }
 
-    /// Waits until `wanted` has happened; returns everything up to and with it.
+    /// Waits for an event that satisfies `wanted`. Returns all events up to and including it.
     func wait(until wanted: (LinkEvent) -> Bool) async -> [LinkEvent] {
         var seen: [LinkEvent] = []
         for await event in events {

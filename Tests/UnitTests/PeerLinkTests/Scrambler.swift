@@ -2,7 +2,7 @@ import NIOCore
 import PeerLink
 import Primitives
 
-/// Stands for TLS: both directions are unreadable without it.
+/// A stand-in for TLS that scrambles both directions.
 final class Scrambler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer

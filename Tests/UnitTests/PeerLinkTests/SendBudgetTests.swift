@@ -2,7 +2,7 @@ import PeerLink
 import Testing
 
 @Suite struct SendBudgetTests {
-    @Test func onlyTheLargestBuffersGiveWay() {
+    @Test func onlyGrowthOfLargestBuffersIsRejectedOverLimit() {
         let budget = SendBudget(limit: 100)
         #expect(budget.replace(0, with: 90))
         #expect(budget.replace(0, with: 20))
