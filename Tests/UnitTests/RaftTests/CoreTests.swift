@@ -2,7 +2,7 @@ import Primitives
 import Raft
 import Testing
 
-/// Dialogues with one core, where the order of completions and messages is the point.
+/// Tests of a single `RaftCore` that depend on the order of disk completions and messages.
 @Suite struct CoreTests {
     private let peers = [NodeID(2), NodeID(3)]
 
@@ -12,7 +12,7 @@ import Testing
             restored: restored)
     }
 
-    /// Leads in term 1 with its no-op at index 1 written and committed.
+    /// Returns a leader of term 1 whose no-op at index 1 is durable and committed.
     private func makeLeader() -> (core: RaftCore, ready: RaftReady) {
         var core = makeCore()
         var ready = RaftReady()
@@ -33,14 +33,14 @@ import Testing
                 readContext: read))
     }
 
-    @Test func theHelperLeads() {
+    @Test func makeLeaderReturnsLeaderWithCommittedNoop() {
         let (core, _) = makeLeader()
         #expect(core.role == .leader)
         #expect(core.commit == LogIndex(1))
         #expect(!core.hasUncommitted)
     }
 
-    @Test func votesOfOthersAloneDoNotElectBeforeTheOwnVoteIsDurable() {
+    @Test func candidateWinsOnlyAfterItsOwnVoteIsDurable() {
         var core = makeCore()
         var ready = RaftReady()
         core.campaign(into: &ready)
@@ -70,8 +70,8 @@ import Testing
         #expect(core.role == .leader)
     }
 
-    /// Once there has been a term, somebody may lead it.
-    @Test func aLaterFirstCampaignAsksBeforehand() {
+    /// Once a term exists, it may have a leader.
+    @Test func firstCampaignUsesPreVoteOnceTermExists() {
         var core = makeCore()
         var ready = RaftReady()
         core.receive(
@@ -94,7 +94,7 @@ import Testing
         #expect(core.role == .candidate)
     }
 
-    @Test func aVoteThatComesDuringTheNextPreVoteStillElects() {
+    @Test func voteReceivedDuringNextPreVoteStillElects() {
         var core = makeCore()
         var ready = RaftReady()
         core.campaign(into: &ready)
@@ -105,14 +105,14 @@ import Testing
         core.receive(.voteReply(VoteReply(term: Term(1), isGranted: true)), from: NodeID(3), into: &ready)
         #expect(core.role == .leader)
         #expect(core.term == Term(1))
-        // Not so once the candidacy has ended: a leader that stepped down does not lead in the same term again.
+        // After the candidacy has ended, a late vote is ignored: a deposed leader must not lead the same term again.
         core.quorumLost(into: &ready)
         core.campaign(into: &ready)
         core.receive(.voteReply(VoteReply(term: Term(1), isGranted: true)), from: NodeID(2), into: &ready)
         #expect(core.role == .preCandidate)
     }
 
-    @Test func aRefusedElectionEndsAtOnce() {
+    @Test func rejectedPreVoteReturnsToFollower() {
         var core = makeCore()
         var ready = RaftReady()
         core.campaign(into: &ready)
@@ -124,7 +124,7 @@ import Testing
         #expect(core.term == .zero)
     }
 
-    @Test func retransmitRepeatsWhatIsUnanswered() {
+    @Test func retransmitResendsOnlyUnansweredRequests() {
         var core = makeCore()
         var ready = RaftReady()
         core.campaign(into: &ready)
@@ -154,13 +154,13 @@ import Testing
         #expect(ready.persist == LogIndex(2)...LogIndex(4))
         #expect(ready.noopAt == nil)
         #expect(ready.appends.map(\.append.count) == [2, 2, 1, 1])
-        // Completions may be reported by their last.
+        // One completion may cover several writes.
         core.durable(term: Term(1), through: LogIndex(4), into: &ready)
         core.receive(accepted(4), from: NodeID(3), into: &ready)
         #expect(ready.commit == LogIndex(4))
     }
 
-    @Test func aLeaderCountsItselfOnlyWhenItsDiskHasTheEntry() {
+    @Test func leaderCountsItselfOnlyOnceEntryIsDurable() {
         var (core, ready) = makeLeader()
         _ = core.propose(count: 1, into: &ready)
         core.receive(accepted(2), from: NodeID(2), into: &ready)
@@ -169,7 +169,7 @@ import Testing
         #expect(core.commit == LogIndex(2))
     }
 
-    @Test func completionsBeyondTheLogOrOfAnotherTermConfirmNothing() {
+    @Test func completionsBeyondLogOrFromOtherTermAreIgnored() {
         var (core, ready) = makeLeader()
         _ = core.propose(count: 1, into: &ready)
         core.durable(term: Term(1), through: LogIndex(3), into: &ready)
@@ -197,13 +197,13 @@ import Testing
         #expect(ready.appends.first?.append.prevIndex == LogIndex(65))
     }
 
-    @Test func staleAnswersDoNotMoveTheLeader() {
+    @Test func staleAppendRepliesDoNotChangeProgress() {
         var (core, ready) = makeLeader()
         _ = core.propose(count: 5, into: &ready)
         core.receive(accepted(6), from: NodeID(2), into: &ready)
         ready.removeAll()
         let before = core.progress(of: NodeID(2))
-        // Older than the acknowledgement of 6, from another term, of a node that is no voter.
+        // Replies that are older than the acknowledgement of index 6, from another term, or from a non-voter.
         core.receive(
             .appendReply(
                 AppendReply(term: Term(1), isAccepted: false, index: LogIndex(4), hintIndex: .zero)),
@@ -219,12 +219,12 @@ import Testing
         #expect(core.commit == LogIndex(1))
     }
 
-    @Test func aRejectionInThePipelineProbesBehindTheAcknowledged() {
+    @Test func rejectedPipelinedAppendProbesFromMatchIndex() {
         var (core, ready) = makeLeader()
         _ = core.propose(count: 1, into: &ready)
         _ = core.propose(count: 1, into: &ready)
         ready.removeAll()
-        // Index 2 was lost, so the follower refuses what joins behind it.
+        // Index 2 was lost, so the follower rejects the append that follows it.
         core.receive(
             .appendReply(
                 AppendReply(
@@ -233,7 +233,7 @@ import Testing
         #expect(ready.appends.map(\.append.prevIndex) == [LogIndex(1)])
         #expect(ready.appends.map(\.append.count) == [2])
         #expect(core.progress(of: NodeID(2))?.isProbing == true)
-        // Nothing more until it answers; then the pipeline is open again.
+        // The leader sends this follower nothing until the probe is answered, and then resumes pipelining.
         ready.removeAll()
         _ = core.propose(count: 1, into: &ready)
         #expect(ready.appends.map(\.to) == [NodeID(3)])
@@ -242,7 +242,7 @@ import Testing
         #expect(ready.appends.map(\.append.entries) == [LogIndex(4)...LogIndex(4)])
     }
 
-    @Test func aCommitIndexLostWithTheLinkIsToldAgain() {
+    @Test func commitIndexIsResentAfterLinkReset() {
         var (core, ready) = makeLeader()
         core.broadcastCommit(into: &ready)
         #expect(!core.needsCommitBroadcast)
@@ -252,12 +252,12 @@ import Testing
         core.broadcastCommit(into: &ready)
         #expect(ready.appends.map(\.to) == [NodeID(2)])
         #expect(ready.appends.map(\.append.commit) == [LogIndex(1)])
-        // Once; from then on the answer is awaited.
+        // The commit index is sent only once; the leader then waits for the reply.
         #expect(!core.needsCommitBroadcast)
         #expect(core.awaitsReply(from: NodeID(2)))
     }
 
-    @Test func whoFollowsALeaderVotesForNobodyElseInItsTerm() {
+    @Test func followerWithKnownLeaderDeniesVotesInSameTerm() {
         var core = makeCore()
         var ready = RaftReady()
         let append = Append(term: Term(1), prevIndex: .zero, prevTerm: .zero, commit: .zero)
@@ -268,7 +268,7 @@ import Testing
         #expect(ready.sendAfterDurable.last?.message == .voteReply(VoteReply(term: Term(1), isGranted: false)))
     }
 
-    @Test func anEchoOfAnotherTermOrRoundConfirmsNoRead() {
+    @Test func replyFromOtherTermOrReadRoundConfirmsNoRead() {
         var (core, ready) = makeLeader()
         core.readIndex(context: 40, into: &ready)
         core.receive(accepted(1, read: 0), from: NodeID(2), into: &ready)
@@ -281,7 +281,7 @@ import Testing
         #expect(!core.hasPendingReads)
     }
 
-    @Test func aRejectionEchoesTheReadRoundToo() {
+    @Test func rejectedAppendAlsoConfirmsRead() {
         var (core, ready) = makeLeader()
         _ = core.propose(count: 1, into: &ready)
         core.readIndex(context: 5, into: &ready)
@@ -300,7 +300,7 @@ import Testing
         #expect(ready.failedReads == [UInt64(RaftLimits.pendingReads)])
     }
 
-    @Test func theSuccessionFollowsTheLogAndThenTheGroup() {
+    @Test func successorRankPrefersFollowerWithLongestLog() {
         var (core, ready) = makeLeader()
         _ = core.propose(count: 1, into: &ready)
         #expect(ready.appends.map(\.append.rank) == [0, 1])
@@ -335,7 +335,7 @@ import Testing
         #expect(core.role == .preCandidate)
     }
 
-    @Test func anEchoWaitsForTheTermAndNotForTheEntries() {
+    @Test func readConfirmationWaitsForDurableTermButNotEntries() {
         var core = makeCore(RestoredLog(hardState: HardState(term: Term(1))))
         var ready = RaftReady()
         var append = Append(
@@ -354,13 +354,13 @@ import Testing
         #expect(ready.sendAfterDurable.count == 1)
     }
 
-    @Test func anUnwrittenTermIsHandedOverAgainWithWhatDependsOnIt() {
+    @Test func undurableHardStateIsReissuedWithDependentReplies() {
         var core = makeCore()
         var ready = RaftReady()
         let request = Vote(term: Term(4), lastIndex: .zero, lastTerm: .zero, isTransfer: false)
         core.receive(.vote(request), from: NodeID(2), into: &ready)
         ready.removeAll()
-        // The disk has not finished: the refusal to another candidate waits as well, for a write of its own.
+        // The first write is not durable yet, so the denial to another candidate waits for a write of its own.
         core.receive(.vote(request), from: NodeID(3), into: &ready)
         #expect(ready.hardState == HardState(term: Term(4), vote: NodeID(2)))
         #expect(ready.sendNow.isEmpty)

@@ -2,7 +2,7 @@ import Primitives
 import Raft
 import Testing
 
-/// A follower that is given a snapshot.
+/// Installing a snapshot on a follower.
 @Suite struct InstallTests {
     private var ready = RaftReady()
 
@@ -36,7 +36,7 @@ import Testing
         }
     }
 
-    @Test mutating func theSuffixStaysBehindItsOwnEntry() {
+    @Test mutating func matchingEntryAtSnapshotIndexKeepsSuffix() {
         var core = makeFollower()
         #expect(core.keepsSuffix(afterSnapshotAt: LogIndex(12), term: Term(3)))
         install(12, 3, in: &core)
@@ -49,17 +49,17 @@ import Testing
         #expect(replies.map(\.isAccepted) == [true])
     }
 
-    @Test mutating func anotherEntryThereEndsTheWholeLog() {
+    @Test mutating func conflictingEntryAtSnapshotIndexDropsWholeLog() {
         var core = makeFollower()
         #expect(!core.keepsSuffix(afterSnapshotAt: LogIndex(12), term: Term(4)))
         install(12, 4, in: &core)
         #expect(ready.snapshotInstalled == LogIndex(12) && ready.snapshotDroppedFrom == LogIndex(13))
         #expect(core.baseIndex == LogIndex(12) && core.baseTerm == Term(4))
         #expect(core.lastIndex == LogIndex(12) && core.lastTerm == Term(4) && core.durableIndex == LogIndex(12))
-        // A late completion of what was dropped confirms nothing.
+        // A late disk completion for the dropped entries is ignored.
         core.durable(term: Term(5), through: LogIndex(14), into: &ready)
         #expect(core.durableIndex == LogIndex(12))
-        // The log goes on behind the snapshot.
+        // The log continues after the snapshot.
         ready.removeAll()
         let next = Append(
             term: Term(5), prevIndex: LogIndex(12), prevTerm: Term(4), commit: LogIndex(13), count: 2,
@@ -72,7 +72,7 @@ import Testing
         #expect(replies.map(\.index) == [LogIndex(14)])
     }
 
-    @Test mutating func beyondTheEndOfTheLogNothingIsDropped() {
+    @Test mutating func snapshotBeyondLastIndexDropsNoSuffix() {
         var core = makeFollower()
         #expect(!core.keepsSuffix(afterSnapshotAt: LogIndex(30), term: Term(5)))
         install(30, 5, in: &core)
@@ -80,8 +80,8 @@ import Testing
         #expect(core.lastIndex == LogIndex(30) && core.durableIndex == LogIndex(30) && core.commit == LogIndex(30))
     }
 
-    /// Also etcd #18055: a second snapshot right behind the first.
-    @Test mutating func whatIsNotNewsIsAnsweredOnly() {
+    /// Also covers etcd #18055: a second snapshot immediately after the first.
+    @Test mutating func staleSnapshotIsAcknowledgedButNotInstalled() {
         var core = makeFollower()
         install(20, 5, in: &core)
         install(18, 5, in: &core)
@@ -96,46 +96,46 @@ import Testing
         #expect(core.baseIndex == LogIndex(21))
     }
 
-    @Test mutating func aNewerTermIsEnteredAndWrittenFirst() {
+    @Test mutating func newerTermIsPersistedBeforeReply() {
         var core = makeFollower()
         install(20, 5, leaderTerm: 7, from: 3, in: &core)
         #expect(core.term == Term(7) && core.leader == NodeID(3))
         #expect(ready.hardState == HardState(term: Term(7)))
         #expect(ready.sendNow.isEmpty)
         #expect(replies.map(\.index) == [LogIndex(20)])
-        // The term's completion does not move what is durable back or beyond the log.
+        // The completion of the hard state does not change the durable index.
         core.durable(hardState: HardState(term: Term(7)), into: &ready)
         #expect(core.durableIndex == LogIndex(20))
     }
 
-    @Test mutating func anOlderLeaderIsNotFollowed() {
+    @Test mutating func snapshotOfferFromOlderTermIsRejected() {
         var core = makeFollower()
         #expect(!core.receiveSnapshotOffer(term: Term(4), from: NodeID(2), into: &ready))
         #expect(core.leader == nil)
         #expect(replies.map(\.term) == [Term(5)])
         #expect(replies.map(\.isAccepted) == [false])
-        // What the disk has made current meanwhile is taken, for it is committed.
+        // A snapshot that has already become current on disk is installed anyway, because it is committed.
         install(20, 3, leaderTerm: 4, in: &core)
         #expect(core.leader == nil)
         #expect(ready.snapshotInstalled == LogIndex(20))
         #expect(replies.map(\.isAccepted) == [false])
     }
 
-    @Test mutating func anOfferMakesTheLeaderKnown() {
+    @Test mutating func snapshotOfferSetsLeader() {
         var core = makeFollower()
         core.campaign(into: &ready)
         #expect(core.role == .preCandidate)
         #expect(core.receiveSnapshotOffer(term: Term(5), from: NodeID(2), into: &ready))
         #expect(core.role == .follower && core.leader == NodeID(2))
         ready.removeAll()
-        // Another that claims the same term breaks the rules.
+        // A second leader in the same term is a protocol violation.
         #expect(!core.receiveSnapshotOffer(term: Term(5), from: NodeID(3), into: &ready))
         #expect(ready.violations == [.secondLeader(node: NodeID(3), term: Term(5))])
         install(20, 5, from: 3, in: &core)
         #expect(ready.snapshotInstalled == nil && core.lastIndex == LogIndex(14))
     }
 
-    @Test mutating func aLeaderTakesNone() {
+    @Test mutating func leaderInstallsSnapshotOnlyFromHigherTerm() {
         var core = makeCore(RestoredLog(hardState: HardState(term: Term(5))))
         core.campaign(into: &ready)
         core.receive(.preVoteReply(VoteReply(term: Term(6), isGranted: true)), from: NodeID(2), into: &ready)
@@ -150,7 +150,7 @@ import Testing
         #expect(core.role == .follower && core.leader == NodeID(2) && core.baseIndex == LogIndex(9))
     }
 
-    @Test mutating func impossibleNumbersAreIgnored() {
+    @Test mutating func invalidIndexTermOrSenderIsIgnored() {
         var core = makeFollower()
         let before = core.lastIndex
         install(0, 1, in: &core)
@@ -163,7 +163,7 @@ import Testing
         #expect(core.lastIndex == before && core.commit == .zero && core.term == Term(5))
     }
 
-    @Test mutating func aDoubtfulLogKeepsItsDoubtBehindTheSnapshot() {
+    @Test mutating func unverifiedEntriesAfterSnapshotStayUnverified() {
         var core = makeFollower(mayVote: false)
         install(11, 3, in: &core)
         #expect(replies.map(\.mayVote) == [false])

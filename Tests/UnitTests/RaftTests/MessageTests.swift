@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test(arguments: samples)
-    func survivesTheWire(_ message: RaftMessage) throws {
+    func messageRoundTrips(_ message: RaftMessage) throws {
         var writer = ByteWriter()
         message.encode(into: &writer)
         let length = writer.count
@@ -56,14 +56,14 @@ import Testing
     }
 
     @Test(arguments: samples)
-    func everyCutIsTruncated(_ message: RaftMessage) {
+    func everyTruncatedMessageIsRejected(_ message: RaftMessage) {
         let bytes = encode(message)
         for count in 0..<bytes.count {
             #expect(throws: DecodingFailure.truncated) { try self.decode(bytes[0..<count]) }
         }
     }
 
-    @Test func theFormatIsFixed() {
+    @Test func wireFormatIsStable() {
         let append = encode(
             .append(
                 Append(
@@ -85,7 +85,7 @@ import Testing
         #expect(preVote.withUnsafeBytes { Array($0) } == [1, 3, 7, 2, 1])
     }
 
-    @Test func refusesNumbersThatDoNotFitTogether() {
+    @Test func inconsistentFieldsAreRejected() {
         let huge = Term(RaftLimits.highestNumber + 1)
         let forged: [RaftMessage] = [
             .timeoutNow(huge),
@@ -117,7 +117,7 @@ import Testing
         #expect(throws: DecodingFailure.invalid("flags")) { try self.decode(Bytes([6, 2, 8, 9, 9, 0, 0])) }
     }
 
-    /// Whatever decodes, a core can take, from a peer that keeps to no rule.
+    /// The core must tolerate any decodable message, even from a peer that violates the protocol.
     @Test func noDecodedMessageTrapsACore() throws {
         var random = SeededRandom(seed: 11)
         var decodedCount = 0

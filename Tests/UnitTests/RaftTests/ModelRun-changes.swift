@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-// Members come and go at random points; who is none may lose its disk.
+// Random membership changes. A node that is not a member may lose its disk.
 extension ModelRun {
     mutating func changeStep() {
         let leader = leaderOrAny()
@@ -11,7 +11,7 @@ extension ModelRun {
         case 0, 1:
             guard current.voters.count > 1, current.voters.contains(node) else { return }
             let voters = current.voters.filter { $0 != node }
-            // Removed, or a learner from now on.
+            // The voter is either removed or demoted to a learner.
             let learners = current.learners + (random.oneIn(4) ? [node] : [])
             cluster.change(leader, to: RaftConfiguration(voters: voters, learners: learners))
         case 2: cluster.change(leader, to: current.without(node, voters: false))
@@ -20,7 +20,7 @@ extension ModelRun {
         }
     }
 
-    /// The next step on the way of `node` to a vote: a learner first, a voter when its log has caught up.
+    /// Takes the next step towards making `node` a voter: adds it as a learner, or promotes it once it has caught up.
     private mutating func step(_ leader: NodeID, for node: NodeID) {
         let core = cluster.core(leader)
         let current = core.configuration
@@ -41,20 +41,21 @@ extension ModelRun {
                 voters: current.voters + [node], learners: current.learners.filter { $0 != node }))
     }
 
-    /// In the end all nodes are voters.
+    /// Takes one step towards making every node a voter.
     mutating func mend(_ leader: NodeID) {
         for node in cluster.nodes { step(leader, for: node) }
     }
 
-    /// A node that nobody counts on comes back on an empty disk, and must not vote as the one that it was.
+    /// Restarts a node on an empty disk if no other node's configuration lists it. The node must not vote under its
+    /// former identity.
     private mutating func replaceDisk(of node: NodeID) {
-        let isCounted = cluster.replicas.contains { replica in
+        let isMember = cluster.replicas.contains { replica in
             replica.core.id != node
                 && (replica.core.configurations + replica.configurationsOnDisk).contains {
                     $0.configuration.members.contains(node)
                 }
         }
-        guard !isCounted else { return }
+        guard !isMember else { return }
         let position = cluster.position(of: node)
         cluster.crash(node)
         cluster.network.removeAll { $0.from == node || $0.to == node }
@@ -68,7 +69,7 @@ extension ModelRun {
 }
 
 extension ToyReplica {
-    /// What a restart might go by.
+    /// The configurations that the replica could restore at a restart.
     fileprivate var configurationsOnDisk: [IndexedConfiguration] {
         let all = [IndexedConfiguration(index: .zero, configuration: founding)] + disk.restored.configurations
         return Array(all[(all.lastIndex { $0.index <= disk.snapshotIndex } ?? 0)...])

@@ -16,10 +16,10 @@ extension ModelRun {
             let other = anyNode()
             cluster.input(leaderOrAny()) { core, ready in core.retransmit(other, into: &ready) }
         case 27:
-            // Cut off for a while, a node falls behind the logs of the others.
+            // An isolated node falls behind the other nodes' logs.
             isolate(node)
         default:
-            // At once, as from a leader next door: delivered, written and installed before anything else happens.
+            // Deliver, write and install the newest snapshot before any other event.
             guard let index = cluster.snapshots.indices.last else { return }
             let envelope = cluster.snapshots[index]
             guard !isCut(from: envelope.from, to: envelope.to) else { return }
@@ -30,13 +30,13 @@ extension ModelRun {
 
     private mutating func isolate(_ node: NodeID) {
         let count = cluster.nodes.count
-        let lonely = cluster.position(of: node)
+        let isolated = cluster.position(of: node)
         for position in cuts.indices {
-            cuts[position] = (position / count == lonely) != (position % count == lonely)
+            cuts[position] = (position / count == isolated) != (position % count == isolated)
         }
     }
 
-    /// Any of those under way, however old; some get lost, and some come again.
+    /// Picks a random snapshot in flight, however old, and delivers, drops or duplicates it.
     private mutating func deliverAnySnapshot() {
         guard !cluster.snapshots.isEmpty else { return }
         let index = Int(random.next(below: UInt64(cluster.snapshots.count)))
@@ -50,9 +50,9 @@ extension ModelRun {
         }
     }
 
-    /// A node that voted in a term above that of a leader who does not know it yet loses the record of it, and is found
-    /// by that leader again, while the candidate has the vote and is cut off. The most dangerous loss of all; see
-    /// `RestoredLog.mayVote`.
+    /// Simulates the most dangerous loss; see `RestoredLog.mayVote`. A node votes in a term that the current leader has
+    /// not seen, and then loses the record of its vote. The candidate receives the vote and is isolated, and the old
+    /// leader reconnects to the node.
     mutating func forgetVote() {
         for replica in cluster.replicas where replica.isUp && replica.core.role == .leader {
             for voter in cluster.replicas where voter.isUp && !cluster.doubtful.contains(voter.core.id) {
@@ -78,8 +78,8 @@ extension ModelRun {
         }
     }
 
-    /// A node's process ends and its disk loses records: the term and the vote, the end of the log, in the middle a
-    /// truncation and what followed it, or everything.
+    /// Crashes a node and removes records from its disk: the term and vote, the end of the log, a truncation and the
+    /// entries after it, or the whole log.
     mutating func loseRecords() {
         let node = anyNode()
         let position = cluster.position(of: node)
@@ -94,17 +94,17 @@ extension ModelRun {
             disk.log.removeLast(Int(random.next(below: UInt64(disk.log.count - base) + 1)))
         }
         for index in disk.log.indices.dropFirst(base) where random.oneIn(3) {
-            // What another has there may once have been here, under a truncation.
+            // Losing a truncation record can bring back an old entry that another node still has.
             let other = cluster.replicas[cluster.position(of: anyNode())].disk.log
-            let floor = index == 0 ? .zero : disk.log[index - 1].term
-            let ceiling = index + 1 < disk.log.count ? disk.log[index + 1].term : disk.hardState.term
-            if index < other.count, other[index].term >= floor, other[index].term <= ceiling {
+            let minTerm = index == 0 ? .zero : disk.log[index - 1].term
+            let maxTerm = index + 1 < disk.log.count ? disk.log[index + 1].term : disk.hardState.term
+            if index < other.count, other[index].term >= minTerm, other[index].term <= maxTerm {
                 disk.log[index] = other[index]
             }
         }
-        let floor = disk.log.last?.term ?? .zero
-        let span = disk.hardState.term.rawValue - floor.rawValue
-        disk.hardState = HardState(term: Term(floor.rawValue + random.next(below: span + 1)))
+        let minTerm = disk.log.last?.term ?? .zero
+        let span = disk.hardState.term.rawValue - minTerm.rawValue
+        disk.hardState = HardState(term: Term(minTerm.rawValue + random.next(below: span + 1)))
         cluster.replicas[position].disk = disk
     }
 }

@@ -1,26 +1,26 @@
 import Primitives
 import Raft
 
-/// Random faults on a toy cluster, then a fault-free end in which everything must heal.
+/// Runs random faults on a toy cluster, followed by a fault-free phase in which the cluster must converge.
 struct ModelRun {
     var cluster: ToyCluster
     var random: SeededRandom
-    /// Directed pairs that lose everything.
+    /// For each ordered pair of nodes, whether all messages between them are dropped.
     var cuts: [Bool]
     let isLossy: Bool
     /// Nodes compact their logs, and leaders send snapshots.
     let usesSnapshots: Bool
-    /// Disks that may still lose records.
+    /// How many more disks may lose records.
     var losses: Int
-    /// They lose a vote at the worst moment, rather than anything at any time.
+    /// Whether the only loss is that of a vote at the worst moment, instead of random records at random times.
     let keepsLossForVote: Bool
 
-    /// Members come and go.
+    /// Whether the run changes the membership.
     let usesChanges: Bool
 
     /// - Parameters:
     ///   - losses: how many nodes may lose records that their disks held; a minority.
-    ///   - spares: nodes that are no members at first; with them members come and go.
+    ///   - spares: the number of nodes that start as non-members. A non-nil value enables membership changes.
     init(seed: UInt64, nodes: UInt16, usesSnapshots: Bool = false, losses: Int = 0, spares: UInt16? = nil) {
         random = SeededRandom(seed: seed)
         let all = nodes + (spares ?? 0)
@@ -93,7 +93,7 @@ struct ModelRun {
         }
     }
 
-    /// One follower, or all of them, as the verdicts of a node-level detector go.
+    /// Makes one node or all nodes suspect their leader, as a node-level failure detector does.
     private mutating func suspect(_ node: NodeID) {
         guard random.oneIn(3) else { return }
         let isShared = random.oneIn(2)
@@ -119,11 +119,11 @@ struct ModelRun {
         case 2: for position in cuts.indices { cuts[position] = random.oneIn(5) }
         case 3:
             let count = cluster.nodes.count
-            let lonely = cluster.position(of: leaderOrAny())
+            let isolated = cluster.position(of: leaderOrAny())
             for position in cuts.indices {
-                cuts[position] = (position / count == lonely) != (position % count == lonely)
+                cuts[position] = (position / count == isolated) != (position % count == isolated)
             }
-            for other in cluster.nodes where cluster.core(other).leader == cluster.nodes[lonely] {
+            for other in cluster.nodes where cluster.core(other).leader == cluster.nodes[isolated] {
                 cluster.input(other) { core, ready in core.leaderSuspected(into: &ready) }
             }
         default: break
@@ -140,7 +140,7 @@ struct ModelRun {
         return anyNode()
     }
 
-    /// The caller's duties without faults, for at most `rounds` rounds. True when all logs are equal and committed.
+    /// Drives the cluster without faults for at most `rounds` rounds. Returns true if all logs are equal and committed.
     mutating func heal(rounds: Int) -> Bool {
         for position in cuts.indices { cuts[position] = false }
         for node in cluster.nodes where !cluster.replicas[cluster.position(of: node)].isUp { cluster.restart(node) }
@@ -152,20 +152,20 @@ struct ModelRun {
         }
         var hasProposed = false
         for _ in 0..<rounds {
-            settle()
-            // Word of a commit alone is not awaited. A network that loses it and keeps the link, as this one did,
-            // delays it until the next entry.
+            deliverAll()
+            // Followers need not know the commit index yet. If the network dropped that message without resetting the
+            // link, they learn the index only with the next entry.
             if areLogsEqual(committed: hasProposed) {
                 if hasProposed { return true }
                 hasProposed = true
                 for node in cluster.nodes { cluster.propose(node) }
             }
-            duties()
+            runPeriodicActions()
         }
         return false
     }
 
-    private mutating func settle() {
+    private mutating func deliverAll() {
         for _ in 0..<2_000 {
             if !cluster.network.isEmpty { cluster.deliver(at: 0) }
             for node in cluster.nodes { cluster.finishWrite(node) }
@@ -178,8 +178,8 @@ struct ModelRun {
         }
     }
 
-    /// What `RaftCore` asks of its caller for liveness.
-    private mutating func duties() {
+    /// Performs the periodic actions that `RaftCore` needs from its caller for liveness.
+    private mutating func runPeriodicActions() {
         for node in cluster.nodes {
             let core = cluster.core(node)
             if let leader = core.leader, leader != node {
@@ -189,7 +189,7 @@ struct ModelRun {
                 }
             }
             if core.role == .leader {
-                for other in cluster.nodes where core.awaitsReply(from: other) || isLost(other) {
+                for other in cluster.nodes where core.awaitsReply(from: other) || needsLeaderContact(other) {
                     cluster.input(node) { core, ready in core.retransmit(other, into: &ready) }
                 }
                 if usesChanges { mend(node) }
@@ -202,8 +202,8 @@ struct ModelRun {
         cluster.input(node) { core, ready in core.campaign(into: &ready) }
     }
 
-    /// A node that restarted, and cannot find its leader by campaigning: its link is new.
-    private func isLost(_ node: NodeID) -> Bool {
+    /// Whether a restarted node knows no leader and cannot campaign, so that the leader has to contact it.
+    private func needsLeaderContact(_ node: NodeID) -> Bool {
         !cluster.core(node).canCampaign && cluster.core(node).leader == nil
     }
 

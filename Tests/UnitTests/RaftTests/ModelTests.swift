@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct ModelTests {
     @Test(arguments: [UInt16(1), 2, 3, 4, 5])
-    func invariantsHoldUnderFaultsAndEverythingHeals(nodes: UInt16) {
+    func invariantsHoldUnderFaultsAndClusterConverges(nodes: UInt16) {
         var commits = 0
         var truncations = 0
         var reads = 0
@@ -25,7 +25,7 @@ import Testing
             truncations += run.cluster.truncations
             reads += run.cluster.answeredReads.count
         }
-        // The faults must not be so many that nothing is tested. A sample need not meet the rare ones.
+        // Check that the runs made progress despite the faults. A sample of the seeds may miss the rare events.
         guard !TestSeeds.isSampled else { return }
         #expect(commits > 60 * 50)
         #expect(reads > 200)
@@ -34,7 +34,7 @@ import Testing
 
     /// Compaction at random points; snapshots that arrive at once, late, twice, out of date or never.
     @Test(arguments: [UInt16(3), 4, 5])
-    func snapshotsKeepTheInvariantsAndEverythingHeals(nodes: UInt16) {
+    func invariantsHoldWithSnapshotsAndClusterConverges(nodes: UInt16) {
         let totals = explore(seeds: TestSeeds.scaled(800), nodes: nodes, losses: 0)
         guard !TestSeeds.isSampled else { return }
         #expect(totals.commits > 800 * 30)
@@ -43,9 +43,9 @@ import Testing
         #expect(totals.droppedSuffixes > 5)
     }
 
-    /// A minority of the disks loses records: what is committed stays, and the nodes that lost them catch up.
+    /// When a minority of the disks loses records, committed entries survive and the affected nodes catch up.
     @Test(arguments: [(UInt16(3), 1), (4, 1), (5, 2)])
-    func lostRecordsOfAMinorityLoseNoCommit(nodes: UInt16, losses: Int) {
+    func recordLossOnMinorityLosesNoCommittedEntry(nodes: UInt16, losses: Int) {
         let totals = explore(seeds: TestSeeds.scaled(500), nodes: nodes, losses: losses)
         guard !TestSeeds.isSampled else { return }
         #expect(totals.commits > 500 * 30)
@@ -55,7 +55,7 @@ import Testing
 
     /// Voters come, go and come back, some of them on empty disks.
     @Test(arguments: [(UInt16(1), UInt16(2)), (3, 0), (3, 1), (4, 1), (2, 3)])
-    func membersComeAndGo(nodes: UInt16, spares: UInt16) {
+    func invariantsHoldUnderMembershipChanges(nodes: UInt16, spares: UInt16) {
         var totals = (commits: 0, changes: 0, promotions: 0, truncated: 0, replaced: 0, installs: 0)
         for seed in 1...1_000 as ClosedRange<UInt64> {
             var run = ModelRun(
@@ -77,7 +77,7 @@ import Testing
             totals.installs += run.cluster.installs
             if !run.cluster.failures.isEmpty || !hasHealed { break }
             if TestSeeds.isSampled && seed == TestSeeds.scaled(500) { return }
-            // More seeds only while what is rare has not happened often enough.
+            // Try more seeds only until the rare events have occurred often enough.
             if seed >= 500 && totals.promotions > 500 && totals.truncated > 10 { break }
         }
         #expect(totals.commits > 500 * 30)
@@ -121,14 +121,14 @@ import Testing
     }
 
     @Test func theSameSeedGivesTheSameRun() {
-        func words(_ seed: UInt64) -> [String] {
+        func trace(_ seed: UInt64) -> [String] {
             var run = ModelRun(seed: seed, nodes: 3)
             run.cluster.trace = []
             for _ in 0..<800 { run.step() }
             return run.cluster.trace ?? []
         }
-        let first = words(7)
+        let first = trace(7)
         #expect(first.count > 300)
-        #expect(first == words(7))
+        #expect(first == trace(7))
     }
 }

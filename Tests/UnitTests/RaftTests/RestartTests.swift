@@ -2,7 +2,7 @@ import Primitives
 import Raft
 import Testing
 
-/// What counts of a follower's process that was started again, and of a copy that was let go.
+/// How a leader treats the acknowledgements of a restarted follower and of a removed replica.
 @Suite struct RestartTests {
     private static let follower = NodeID(2)
 
@@ -28,7 +28,7 @@ import Testing
         return core
     }
 
-    @Test func aWholeStoreSaysTheSameInOneRoundTrip() {
+    @Test func intactFollowerCountsAgainAfterOneRoundTrip() {
         var core = RestartTests.leader()
         var ready = RaftReady()
         core.peerRestarted(RestartTests.follower)
@@ -39,9 +39,9 @@ import Testing
         #expect(core.progress(of: RestartTests.follower)?.counted == LogIndex(5) && ready.violations.isEmpty)
     }
 
-    /// What it had acknowledged does not help to commit any more, and the leader goes on below it instead of asking for
-    /// ever.
-    @Test func aDirectoryThatWasPutBackIsNoticed() {
+    /// The follower's earlier acknowledgements no longer count towards a commit, and the leader resumes from the
+    /// follower's shorter log instead of probing forever.
+    @Test func rolledBackFollowerIsDetected() {
         var core = RestartTests.leader()
         var ready = RaftReady()
         core.peerRestarted(RestartTests.follower)
@@ -54,8 +54,9 @@ import Testing
         #expect(ready.appends.map(\.append.prevIndex) == [LogIndex(2)])
     }
 
-    /// A copy that the newest members leave out says that its word does not count, whoever the leader takes it for.
-    @Test func aCopyThatWasLetGoDoesNotCountForItsSuccessor() {
+    /// A replica that is not in the latest configuration marks its replies as uncounted, even if the leader mistakes it
+    /// for a newer replica on the same node.
+    @Test func removedReplicaRepliesWithoutVotingRight() {
         var core = RaftCore(
             id: NodeID(3), group: GroupID(0), configuration: RaftConfiguration(voters: [1, 2, 3].map { NodeID($0) }),
             restored: RestoredLog())

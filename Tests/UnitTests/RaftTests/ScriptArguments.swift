@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-/// The words after a command: plain ones in order, and `name=value`.
+/// The arguments of a script command: positional words and `name=value` pairs.
 struct ScriptArguments {
     private(set) var plain: [String] = []
     private(set) var named: [String: String] = [:]
@@ -36,7 +36,7 @@ struct ScriptArguments {
         plain.isEmpty ? all : try plain.indices.map { try node(at: $0) }
     }
 
-    /// `name=<node>,…`; none when it is missing.
+    /// Parses `name=<node>,…`. Returns an empty list if the argument is missing.
     func nodes(_ name: String) throws -> [NodeID] {
         try (named[name] ?? "").split(separator: ",").map { word in
             guard let number = UInt16(word) else { throw ScriptFailure(description: "\(name)=\(word) is no node") }

@@ -1,26 +1,26 @@
 import Primitives
 import Raft
 
-/// What is wrong with a script.
+/// An error in a script.
 struct ScriptFailure: Error, CustomStringConvertible {
     let description: String
 }
 
-/// Runs the commands of a script on a toy cluster and gives back what happened, in words.
+/// Runs the commands of a script on a toy cluster and returns a text trace of the events.
 ///
 /// - `cluster <voters> [spares=N] [group=G]`, `restore <node> term=T [vote=V] [log=<count>x<term>,…] [base=I]
 ///   [may-vote=no] [may-lead=no]`
 /// - `campaign|suspect|quorum-lost|abort <node>…`, `propose <node> [count]`, `read <node>`, `broadcast <node> [forced]`
 /// - `change <node> voters=<node>,… [learners=<node>,…]`
-/// - `thrifty <node> [turn=N]`: as few followers as the quorum needs get new entries; `spares <node>…`: so do others
+/// - `thrifty <node> [turn=N]`: sends new entries only to a quorum; `spares <node>…`: sends them to the other followers
 /// - `reset|retransmit|transfer|pause|resume <node> <node>`
 /// - `compact <node> <index>`: begins to write a snapshot
 /// - `snapshot <to> [from=N] [keep=yes]`: delivers the oldest snapshot to a node; `lose-snapshots`;
-///   `send-snapshot <from> <to>`: needed or not
+///   `send-snapshot <from> <to>`: sends one even if it is not needed
 /// - `disk <node> [writes]`: finishes the oldest writes, all by default
 /// - `deliver|drop|repeat <to> [from=N] [count=N]`: the oldest messages to a node; `repeat` delivers and keeps them
 /// - `stabilize [node…]`: disks and messages among these nodes until nothing is left; `quietly <command>` hides the
-///   words
+///   trace
 /// - `crash <node> [keep=writes]`, `restart <node>`, `inject from=A to=B append …|vote …|timeout-now …|accepted …`
 /// - `status [node…]`, `log [node…]`, `network`
 struct ScriptRunner {
@@ -137,7 +137,7 @@ struct ScriptRunner {
             let parts = run.split(separator: "x").compactMap { UInt64($0) }
             guard parts.count == 2 else { throw ScriptFailure(description: "a run is <count>x<term>: \(run)") }
             for _ in 0..<parts[0] {
-                // The same place and term is the same entry on all nodes.
+                // Entries with the same index and term must be equal on all nodes.
                 let value = parts[1] * 1_000 + UInt64(disk.log.count)
                 disk.log.append(ToyEntry(term: Term(parts[1]), value: value))
             }
@@ -163,7 +163,7 @@ struct ScriptRunner {
         for _ in 0..<min(count, waiting) { cluster.finishWrite(node) }
     }
 
-    /// Acts on the oldest messages that match, as many as there are now; `body` removes its message unless `keeps`.
+    /// Calls `body` for the oldest matching messages now in flight. `body` removes its message unless `keeps` is set.
     private mutating func take(
         _ arguments: ScriptArguments, keeps: Bool = false, _ body: (inout ToyCluster, Int) -> Void
     ) throws {

@@ -15,12 +15,12 @@ import Testing
         return files.filter { $0.hasSuffix(".txt") }.sorted()
     }()
 
-    @Test func thereAreScripts() {
+    @Test func scriptFilesAreFound() {
         #expect(Self.names.count >= 10)
     }
 
     @Test(arguments: names)
-    func script(_ name: String) throws {
+    func scriptProducesExpectedTrace(_ name: String) throws {
         let file = Self.folder.appendingPathComponent(name)
         let expected = try String(contentsOf: file, encoding: .utf8)
         var runner = ScriptRunner()

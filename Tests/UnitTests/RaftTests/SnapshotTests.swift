@@ -21,7 +21,7 @@ import Testing
                 lastIndex: LogIndex(14), snapshotIndex: LogIndex(10), snapshotTerm: Term(3)))
     }
 
-    /// Leads in term 1 with entries 1 to 20, which n2 has and n3 has not.
+    /// Returns a leader of term 1 with entries 1 to 20. Node 2 has acknowledged them; node 3 has not.
     private mutating func makeLeader() -> RaftCore {
         var core = makeCore(RestoredLog())
         core.campaign(into: &ready)
@@ -36,7 +36,7 @@ import Testing
         return core
     }
 
-    /// Has compacted up to 15, and n3 has refused the probe there.
+    /// Returns a leader that has compacted through index 15. Node 3 has rejected the probe there and needs a snapshot.
     private mutating func makeLeaderWithWaitingFollower() -> RaftCore {
         var core = makeLeader()
         core.compact(through: LogIndex(15))
@@ -82,7 +82,7 @@ import Testing
         #expect(core.term(at: LogIndex(14)) == nil)
         #expect(core.term(at: LogIndex(15)) == Term(1))
         #expect(core.lastIndex == LogIndex(20) && core.lastTerm == Term(1) && core.commit == LogIndex(20))
-        // To the very end, and on from there.
+        // Compact the whole log, then append.
         core.compact(through: LogIndex(20))
         #expect(core.lastIndex == LogIndex(20) && core.lastTerm == Term(1))
         #expect(core.propose(count: 1, into: &ready) == LogIndex(21))
@@ -90,7 +90,7 @@ import Testing
         #expect(ready.appends.map(\.append.prevTerm) == [Term(1), Term(1)])
     }
 
-    @Test mutating func aFollowerBelowTheBaseIsProbedThereFirst() {
+    @Test mutating func followerBehindCompactedLogIsProbedAtBaseIndex() {
         var core = makeLeader()
         #expect(core.progress(of: NodeID(3))?.next == LogIndex(1))
         core.compact(through: LogIndex(15))
@@ -101,7 +101,7 @@ import Testing
         #expect(ready.appends.map(\.append.prevIndex) == [LogIndex(15)])
         #expect(ready.appends.map(\.append.count) == [0])
         #expect(ready.snapshotNeeded.isEmpty)
-        // An answer to what was sent before proves nothing about the base; one that reaches it opens the pipeline.
+        // A late reply below the base index does not end probing. A reply that reaches the base index does.
         core.receive(accepted(9), from: NodeID(3), into: &ready)
         #expect(core.progress(of: NodeID(3))?.isProbing == true)
         #expect(core.progress(of: NodeID(3))?.match == LogIndex(9))
@@ -110,21 +110,21 @@ import Testing
         #expect(core.progress(of: NodeID(3))?.next == LogIndex(21))
     }
 
-    @Test mutating func aPipelineAheadOfTheBaseIsLeftAlone() {
+    @Test mutating func compactionDoesNotInterruptPipelineBeyondBaseIndex() {
         var core = makeLeader()
         core.receive(accepted(0, matches: 20), from: NodeID(3), into: &ready)
         core.compact(through: LogIndex(20))
         #expect(core.progress(of: NodeID(3))?.isProbing == false)
-        // Lost, though: the log does not reach back to what is acknowledged.
+        // A retransmission starts at the base index, because the acknowledged index has been compacted.
         ready.removeAll()
         core.retransmit(NodeID(3), into: &ready)
         #expect(ready.appends.map(\.append.prevIndex) == [LogIndex(20)])
     }
 
-    @Test mutating func whatLiesBelowTheBaseIsSkipped() {
+    @Test mutating func appendedEntriesBelowBaseIndexAreSkipped() {
         var core = makeFollower()
         core.receive(append(prev: 6, 2, count: 8, of: 3), from: NodeID(2), into: &ready)
-        // 7 to 10 are the snapshot's, 11 and 12 are there, 13 and 14 are other entries.
+        // The snapshot covers 7 to 10, the log already has 11 and 12, and 13 and 14 conflict.
         #expect(ready.truncateFrom == LogIndex(13))
         #expect(ready.persist == LogIndex(13)...LogIndex(14))
         #expect(ready.violations.isEmpty)
@@ -161,7 +161,7 @@ import Testing
 
     // MARK: The leader's side
 
-    @Test mutating func aWaitingFollowerIsNamedAndGetsNoAppends() {
+    @Test mutating func followerAwaitingSnapshotIsReportedAndGetsNoAppends() {
         var core = makeLeaderWithWaitingFollower()
         #expect(ready.snapshotNeeded == [NodeID(3)])
         #expect(!ready.isEmpty)
@@ -181,14 +181,14 @@ import Testing
         core.retransmit(NodeID(3), into: &ready)
         core.retransmit(NodeID(3), into: &ready)
         #expect(ready.snapshotNeeded == [NodeID(3)])
-        // Its echo confirms the read all the same, and it may still vote.
+        // The follower's reply still confirms the read.
         let echo = AppendReply(
             term: Term(1), isAccepted: true, index: LogIndex(4), hintIndex: LogIndex(4), readContext: 1)
         core.receive(.appendReply(echo), from: NodeID(3), into: &ready)
         #expect(ready.readable.map(\.context) == [7])
     }
 
-    @Test mutating func theBaseBringsAWaitingFollowerBack() {
+    @Test mutating func acknowledgingBaseIndexResumesReplication() {
         var core = makeLeaderWithWaitingFollower()
         ready.removeAll()
         core.receive(accepted(14), from: NodeID(3), into: &ready)
@@ -200,21 +200,21 @@ import Testing
         #expect(ready.appends.map(\.append.entries) == [LogIndex(16)...LogIndex(20)])
     }
 
-    @Test mutating func aSnapshotThatCameTooLateIsFollowedByANewerOne() {
+    @Test mutating func outdatedSnapshotIsFollowedByNewerOne() {
         var core = makeLeaderWithWaitingFollower()
         core.compact(through: LogIndex(18))
         ready.removeAll()
         core.receive(accepted(15), from: NodeID(3), into: &ready)
         #expect(ready.snapshotNeeded == [NodeID(3)])
         #expect(core.progress(of: NodeID(3))?.pendingSnapshot == LogIndex(18))
-        // The same answer once more asks for nothing more.
+        // A duplicate reply requests no further snapshot.
         ready.removeAll()
         core.receive(accepted(15), from: NodeID(3), into: &ready)
         #expect(ready.isEmpty)
     }
 
-    @Test mutating func hintsBelowTheBaseAreNotFollowed() {
-        // The follower has entries of an older term where the leader's terms are forgotten.
+    @Test mutating func rejectionHintBelowBaseIndexRequestsSnapshot() {
+        // The follower's entries have an older term, at indexes that the leader has compacted.
         var core = makeLeader()
         core.compact(through: LogIndex(15))
         core.retransmit(NodeID(3), into: &ready)
@@ -224,11 +224,11 @@ import Testing
         #expect(ready.appends.isEmpty)
     }
 
-    @Test mutating func leadershipIsNotHandedToAWaitingFollower() {
+    @Test mutating func leadershipIsNotTransferredToFollowerAwaitingSnapshot() {
         var core = makeLeaderWithWaitingFollower()
         #expect(!core.transfer(to: NodeID(3), into: &ready))
         #expect(core.transferTarget == nil)
-        // One that began to wait during the transfer.
+        // The follower turns out to need a snapshot during the transfer.
         core = makeLeader()
         core.compact(through: LogIndex(15))
         core.retransmit(NodeID(3), into: &ready)
@@ -247,7 +247,7 @@ import Testing
         core.receive(accepted(21, mayVote: false), from: NodeID(3), into: &ready)
         #expect(core.commit == LogIndex(20))
         #expect(core.progress(of: NodeID(3))?.match == LogIndex(21))
-        // An answer from before the loss counts for what it said, not for what came after.
+        // A reply from before the loss counts only for the index that it acknowledged.
         core.receive(accepted(20), from: NodeID(3), into: &ready)
         #expect(core.commit == LogIndex(20))
         core.receive(accepted(21), from: NodeID(3), into: &ready)

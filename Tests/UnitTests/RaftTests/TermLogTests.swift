@@ -3,7 +3,7 @@ import Raft
 import Testing
 
 @Suite struct TermLogTests {
-    /// The same log as plain terms, those up to the base included.
+    /// Compares `log` with a plain list of terms that also includes the compacted entries.
     private func check(_ log: TermLog, against terms: [Term]) {
         let base = Int(log.baseIndex.rawValue)
         #expect(log.baseTerm == (base == 0 ? .zero : terms[base - 1]))
@@ -55,7 +55,7 @@ import Testing
         }
     }
 
-    @Test func beginsBehindASnapshot() {
+    @Test func restoredLogStartsAfterSnapshot() {
         let log = TermLog(
             RestoredLog(
                 hardState: HardState(term: Term(5)),
@@ -68,7 +68,7 @@ import Testing
         #expect(log.lastIndex(atMost: LogIndex(14), termAtMost: Term(4)) == LogIndex(12))
         #expect(log.lastIndex(atMost: LogIndex(14), termAtMost: Term(3)) == LogIndex(12))
         #expect(log.lastIndex(atMost: LogIndex(10), termAtMost: Term(3)) == LogIndex(10))
-        // Further down nothing is known.
+        // Terms below the snapshot are unknown.
         #expect(log.lastIndex(atMost: LogIndex(14), termAtMost: Term(2)) == nil)
         #expect(log.lastIndex(atMost: LogIndex(9), termAtMost: Term(5)) == nil)
     }

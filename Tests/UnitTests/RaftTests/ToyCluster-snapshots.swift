@@ -1,7 +1,7 @@
 import Primitives
 import Raft
 
-// The caller's part in snapshots: taking, sending, receiving, installing.
+// The work that `RaftCore` leaves to its caller for snapshots: taking, sending, receiving and installing them.
 extension ToyCluster {
     /// Begins to write a snapshot of what `node` has applied up to `index`.
     mutating func compact(_ node: NodeID, through index: LogIndex) {
@@ -32,7 +32,7 @@ extension ToyCluster {
         if !snapshots.contains(envelope) { snapshots.append(envelope) }
     }
 
-    /// Delivers a whole snapshot: offered, compared, and if it is news, handed to the disk.
+    /// Offers a whole snapshot to its receiver, which writes the snapshot if it is beyond the commit index.
     mutating func deliverSnapshot(at index: Int, keep: Bool = false) {
         let envelope = keep ? snapshots[index] : snapshots.remove(at: index)
         let position = position(of: envelope.to)
@@ -40,7 +40,7 @@ extension ToyCluster {
         guard replicas[position].isUp, !replicas[position].isInstalling else { return }
         let isOffered = replicas[position].core.receiveSnapshotOffer(
             term: envelope.leaderTerm, from: envelope.from, into: &ready)
-        workOff(envelope.to, attached: nil)
+        processReady(envelope.to, attached: nil)
         let core = replicas[position].core
         check(isOffered == (core.leader == envelope.from && core.term == envelope.leaderTerm), "a wrong leader")
         guard isOffered else { return }
@@ -56,15 +56,17 @@ extension ToyCluster {
         replicas[position].writes.append(write)
     }
 
-    /// A snapshot is durable and current.
+    /// Handles the completion of a snapshot write.
     mutating func snapshotWritten(_ write: DiskWrite, at node: NodeID) {
         guard let snapshot = write.snapshot else { return }
         let position = position(of: node)
         if let envelope = write.received {
             let commit = replicas[position].core.commit
-            let isTaken = install(envelope)
-            let mustTake = snapshot.index > commit && replicas[position].core.role != .leader
-            check(isTaken == mustTake, "\(node) \(isTaken ? "takes" : "ignores") a snapshot of \(snapshot.index)")
+            let isInstalled = install(envelope)
+            let isExpected = snapshot.index > commit && replicas[position].core.role != .leader
+            check(
+                isInstalled == isExpected,
+                "\(node) \(isInstalled ? "takes" : "ignores") a snapshot of \(snapshot.index)")
         }
         let core = replicas[position].core
         if snapshot.index > core.baseIndex && snapshot.index <= core.commit {
@@ -85,9 +87,9 @@ extension ToyCluster {
             configuration: envelope.snapshot.configuration
                 ?? IndexedConfiguration(index: .zero, configuration: founding),
             leaderTerm: envelope.leaderTerm, from: envelope.from, into: &ready)
-        let isTaken = ready.snapshotInstalled != nil
-        if isTaken {
-            // A replica on an empty disk gets to know the founding configuration as it was.
+        let isInstalled = ready.snapshotInstalled != nil
+        if isInstalled {
+            // A replica on an empty disk learns the group's original configuration from the snapshot.
             replicas[position].founding = founding
             check(envelope.snapshot.index > commit, "an old snapshot is installed")
             replicas[position].log =
@@ -95,15 +97,15 @@ extension ToyCluster {
                 + (keeps ? replicas[position].log.dropFirst(envelope.snapshot.entries.count) : [])
             installs += 1
         }
-        let dropped = isTaken && !keeps && last > envelope.snapshot.index ? envelope.snapshot.index.next : nil
+        let dropped = isInstalled && !keeps && last > envelope.snapshot.index ? envelope.snapshot.index.next : nil
         check(ready.snapshotDroppedFrom == dropped, "\(envelope.to) misreports the entries dropped")
         if dropped != nil { droppedSuffixes += 1 }
-        workOff(envelope.to, attached: nil)
-        return isTaken
+        processReady(envelope.to, attached: nil)
+        return isInstalled
     }
 
-    /// What a ready says of an installed snapshot.
-    mutating func takeSnapshot(at node: NodeID) {
+    /// Checks the `RaftReady` that reports an installed snapshot.
+    mutating func checkInstalledSnapshot(at node: NodeID) {
         guard let index = ready.snapshotInstalled else { return }
         let core = core(node)
         check(ready.commit == index && core.commit == index, "\(node) installs \(index) and commits something else")
@@ -113,7 +115,7 @@ extension ToyCluster {
 
     // MARK: Invariants
 
-    /// Appends name only what the log still has, and none goes where a snapshot is needed.
+    /// Checks that an append refers to no compacted entry and goes to no follower that needs a snapshot.
     mutating func checkAppend(_ order: OutgoingAppend, of node: NodeID) {
         let core = core(node)
         check(order.append.prevIndex >= core.baseIndex, "\(node) sends what it has compacted")

@@ -5,19 +5,19 @@ import Raft
 /// step.
 struct ToyCluster {
     let group: GroupID
-    /// All there are, members or not.
+    /// All nodes, including non-members.
     let nodes: [NodeID]
-    /// The configuration of the group's creation.
+    /// The configuration with which the group was created.
     let founding: RaftConfiguration
     var replicas: [ToyReplica]
     var network: [Envelope] = []
     /// Snapshots under way.
     var snapshots: [SnapshotEnvelope] = []
-    /// Nodes whose disks lost records: they neither vote nor count, and copies of theirs may be gone.
+    /// Nodes whose disks lost records. They do not vote or count towards a commit, and may lack acknowledged entries.
     var doubtful: [NodeID] = []
     /// Broken invariants; empty in a correct run.
     var failures: [String] = []
-    /// What happened, in words; recorded for scripts only.
+    /// A text trace of the events, recorded only for scripts.
     var trace: [String]?
 
     /// The log as committed by anyone so far.
@@ -27,8 +27,8 @@ struct ToyCluster {
     private var leaders: [Term: NodeID] = [:]
     private var votes: [NodeID: [Term: NodeID]] = [:]
     private var requests: [NodeID: [Term: Vote]] = [:]
-    /// Outstanding reads: what was committed anywhere when the read began.
-    private var readFloors: [UInt64: LogIndex] = [:]
+    /// For each outstanding read, the highest index that was committed anywhere when the read began.
+    private var minReadIndexes: [UInt64: LogIndex] = [:]
     private(set) var answeredReads: [UInt64] = []
     private(set) var failedReads: [UInt64] = []
     private(set) var truncations = 0
@@ -36,9 +36,9 @@ struct ToyCluster {
     private(set) var changes = 0
     private(set) var promotions = 0
     private(set) var truncatedChanges = 0
-    /// Disks of nodes that were no members, replaced by empty ones.
+    /// The number of non-members' disks that were replaced by empty ones.
     var replacedDisks = 0
-    /// Compactions, snapshots installed, and those of them before which entries were dropped.
+    /// Counts of compactions, installed snapshots, and installations that dropped a log suffix.
     var compactions = 0
     var installs = 0
     var droppedSuffixes = 0
@@ -82,7 +82,7 @@ struct ToyCluster {
             isJoined: isJoined, mayLead: mayLead, hasRun: hasRun)
     }
 
-    /// Ends the process of `node`; the first `survivors` unfinished writes reach the disk although nobody was told.
+    /// Crashes `node`. The first `survivors` unfinished writes reach the disk without being reported as durable.
     mutating func crash(_ node: NodeID, survivors: Int = 0) {
         let position = position(of: node)
         for write in replicas[position].writes.prefix(survivors) { replicas[position].disk.apply(write) }
@@ -91,23 +91,23 @@ struct ToyCluster {
     }
 
     mutating func restart(_ node: NodeID) {
-        let isSound = !doubtful.contains(node)
-        restore(node, disk: replicas[position(of: node)].disk, mayVote: isSound, mayLead: isSound, hasRun: true)
+        let isIntact = !doubtful.contains(node)
+        restore(node, disk: replicas[position(of: node)].disk, mayVote: isIntact, mayLead: isIntact, hasRun: true)
     }
 
-    /// Gives the core of `node` an input and works off what comes out.
+    /// Applies an input to the core of `node` and processes the resulting `RaftReady`.
     mutating func input(_ node: NodeID, _ body: (inout RaftCore, inout RaftReady) -> Void) {
         let position = position(of: node)
         guard replicas[position].isUp else { return }
         body(&replicas[position].core, &ready)
-        workOff(node, attached: nil)
+        processReady(node, attached: nil)
     }
 
     mutating func propose(_ node: NodeID, count: UInt64 = 1) {
         input(node) { core, ready in _ = core.propose(count: count, into: &ready) }
     }
 
-    /// Returns why it was refused.
+    /// Proposes a configuration. Returns the reason if the core refuses it.
     @discardableResult
     mutating func change(_ node: NodeID, to configuration: RaftConfiguration) -> ConfigurationRefusal? {
         let core = core(node)
@@ -131,7 +131,7 @@ struct ToyCluster {
         guard replicas[position(of: node)].isUp else { return }
         lastRead += 1
         let context = lastRead
-        readFloors[context] = LogIndex(UInt64(committed.count))
+        minReadIndexes[context] = LogIndex(UInt64(committed.count))
         input(node) { core, ready in core.readIndex(context: context, into: &ready) }
     }
 
@@ -143,7 +143,7 @@ struct ToyCluster {
         if case .append = envelope.message, replicas[target].isInstalling { return }
         replicas[target].core.receive(
             envelope.message, from: envelope.from, configurations: envelope.configurations, into: &ready)
-        workOff(envelope.to, attached: envelope)
+        processReady(envelope.to, attached: envelope)
     }
 
     /// Finishes the oldest write of `node`, and tells its core.
@@ -161,13 +161,13 @@ struct ToyCluster {
             let through = first + UInt64(write.entries.count - 1)
             replicas[position].core.durable(term: last.term, through: through, into: &ready)
         }
-        workOff(node, attached: nil)
+        processReady(node, attached: nil)
         if write.snapshot != nil { snapshotWritten(write, at: node) }
     }
 
     // MARK: The caller's part
 
-    mutating func workOff(_ node: NodeID, attached: Envelope?) {
+    mutating func processReady(_ node: NodeID, attached: Envelope?) {
         let position = position(of: node)
         let commitBefore = replicas[position].knownCommit
         replicas[position].knownCommit = ready.commit ?? commitBefore
@@ -186,7 +186,7 @@ struct ToyCluster {
             check(count + 1 == persist.lowerBound.rawValue, "\(node) persists \(persist.lowerBound) after \(count)")
             replicas[position].log += write.entries
         }
-        takeSnapshot(at: node)
+        checkInstalledSnapshot(at: node)
         write.messages = ready.sendAfterDurable
         let isWrite = write.hardState != nil || write.first != nil
         check(isWrite || write.messages.isEmpty, "\(node) waits for a write that does not exist")
@@ -240,7 +240,7 @@ struct ToyCluster {
 
     // MARK: Invariants
 
-    /// Another replica goes by this node's number from now on.
+    /// Forgets the votes of `node`, whose ID now belongs to a new replica.
     mutating func forgetVotes(of node: NodeID) { (votes[node], requests[node]) = (nil, nil) }
 
     /// Votes are unique per node and term, across restarts.
@@ -250,7 +250,7 @@ struct ToyCluster {
         check(earlier == nil || earlier == vote, "\(node) voted twice in \(hardState.term)")
     }
 
-    /// What a message promises is on the sender's disk when it leaves.
+    /// Checks that the state which a message promises is durable before the message is sent.
     private mutating func checkSent(_ message: RaftMessage, by node: NodeID, to target: NodeID) {
         let disk = replicas[position(of: node)].disk
         switch message {
@@ -291,12 +291,12 @@ struct ToyCluster {
     }
 
     private mutating func checkResults(of node: NodeID) {
-        // Scripts forge messages; elsewhere nobody breaks the rules.
+        // Only scripts forge messages, so any other run must report no violation.
         if trace == nil { failures += ready.violations.map { "\(node) reports \($0)" } }
         for answer in ready.readable {
             answeredReads.append(answer.context)
-            let floor = readFloors[answer.context] ?? .zero
-            check(answer.index >= floor, "read \(answer.context) at \(answer.index) misses \(floor)")
+            let minIndex = minReadIndexes[answer.context] ?? .zero
+            check(answer.index >= minIndex, "read \(answer.context) at \(answer.index) misses \(minIndex)")
         }
         failedReads += ready.failedReads
         if let leader = ready.leader {
@@ -321,14 +321,14 @@ struct ToyCluster {
             check(earlier == nil || earlier == node, "two leaders in \(core.term)")
             if earlier == nil {
                 // Late votes can elect a leader after a later term has committed more (Raft paper, figure 3).
-                let owed = committed.prefix(commitTerms.lastIndex { $0 <= core.term }.map { $0 + 1 } ?? 0)
-                check(replica.log.starts(with: owed), "\(node) leads in \(core.term) without a committed entry")
+                let required = committed.prefix(commitTerms.lastIndex { $0 <= core.term }.map { $0 + 1 } ?? 0)
+                check(replica.log.starts(with: required), "\(node) leads in \(core.term) without a committed entry")
             }
         }
         if core.commit > commitBefore { checkCommit(of: node, replica) }
     }
 
-    /// What the log says, from the newest one up to the base on.
+    /// Returns the configurations in the replica's log, starting with the one in effect at the base index.
     private func expectedConfigurations(of replica: ToyReplica) -> [IndexedConfiguration] {
         var placed = [IndexedConfiguration(index: .zero, configuration: replica.founding)]
         for (position, entry) in replica.log.enumerated() {
@@ -354,7 +354,7 @@ struct ToyCluster {
         let entry = replica.log[count - 1]
         let configuration = replica.core.configuration
         let holders = replicas.filter {
-            // What a lost disk acknowledged before the loss, it had.
+            // A node that later lost records did hold the entries that it acknowledged.
             configuration.voters.contains($0.core.id)
                 && (doubtful.contains($0.core.id) || $0.disk.holds(entry, at: LogIndex(UInt64(count))))
         }.count

@@ -1,11 +1,11 @@
 import Primitives
 import Raft
 
-/// An entry of the toy cluster: 0 is a no-op, everything else is unique.
+/// An entry of the toy cluster. Value 0 is a no-op, and every other value is unique.
 struct ToyEntry: Hashable {
     var term: Term
     var value: UInt64
-    /// The configuration that the entry brings, if it does.
+    /// Set in a configuration entry.
     var configuration: RaftConfiguration?
 }
 
@@ -24,7 +24,7 @@ struct ToySnapshot: Hashable {
     var entries: [ToyEntry]
 
     var index: LogIndex { LogIndex(UInt64(entries.count)) }
-    /// The last configuration; nil for the founding one.
+    /// The last configuration entry, or nil if the initial configuration still applies.
     var configuration: IndexedConfiguration? { entries.configurations(from: LogIndex(1)).last }
     var term: Term { entries.last?.term ?? .zero }
 }
@@ -37,13 +37,13 @@ struct SnapshotEnvelope: Hashable {
     var snapshot: ToySnapshot
 }
 
-/// What one ready hands to the disk, or the record that makes a snapshot current.
+/// The disk write of one `RaftReady`, or the record that makes a snapshot current.
 struct DiskWrite {
     var hardState: HardState?
     var truncateFrom: LogIndex?
     var first: LogIndex?
     var entries: [ToyEntry] = []
-    /// Leaves when the write is done.
+    /// The messages to send once the write is durable.
     var messages: [RaftOutgoing] = []
     /// A snapshot that becomes current.
     var snapshot: ToySnapshot?
@@ -97,16 +97,16 @@ struct ToyDisk {
 /// One node: the core, the entries in memory, a disk with unfinished writes.
 struct ToyReplica {
     var core: RaftCore
-    /// The configuration without any entry: that of the group's creation, as far as this replica can know it.
+    /// The configuration that applies before any configuration entry, as far as this replica knows it.
     var founding: RaftConfiguration
     /// The entry at index i is at i - 1. Those up to the core's base stand for the state machine.
     var log: [ToyEntry]
     var disk: ToyDisk
     var writes: [DiskWrite] = []
     var isUp = true
-    /// The commit index as its readies told it.
+    /// The last commit index that a `RaftReady` reported.
     var knownCommit: LogIndex
-    /// A received snapshot becomes current on disk: the core gets no append meanwhile.
+    /// Whether a received snapshot is being written. The core gets no appends during that time.
     var isInstalling: Bool { writes.contains { $0.received != nil } }
 
     init(

@@ -29,15 +29,15 @@ extension Append {
 extension AppendReply {
     var words: String {
         let read = readContext == 0 ? "" : " read \(readContext)"
-        let worth = mayVote ? "" : " uncounted"
+        let uncounted = mayVote ? "" : " uncounted"
         return isAccepted
-            ? "accepted \(term) durable \(index) matches \(hintIndex)\(read)\(worth)"
-            : "rejected \(term) at \(index) hint \(hintIndex)/\(hintTerm)\(read)\(worth)"
+            ? "accepted \(term) durable \(index) matches \(hintIndex)\(read)\(uncounted)"
+            : "rejected \(term) at \(index) hint \(hintIndex)/\(hintTerm)\(read)\(uncounted)"
     }
 }
 
 extension ToyCluster {
-    /// Notes what a ready asks of the disk and the machine; messages are noted when they leave.
+    /// Traces the actions that `ready` requests. Messages are traced when they are sent.
     mutating func describe(_ ready: RaftReady, of node: NodeID) {
         guard trace != nil else { return }
         if let role = ready.role { note("  \(node) is \(role)") }
@@ -61,7 +61,7 @@ extension ToyCluster {
         for violation in ready.violations { note("  \(node) reports \(violation)") }
     }
 
-    /// One line on a replica.
+    /// Returns a one-line summary of a replica.
     func status(of node: NodeID) -> String {
         let replica = replicas[position(of: node)]
         guard replica.isUp else { return "  \(node) down, disk \(replica.disk.log.count) entries" }
