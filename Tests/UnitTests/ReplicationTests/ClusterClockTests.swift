@@ -2,13 +2,13 @@ import Primitives
 import Replication
 import Testing
 
-/// The time of most clocks.
+/// The cluster time, which is the median of the nodes' wall clocks.
 @Suite struct ClusterClockTests {
     private static let start = Instant.zero + .seconds(10)
-    private static let right = WallTime(milliseconds: 1_800_000_000_000)
+    private static let correct = WallTime(milliseconds: 1_800_000_000_000)
 
     private static func wall(_ lead: Int64) -> WallTime {
-        WallTime(milliseconds: UInt64(Int64(right.milliseconds) + lead))
+        WallTime(milliseconds: UInt64(Int64(correct.milliseconds) + lead))
     }
 
     @Test(
@@ -16,7 +16,7 @@ import Testing
             ([0], 0), ([20, 0], 0), ([-20, 0], -20), ([20, 0, 1], 1), ([0, 20, 1], 1), ([0, 30, 20, 1], 1),
             ([-20, 0, 1], 0), ([30, 20, 0, 1, 2], 2),
         ] as [([Int64], Int64)])
-    func theMiddleClockCounts(leads: [Int64], expected: Int64) {
+    func clusterTimeIsMedianOfNodeClocks(leads: [Int64], expected: Int64) {
         let minute: Int64 = 60_000
         var clock = ClusterClock()
         clock.size = leads.count
@@ -31,23 +31,23 @@ import Testing
         #expect(clock[ClusterClockTests.start + .seconds(5)] == ClusterClockTests.wall(expected * minute + 5_000))
     }
 
-    /// The last heartbeat of a node is looked at again and again.
-    @Test func aHeartbeatIsOfOneMoment() {
+    /// The caller records a node's last heartbeat repeatedly.
+    @Test func rerecordingSameHeartbeatDoesNotShiftTime() {
         var clock = ClusterClock()
-        clock.record(ClusterClockTests.right, at: ClusterClockTests.start)
+        clock.record(ClusterClockTests.correct, at: ClusterClockTests.start)
         for second in 0..<5 as Range<UInt64> {
             clock.record(
-                ClusterClockTests.right, of: NodeID(2), sequence: 7, at: ClusterClockTests.start + .seconds(second))
+                ClusterClockTests.correct, of: NodeID(2), sequence: 7, at: ClusterClockTests.start + .seconds(second))
         }
         #expect(clock.error == 0)
         clock.record(.zero, of: NodeID(2), sequence: 8, at: ClusterClockTests.start)
         #expect(clock[ClusterClockTests.start] == .zero)
         clock.forget(NodeID(2))
-        #expect(clock[ClusterClockTests.start] == ClusterClockTests.right)
+        #expect(clock[ClusterClockTests.start] == ClusterClockTests.correct)
     }
 
     /// Delays do not end early because a heartbeat was slow.
-    @Test func theQuickestHeartbeatCounts() {
+    @Test func leastDelayedHeartbeatDeterminesPeerClock() {
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
@@ -57,55 +57,55 @@ import Testing
             let expected: Int64 = sequence == 0 ? -30 : -4
             #expect(clock[start] == ClusterClockTests.wall(expected))
         }
-        // Somebody sets it back.
+        // The peer's clock is set back.
         clock.record(ClusterClockTests.wall(-5_000), of: NodeID(2), sequence: 9, at: start)
         #expect(clock[start] == ClusterClockTests.wall(-5_000))
     }
 
-    /// Heartbeats are old when they are read, the first ones most: where all clocks are right, no life is cut short by
-    /// a time that lags and then catches up.
+    /// Heartbeats are read late, especially the first ones. If all clocks are correct, the cluster time must not lag
+    /// and then catch up, because that would expire messages early.
     @Test(arguments: [[10, 0], [18, 7, 1], [0, 400, 3], [1_000, 0]] as [[Int64]], [1, 2])
-    func lateHeartbeatsDoNotHoldBackARightClock(ages: [Int64], heard: UInt16) {
+    func delayedHeartbeatsDoNotMakeCorrectClockLag(ages: [Int64], heard: UInt16) {
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
-        clock.record(ClusterClockTests.right, at: start)
+        clock.record(ClusterClockTests.correct, at: start)
         for (sequence, age) in ages.enumerated() {
             for node in 1...heard {
                 clock.record(ClusterClockTests.wall(-age), of: NodeID(node + 1), sequence: UInt64(sequence), at: start)
-                #expect(clock[start] == ClusterClockTests.right)
+                #expect(clock[start] == ClusterClockTests.correct)
             }
         }
     }
 
-    /// No heartbeat arrives before it is sent, and its age explains a second at most.
+    /// A heartbeat cannot arrive before it is sent, and its delay accounts for at most one second.
     @Test(arguments: [-1_001, -20, 1_001] as [Int64])
-    func aClockThatIsKnownToBeWrongDoesNotCount(lead: Int64) {
+    func provablyWrongLocalClockIsIgnored(lead: Int64) {
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
         clock.record(ClusterClockTests.wall(lead), at: start)
-        for node in [NodeID(2), NodeID(3)] { clock.record(ClusterClockTests.right, of: node, sequence: 1, at: start) }
-        #expect(clock[start] == ClusterClockTests.right && clock.error == lead)
+        for node in [NodeID(2), NodeID(3)] { clock.record(ClusterClockTests.correct, of: node, sequence: 1, at: start) }
+        #expect(clock[start] == ClusterClockTests.correct && clock.error == lead)
     }
 
-    /// Who hears nobody has no say, and goes on as it was.
-    @Test func aMajorityIsNeeded() {
+    /// The time is unknown until a majority is heard. If a peer goes away, the last known time continues.
+    @Test func clusterTimeNeedsMajority() {
         let start = ClusterClockTests.start
         var clock = ClusterClock()
         clock.size = 3
         clock.record(ClusterClockTests.wall(90_000), at: start)
         #expect(!clock.isKnown)
-        clock.record(ClusterClockTests.right, of: NodeID(2), sequence: 1, at: start)
-        #expect(clock.isKnown && clock[start] == ClusterClockTests.right && clock.error == 90_000)
+        clock.record(ClusterClockTests.correct, of: NodeID(2), sequence: 1, at: start)
+        #expect(clock.isKnown && clock[start] == ClusterClockTests.correct && clock.error == 90_000)
         clock.forget(NodeID(2))
-        #expect(clock[start] == ClusterClockTests.right)
-        // One of an older release is heard, and does not tell.
+        #expect(clock[start] == ClusterClockTests.correct)
+        // A peer of an older release sends heartbeats without a wall time.
         clock.record(nil, of: NodeID(3), sequence: 1, at: start)
         #expect(clock[start] == ClusterClockTests.wall(90_000))
         var alone = ClusterClock()
         alone.size = 3
-        alone.record(ClusterClockTests.right, at: start)
-        #expect(!alone.isKnown && alone[start] == ClusterClockTests.right)
+        alone.record(ClusterClockTests.correct, at: start)
+        #expect(!alone.isKnown && alone[start] == ClusterClockTests.correct)
     }
 }

@@ -5,7 +5,7 @@ import Replication
 import Testing
 import Topology
 
-/// Each byte of a command is added; five seconds after the last one the sum is forgotten.
+/// A state machine that sums the bytes of its commands. The sum resets five seconds after the last command.
 private struct Counter: GroupState {
     static let initial = Counter()
     var appliedIndex = LogIndex.zero
@@ -70,10 +70,10 @@ private final class CounterService: MachineService {
     }
 }
 
-/// A state machine that the module does not know, beside a queue.
+/// Runs a custom state machine next to a queue.
 @Suite struct CounterTests {
     private let group = GroupID(1 << 40)
-    private let founding = GroupDescriptor(
+    private let descriptor = GroupDescriptor(
         members: ToyNodes.members, preferredLeader: NodeID(1), kind: CounterService.kind)
 
     private func counter(on shard: Shard) -> HostedCounter? {
@@ -96,7 +96,7 @@ private final class CounterService: MachineService {
         configuration.inlineStateLimit = inlineStateLimit
         let nodes = ToyNodes(configuration, services: [QueueService.self, CounterService.self])
         nodes.found()
-        for shard in nodes.shards { try shard.create(group, founding, now: nodes.now) }
+        for shard in nodes.shards { try shard.create(group, descriptor, now: nodes.now) }
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
         nodes.advance(milliseconds: 50)
         let queue = try #require(nodes.declareQueue())
@@ -106,7 +106,7 @@ private final class CounterService: MachineService {
         add(5, nodes)
         #expect(sums(nodes) == [10, 10, 10])
 
-        // Who was away gets the state, as the entries are gone.
+        // The disconnected node gets a snapshot, because the entries have been compacted.
         nodes.cut(NodeID(3))
         add(20, nodes)
         let base = nodes[1].inspector.base(of: group)
@@ -116,7 +116,7 @@ private final class CounterService: MachineService {
         #expect(sums(nodes) == [50, 50, 50])
         #expect(nodes.events[NodeID(3), default: []].contains(.snapshotInstalled(group, base, from: NodeID(1))))
 
-        // All start from their snapshots, before any has read an entry.
+        // All nodes restore their snapshots before any of them has read an entry.
         nodes.restart()
         #expect(sums(nodes).allSatisfy { (40...50).contains($0 ?? 0) })
         nodes.readAll()
@@ -131,7 +131,7 @@ private final class CounterService: MachineService {
 
     @Test func aGroupOfAnUnregisteredKindIsNotCreated() {
         let nodes = ToyNodes.registered()
-        let error = #expect(throws: UnknownGroupKind.self) { try nodes[1].create(group, founding, now: nodes.now) }
+        let error = #expect(throws: UnknownGroupKind.self) { try nodes[1].create(group, descriptor, now: nodes.now) }
         #expect(error?.description == "group \(group.rawValue) is of kind 200, which this release does not support")
         #expect(nodes[1].replicaState(of: group) == nil)
     }
@@ -139,7 +139,7 @@ private final class CounterService: MachineService {
     @Test func aStoredGroupOfAnUnregisteredKindIsRefusedAndKept() throws {
         let nodes = ToyNodes(services: [QueueService.self, CounterService.self])
         nodes.found()
-        for shard in nodes.shards { try shard.create(group, founding, now: nodes.now) }
+        for shard in nodes.shards { try shard.create(group, descriptor, now: nodes.now) }
         nodes.advance(milliseconds: 50)
         add(3, nodes)
 

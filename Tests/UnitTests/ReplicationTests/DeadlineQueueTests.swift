@@ -5,7 +5,7 @@ import Testing
 @Suite struct DeadlineQueueTests {
     private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
 
-    @Test func givesWhatIsDueInOrder() {
+    @Test func popsDueItemsInDeadlineOrder() {
         var queue = DeadlineQueue<String>()
         #expect(queue.next == .distantFuture)
         #expect(queue.pop(due: at(1_000)) == nil)

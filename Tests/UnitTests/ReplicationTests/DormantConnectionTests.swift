@@ -62,7 +62,7 @@ import Testing
         #expect(older.opened == [1, 1] && older.relayed.isEmpty)
     }
 
-    @Test func theFirstMessageOpensBothEndsOfOneConnection() throws {
+    @Test func firstMessageOpensConnectionOnBothEnds() throws {
         let sender = Node(of: 9)
         #expect(sender.tick().opened == [0, 0])
         sender.workers[1].shard.sendToGateway(of: NodeID(2), loop: 0, Bytes("hello"))

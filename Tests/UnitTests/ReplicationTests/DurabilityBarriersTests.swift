@@ -3,13 +3,13 @@ import Raft
 import Replication
 import Testing
 
-/// Each test is a dialogue of ticks and of the log's answers. A message is named by the term it carries.
+/// Each test alternates ticks with log completions. A message is identified by its term.
 @Suite struct DurabilityBarriersTests {
-    private func say(_ number: UInt64, in barriers: inout DurabilityBarriers) {
+    private func send(_ number: UInt64, in barriers: inout DurabilityBarriers) {
         barriers.add(.timeoutNow(Term(number)), to: NodeID(2), group: GroupID(number))
     }
 
-    /// Ends a tick as the shard does: what may go at once, then the ticket.
+    /// Ends a tick as the shard does. Returns the messages that can be sent at once, and the tick's ticket.
     private func tick(_ barriers: inout DurabilityBarriers, hasRecords: Bool) -> (now: [UInt64], ticket: UInt64) {
         let now = barriers.takeUnblocked(hasRecords: hasRecords).map(\.group.rawValue)
         return (now, barriers.close(hasRecords: hasRecords, now: .zero))
@@ -19,10 +19,10 @@ import Testing
         barriers.complete(through: ticket, now: .zero).messages.map(\.group.rawValue)
     }
 
-    @Test func withoutRecordsNothingWaits() {
+    @Test func messagesAreSentAtOnceWithoutPendingRecords() {
         var barriers = DurabilityBarriers()
-        say(1, in: &barriers)
-        say(2, in: &barriers)
+        send(1, in: &barriers)
+        send(2, in: &barriers)
         let end = tick(&barriers, hasRecords: false)
         #expect(end.now == [1, 2] && end.ticket == 0)
         #expect(barriers.isClear)
@@ -31,7 +31,7 @@ import Testing
 
     @Test func messagesWaitForTheRecordsOfTheirTick() {
         var barriers = DurabilityBarriers()
-        say(1, in: &barriers)
+        send(1, in: &barriers)
         let end = tick(&barriers, hasRecords: true)
         #expect(end.now == [] && end.ticket == 1)
         #expect(!barriers.isClear)
@@ -41,24 +41,24 @@ import Testing
         #expect(complete(1, in: &barriers) == [])
     }
 
-    /// A promise made while records are being written depends on them, although its own tick wrote nothing.
+    /// A message depends on the records that are still being written, even if its own tick wrote none.
     @Test func messagesWithoutRecordsWaitForTheLastOpenTicket() {
         var barriers = DurabilityBarriers()
-        say(1, in: &barriers)
+        send(1, in: &barriers)
         #expect(tick(&barriers, hasRecords: true).ticket == 1)
-        say(2, in: &barriers)
+        send(2, in: &barriers)
         #expect(tick(&barriers, hasRecords: true).ticket == 2)
-        say(3, in: &barriers)
+        send(3, in: &barriers)
         let end = tick(&barriers, hasRecords: false)
         #expect(end.now == [] && end.ticket == 0)
         #expect(complete(1, in: &barriers) == [1])
         #expect(complete(2, in: &barriers) == [2, 3])
     }
 
-    @Test func oneAnswerCompletesAllEarlierTickets() {
+    @Test func completionCoversAllEarlierTickets() {
         var barriers = DurabilityBarriers()
         for number in UInt64(1)...4 {
-            say(number, in: &barriers)
+            send(number, in: &barriers)
             #expect(tick(&barriers, hasRecords: true).ticket == number)
         }
         #expect(complete(3, in: &barriers) == [1, 2, 3])
@@ -84,7 +84,7 @@ import Testing
         #expect(barriers.complete(through: 2, now: .zero).notices.count == 1)
     }
 
-    @Test func entriesCountUntilTheyAreDurable() {
+    @Test func entryBytesAreCountedUntilDurable() {
         var barriers = DurabilityBarriers()
         barriers.add(entryBytes: 100)
         #expect(tick(&barriers, hasRecords: true).ticket == 1)
@@ -101,18 +101,18 @@ import Testing
     @Test func messagesBeyondTheLimitAreDropped() {
         var barriers = DurabilityBarriers()
         #expect(tick(&barriers, hasRecords: true).ticket == 1)
-        for number in 0..<UInt64(DurabilityBarriers.messageLimit) + 9 { say(number, in: &barriers) }
+        for number in 0..<UInt64(DurabilityBarriers.messageLimit) + 9 { send(number, in: &barriers) }
         #expect(tick(&barriers, hasRecords: false).ticket == 0)
         #expect(complete(1, in: &barriers).count == DurabilityBarriers.messageLimit)
-        say(1, in: &barriers)
+        send(1, in: &barriers)
         #expect(tick(&barriers, hasRecords: false).now == [1])
     }
 
-    /// Random ticks and answers: nothing is said early, lost, repeated, or out of order.
-    @Test(arguments: UInt64(1)...20) func nothingIsSaidEarlyOrLost(_ seed: UInt64) {
+    /// With random ticks and completions, no message is sent early, lost, duplicated or reordered.
+    @Test(arguments: UInt64(1)...20) func messagesAreNeverSentEarlyOrLost(_ seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var barriers = DurabilityBarriers()
-        var said: [UInt64] = []
+        var sent: [UInt64] = []
         var next: UInt64 = 1
         var submitted: UInt64 = 0
         var durable: UInt64 = 0
@@ -121,7 +121,7 @@ import Testing
         for _ in 0..<300 {
             let first = next
             for _ in 0..<random.next(below: 3) {
-                say(next, in: &barriers)
+                send(next, in: &barriers)
                 next += 1
             }
             let end = tick(&barriers, hasRecords: random.oneIn(2))
@@ -131,23 +131,23 @@ import Testing
             }
             for message in first..<next { needs[message] = submitted }
             #expect(end.now.isEmpty || durable == submitted)
-            said += end.now
+            sent += end.now
             guard submitted > durable, random.oneIn(2) else { continue }
             durable += 1 + random.next(below: submitted - durable)
             let released = complete(durable, in: &barriers)
             #expect(released.allSatisfy { needs[$0, default: .max] <= durable })
-            said += released
+            sent += released
         }
-        said += complete(submitted, in: &barriers)
-        #expect(said == Array(1..<next))
+        sent += complete(submitted, in: &barriers)
+        #expect(sent == Array(1..<next))
         #expect(barriers.isClear)
     }
 
-    @Test func aCopyThatIsGivenUpLeavesNothingForTheNext() {
+    @Test func forgettingGroupDropsItsMessagesAndNotices() {
         var barriers = DurabilityBarriers()
         for isClosed in [true, false] {
             for number: UInt64 in [1, 2] {
-                say(number, in: &barriers)
+                send(number, in: &barriers)
                 barriers.add(.entries(GroupID(number), term: Term(1), through: LogIndex(5)))
             }
             if isClosed { _ = tick(&barriers, hasRecords: true) }
@@ -155,7 +155,7 @@ import Testing
         barriers.forget(GroupID(1))
         let due = barriers.complete(through: tick(&barriers, hasRecords: true).ticket, now: .zero)
         #expect(due.messages.map(\.group.rawValue) == [2, 2])
-        let told: [GroupID?] = due.notices.map { if case .entries(let group, _, _) = $0 { group } else { nil } }
-        #expect(told == [GroupID(2), GroupID(2)])
+        let notified: [GroupID?] = due.notices.map { if case .entries(let group, _, _) = $0 { group } else { nil } }
+        #expect(notified == [GroupID(2), GroupID(2)])
     }
 }

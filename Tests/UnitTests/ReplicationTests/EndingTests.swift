@@ -8,9 +8,9 @@ import Replication
 import Testing
 import Topology
 
-/// Queues that live on one node alone, and queues that go by themselves.
+/// The lifetime of transient (node-local), auto-delete and expiring queues.
 @Suite struct EndingTests {
-    private func founded(knowing level: FeatureLevel = .first) -> ToyNodes {
+    private func makeCluster(knowing level: FeatureLevel = .first) -> ToyNodes {
         let nodes = ToyNodes()
         for node in ToyNodes.nodes where level > .first { nodes.levels[node] = level }
         nodes.found()
@@ -31,8 +31,8 @@ import Topology
         nodes[1].topology.queue(group: queue.group) != nil
     }
 
-    @Test func aNewLeaderDoesNotCountAgainWhatLeftBeforeItsTime() throws {
-        let nodes = founded()
+    @Test func newLeaderDoesNotRecountPurgedMessages() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue())
         let client = ToyClient(queue, nodes)
         client.publish("a")
@@ -44,8 +44,8 @@ import Topology
         #expect(nodes.shards.map(\.queues.departures.quorum.purged) == [1, 0, 0])
     }
 
-    @Test func aStartDoesNotCountAgainWhatItReplays() throws {
-        let nodes = founded()
+    @Test func replayDoesNotRecountPurgedMessages() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue())
         let client = ToyClient(queue, nodes)
         client.publish("a")
@@ -58,9 +58,8 @@ import Topology
         #expect(nodes.shards.map(\.queues.departures.quorum.purged) == [0, 0, 0])
     }
 
-    /// Somebody sets the clocks of all nodes back.
-    @Test func messagesExpireInTimeWhateverClocksSay() throws {
-        let nodes = founded()
+    @Test func messagesExpireOnTimeAfterClocksAreSetBack() throws {
+        let nodes = makeCluster()
         nodes.clockStart = 7_200_000
         let queue = try #require(nodes.declareQueue(arguments: ["x-message-ttl": .int(1_000)]))
         let client = ToyClient(queue, nodes)
@@ -74,9 +73,9 @@ import Topology
         #expect(nodes[1].queues.machine(of: queue.group)?.messagesReady == 0)
     }
 
-    /// Both changes of the metadata are applied before the queue has heard of the first.
-    @Test func aPolicyThatWasTakenBackDoesNotStay() throws {
-        let nodes = founded()
+    /// Both metadata changes are applied before the queue has applied the first one.
+    @Test func quicklyDeletedPolicyDoesNotStayInEffect() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue())
         let client = ToyClient(queue, nodes)
         let policy = PolicyRecord(
@@ -95,7 +94,7 @@ import Topology
     // MARK: One member
 
     @Test func aTransientQueueIsServedByItsOwnerAndNeedsNoDisk() throws {
-        let nodes = founded()
+        let nodes = makeCluster()
         nodes.stalled = [NodeID(2)]
         let queue = try #require(nodes.declareQueue(placement: transient(2)))
         #expect([1, 2, 3].map { nodes[$0].replicaGroups.contains(queue.group) } == [false, true, false])
@@ -111,8 +110,8 @@ import Topology
         #expect(nodes[2].inspector.locations(of: queue.group).count > 2)
     }
 
-    @Test func aTransientQueueLeavesNothing() throws {
-        let nodes = founded()
+    @Test func deletingTransientQueueWritesRemovalRecord() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(placement: transient(1)))
         _ = nodes[1].propose(.deleteQueue(vhost: "v", name: "q", expected: nil), now: nodes.now)
         nodes.settle()
@@ -124,8 +123,8 @@ import Topology
         }
     }
 
-    /// What an earlier process left on the disk is given up before anybody can ask for it.
-    @Test func aStartServesNoTransientQueueOfAnEarlierOne() throws {
+    /// Recovery removes the earlier process's transient queue before any client can reach it.
+    @Test func restartRemovesTransientQueuesOfPreviousProcess() throws {
         let group = GroupID(40)
         let descriptor = GroupDescriptor(
             members: [GroupDescriptor.Member(node: NodeID(1), store: ToyNodes.store(NodeID(1)))],
@@ -146,9 +145,10 @@ import Topology
         }
     }
 
-    /// Whoever publishes to them would wait for ever.
-    @Test(arguments: [FeatureLevel.first, .newest]) func theQueuesOfALostNodeGo(level: FeatureLevel) throws {
-        let nodes = founded(knowing: level)
+    /// Otherwise publishers to those queues would wait forever.
+    @Test(arguments: [FeatureLevel.first, .newest])
+    func transientQueuesOfUnreachableNodeAreDeleted(level: FeatureLevel) throws {
+        let nodes = makeCluster(knowing: level)
         let queue = try #require(nodes.declareQueue(placement: transient(3)))
         let other = try #require(nodes.declareQueue("other"))
         nodes.cut(NodeID(3))
@@ -156,7 +156,7 @@ import Topology
         #expect(exists(queue, nodes))
         nodes.advance(seconds: level == .first ? 2 : 5)
         #expect(!exists(queue, nodes) && exists(other, nodes))
-        // It was only cut off, and goes on.
+        // The node was only partitioned and keeps running.
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 500)
         #expect(!nodes[3].replicaGroups.contains(queue.group))
@@ -165,8 +165,8 @@ import Topology
     }
 
     @Test(arguments: [true, false])
-    func aQueueThatIsDeclaredAgainGoesSoonerIfNobodyHearsItsNode(isHeard: Bool) throws {
-        let nodes = founded(knowing: .newest)
+    func redeclaringDeletesTransientQueueEarlyIfOwnerIsUnreachable(isHeard: Bool) throws {
+        let nodes = makeCluster(knowing: .newest)
         let claimed = try #require(nodes.declareQueue(placement: transient(3)))
         let other = try #require(nodes.declareQueue("other", placement: transient(3)))
         if isHeard { nodes.cutLink(NodeID(1), NodeID(3)) } else { nodes.cut(NodeID(3)) }
@@ -178,8 +178,8 @@ import Topology
         #expect(exists(claimed, nodes) == isHeard && exists(other, nodes))
     }
 
-    @Test func aClaimEndsWhenTheNodeReturns() throws {
-        let nodes = founded(knowing: .newest)
+    @Test func earlyDeletionIsCancelledWhenOwnerReturns() throws {
+        let nodes = makeCluster(knowing: .newest)
         let queue = try #require(nodes.declareQueue(placement: transient(3)))
         nodes.cut(NodeID(3))
         nodes.declareQueue(placement: transient(1))
@@ -190,10 +190,10 @@ import Topology
         #expect(exists(queue, nodes))
     }
 
-    // MARK: Queues that go by themselves
+    // MARK: Auto-delete and expiry
 
-    @Test func anAutoDeleteQueueGoesWithItsLastConsumer() throws {
-        let nodes = founded()
+    @Test func autoDeleteQueueIsDeletedAfterLastConsumer() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(autoDelete: true, placement: transient(1)))
         let client = ToyClient(queue, nodes)
         client.publish("a")
@@ -207,9 +207,9 @@ import Topology
         #expect(!exists(queue, nodes) && client.isGone)
     }
 
-    /// Whoever declares it then gets a new one, and not one that is about to go.
-    @Test func anAutoDeleteQueueWithoutItsLastConsumerAnswersNobody() throws {
-        let nodes = founded()
+    /// A client that declares the queue now must get a new queue, not the one that is being deleted.
+    @Test func autoDeleteQueuePendingDeletionIgnoresStatusRequests() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(autoDelete: true, placement: transient(1)))
         let client = ToyClient(queue, nodes)
         client.attach()
@@ -224,9 +224,9 @@ import Topology
         #expect(client.isGone && client.answered == [1])
     }
 
-    /// The consumer's channel ends before anybody hears that it had begun.
-    @Test func aConsumerOfAMomentWasOne() throws {
-        let nodes = founded()
+    /// The consumer's channel closes before the attach is confirmed.
+    @Test func shortLivedConsumerTriggersAutoDelete() throws {
+        let nodes = makeCluster()
         let queue = try #require(nodes.declareQueue(autoDelete: true, placement: transient(1)))
         let client = ToyClient(queue, nodes)
         client.run()
@@ -238,7 +238,7 @@ import Topology
 
     @Test(arguments: [true, false], [FeatureLevel.first, .newest])
     func anUnusedQueueExpires(isReplicated: Bool, level: FeatureLevel) throws {
-        let nodes = founded(knowing: level)
+        let nodes = makeCluster(knowing: level)
         let queue = try #require(
             nodes.declareQueue(
                 arguments: ["x-expires": .int(1_000)], placement: isReplicated ? ToyNodes.everywhere : transient(1)))
@@ -256,15 +256,15 @@ import Topology
         client.detach()
         nodes.advance(milliseconds: 900)
         #expect(exists(queue, nodes))
-        // Publishing is no use.
+        // Publishing does not count as use.
         client.publish("a")
         nodes.advance(milliseconds: 200)
         #expect(!exists(queue, nodes) && client.isGone)
     }
 
-    /// Its end was proposed, and is lost with the leadership.
-    @Test func aQueueExpiresWhoeverLeadsMeanwhile() throws {
-        let nodes = founded(knowing: .newest)
+    /// The queue's deletion is proposed, and the proposal is lost in a leader change.
+    @Test func queueExpiresAfterItsDeletionProposalIsLost() throws {
+        let nodes = makeCluster(knowing: .newest)
         let queue = try #require(nodes.declareQueue(arguments: ["x-expires": .int(1_000)]))
         nodes.stalled = [NodeID(2), NodeID(3)]
         nodes.advance(milliseconds: 1_100)
@@ -277,8 +277,8 @@ import Topology
         #expect(!exists(queue, nodes))
     }
 
-    @Test(arguments: [FeatureLevel.first, .newest]) func theNextLeaderLetsAQueueExpire(level: FeatureLevel) throws {
-        let nodes = founded(knowing: level)
+    @Test(arguments: [FeatureLevel.first, .newest]) func newLeaderExpiresUnusedQueue(level: FeatureLevel) throws {
+        let nodes = makeCluster(knowing: level)
         let queue = try #require(nodes.declareQueue(arguments: ["x-expires": .int(1_000)]))
         nodes.advance(milliseconds: 500)
         nodes.cut(NodeID(1))

@@ -16,7 +16,7 @@ import Testing
         #expect((4...6).allSatisfy { tail[LogIndex($0)]?.index == LogIndex($0) })
     }
 
-    @Test func anEmptyTailKnowsWhatComesNext() {
+    @Test func emptyTailKeepsNextIndex() {
         let tail = EntryTail(next: LogIndex(9))
         #expect(tail.isEmpty && tail.first == LogIndex(9) && tail.end == LogIndex(9))
     }
@@ -41,8 +41,8 @@ import Testing
         #expect(tail.truncate(from: LogIndex(9)) == 0 && tail.end == LogIndex(8))
     }
 
-    /// The older entries of the log are on disk only: the suffix goes with all that is here.
-    @Test func truncatesBeforeItsFirst() {
+    /// The older entries are only on disk, so the truncation empties the tail.
+    @Test func truncatingBeforeFirstIndexEmptiesTail() {
         var tail = tail(4...6)
         #expect(tail.truncate(from: LogIndex(2)) == 3 * entry(4).bytes.count)
         #expect(tail.isEmpty && tail.first == LogIndex(2) && tail.end == LogIndex(2))
@@ -52,7 +52,7 @@ import Testing
 }
 
 @Suite struct EntryCacheBudgetTests {
-    @Test func namesTheOldest() {
+    @Test func reportsOldestEntryForEviction() {
         var budget = EntryCacheBudget(limit: 100)
         budget.added(60, group: GroupID(1), index: LogIndex(1), term: Term(1))
         budget.added(40, group: GroupID(2), index: LogIndex(9), term: Term(1))
@@ -66,7 +66,7 @@ import Testing
         #expect(budget.oldest?.group == GroupID(2))
     }
 
-    /// Entries that went with snapshots must not be remembered for ever, behind one that stays.
+    /// Items for compacted entries must not accumulate after an older item that is still cached.
     @Test func staleItemsAreSweptOut() {
         var budget = EntryCacheBudget(limit: .max)
         budget.added(1, group: GroupID(1), index: LogIndex(1), term: Term(1))

@@ -22,7 +22,7 @@ import Testing
         return found
     }
 
-    @Test func takesEntriesInOrderOnly() {
+    @Test func acceptsOnlyConsecutiveEntries() {
         var locations = filled(3)
         let isTaken = [locations.append(location(3)), locations.append(location(5))]
         #expect(isTaken == [false, false])
@@ -31,7 +31,7 @@ import Testing
         #expect(locations[LogIndex(0)] == nil && locations[LogIndex(4)] == nil)
     }
 
-    @Test func truncationGivesBackWhatItDrops() {
+    @Test func truncationReturnsDroppedLocations() {
         var locations = filled(5)
         let dropped = [locations.truncate(from: LogIndex(4)), locations.truncate(from: LogIndex(4))]
         #expect(dropped.map { $0.map(\.index.rawValue) } == [[4, 5], []])
@@ -41,8 +41,8 @@ import Testing
         #expect(locations[LogIndex(4)]?.term == Term(2))
     }
 
-    /// Of the queue's entries the newest are in memory, and not on the disk yet.
-    @Test func whatIsNotHereHasNoBytes() {
+    /// The queue's newest entries are in memory and have no disk location yet.
+    @Test func byteCountExcludesEntriesWithoutLocation() {
         var locations = filled(10)
         let live = LogIndex(9)...LogIndex(12)
         #expect(locations.byteCount(in: [live]) == 19)
@@ -53,7 +53,7 @@ import Testing
         #expect(isTaken && locations.byteCount(in: [live]) == 30)
     }
 
-    @Test func aSnapshotKeepsWhatIsLive() {
+    @Test func compactionKeepsLiveEntries() {
         var locations = filled(10)
         let dropped = locations.compact(
             through: LogIndex(8), live: [LogIndex(2)...LogIndex(3), LogIndex(6)...LogIndex(6)])
@@ -75,7 +75,7 @@ import Testing
         #expect(all(locations) == [3, 10] && locations.byteCount == 13)
     }
 
-    @Test func anInstalledSnapshotTakesTheLogsPlace() {
+    @Test func installedSnapshotReplacesLog() {
         var locations = filled(6)
         let dropped = locations.install(
             through: LogIndex(20), live: [location(2), location(15, segment: 3)], keepsSuffix: false)
@@ -85,15 +85,15 @@ import Testing
         #expect(isTaken)
     }
 
-    @Test func anInstalledSnapshotMayKeepItsContinuation() {
+    @Test func installedSnapshotCanKeepLogSuffix() {
         var locations = filled(6)
         let dropped = locations.install(through: LogIndex(4), live: [location(3, segment: 2)], keepsSuffix: true)
-        // The copy that came with the snapshot takes the place of the log's own.
+        // The entry that came with the snapshot replaces the log's own copy.
         #expect(dropped.map(\.index.rawValue) == [1, 2, 3, 4])
         #expect(all(locations) == [3, 5, 6] && locations[LogIndex(3)]?.segment == 2)
     }
 
-    @Test func copiesTakeTheOriginalsPlace() {
+    @Test func moveReplacesOnlyCurrentLiveLocations() {
         var locations = filled(6)
         _ = locations.compact(through: LogIndex(4), live: [LogIndex(2)...LogIndex(2)])
         for index: UInt64 in [2, 5] {

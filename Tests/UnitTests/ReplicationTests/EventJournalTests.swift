@@ -8,7 +8,7 @@ import Topology
     private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
     private func elected(_ group: UInt64) -> JournalEvent { .elected(GroupID(group), Term(1), after: nil) }
 
-    @Test func eventsAreNumberedAndAskedForFromANumberOn() {
+    @Test func eventsAreNumberedAndQueriedBySequence() {
         var journal = EventJournal()
         #expect(journal.first == 1 && journal.next == 1 && journal.records(after: 0).isEmpty)
         for number in 1...5 as ClosedRange<UInt64> { journal.note(elected(number), at: at(number)) }
@@ -20,7 +20,7 @@ import Topology
         #expect(journal.records(after: 5).isEmpty && journal.records(after: .max).isEmpty)
     }
 
-    @Test func theOldestMakeRoom() {
+    @Test func fullJournalEvictsOldestEvents() {
         var journal = EventJournal()
         let count = UInt64(EventJournal.capacity) + 10
         for number in 1...count { journal.note(elected(number), at: at(number)) }
@@ -30,24 +30,24 @@ import Topology
         #expect(journal.records(after: count - 1).map(\.sequence) == [count])
     }
 
-    @Test func theMonotonicClockIsTranslated() {
+    @Test func monotonicTimeIsConvertedToWallTime() {
         let clock = WallClock()
         let now = Instant.now
         let wall = clock.microseconds(at: now)
         #expect(clock.microseconds(at: now + .milliseconds(7)) == wall + 7_000)
         #expect(clock.microseconds(at: Instant(nanoseconds: now.nanoseconds - 3_000_000)) == wall - 3_000)
-        // Since this was written.
+        // November 2023, a date in the past.
         #expect(wall > 1_700_000_000_000_000)
     }
 }
 
-/// What three shards note of elections.
+/// The election events that three shards record in their journals.
 @Suite struct ShardJournalTests {
     private func events(_ node: UInt16, _ nodes: ToyNodes, after sequence: UInt64 = 0) -> [JournalEvent] {
         nodes[node].journal.records(after: sequence).map(\.event)
     }
 
-    private func founded() -> ToyNodes {
+    private func makeCluster() -> ToyNodes {
         let nodes = ToyNodes()
         nodes.found()
         nodes.advance(milliseconds: 50)
@@ -55,18 +55,18 @@ import Topology
     }
 
     @Test func anElectionHasThreeEvents() {
-        let nodes = founded()
+        let nodes = makeCluster()
         let term = Term(1)
         #expect(
             events(1, nodes) == [
                 .campaigned(.topology, term), .elected(.topology, term, after: nil), .committed(.topology, term),
             ])
-        // A group that is new never lost a leader.
+        // A new group does not count as having lost its leader.
         #expect(events(2, nodes).isEmpty && nodes[2].campaigns.leaderlessGroups == 0)
     }
 
-    @Test func commitsAreNotNoted() {
-        let nodes = founded()
+    @Test func ordinaryCommitsAreNotJournaled() {
+        let nodes = makeCluster()
         let before = nodes[1].journal.next
         for name in ["a", "b", "c"] {
             _ = nodes[1].propose(.putVirtualHost(.init(name: name)), now: nodes.now)
@@ -76,8 +76,8 @@ import Topology
         #expect(nodes[1].journal.next == before)
     }
 
-    @Test func survivorsTellWhenAllIsLedAgain() throws {
-        let nodes = founded()
+    @Test func survivorsRecordWhenAllGroupsHaveLeadersAgain() throws {
+        let nodes = makeCluster()
         let lostAt = nodes.now
         let marks = [2, 3].map { nodes[$0].journal.next - 1 }
         nodes.cut = [NodeID(1)]
@@ -104,7 +104,7 @@ import Topology
                 })
             #expect(led.event == .allLed(groups: 1, after: led.at - lostAt))
         }
-        // The one that was cut off finds its leader when it is back.
+        // The partitioned node finds the new leader when it returns.
         nodes.cut = []
         nodes[1].nodeStalled(for: .seconds(5), now: nodes.now)
         #expect(nodes[1].campaigns.leaderlessGroups == 1)

@@ -19,7 +19,7 @@ import Topology
         summary.add(elected(4, after: 1, isUp: true), at: at(4))
         summary.add(elected(5, after: 3), at: at(5))
         summary.add(.becameLeader(GroupID(6), Term(1), after: nil), at: at(6))
-        // Twice the same queue is one queue.
+        // Two events of the same queue count as one queue.
         for term: UInt64 in [1, 2] { summary.add(.steppedDown(GroupID(7), Term(term)), at: at(7)) }
         let early = summary.takeDue(at: at(400))
         let lines = summary.takeDue(at: at(600))
@@ -35,7 +35,7 @@ import Topology
         #expect(rest.isEmpty)
     }
 
-    @Test func changesThatGoOnAreToldEveryFiveSeconds() {
+    @Test func continuousChangesAreReportedEveryFiveSeconds() {
         var summary = LeadershipSummary()
         var counts: [Int] = []
         for step: UInt64 in 0..<110 {
@@ -46,7 +46,7 @@ import Topology
         #expect(counts == [51, 51, 8])
     }
 
-    @Test func leavesTheMetadataTheirOwnLines() {
+    @Test func metadataGroupAndUnrelatedEventsAreNotSummarized() {
         var summary = LeadershipSummary()
         summary.add(.becameLeader(.topology, Term(1), after: nil), at: .zero)
         summary.add(.steppedDown(.topology, Term(1)), at: .zero)

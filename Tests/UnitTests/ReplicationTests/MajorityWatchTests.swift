@@ -5,7 +5,7 @@ import Testing
 @Suite struct MajorityWatchTests {
     private func at(_ seconds: UInt64) -> Instant { Instant.zero + .seconds(100 + seconds) }
 
-    @Test func aLossIsToldOnceAndItsEnd() {
+    @Test func majorityLossAndRecoveryAreEachReportedOnce() {
         var watch = MajorityWatch()
         #expect(watch.check(leaderless: 2, at: at(0)) == nil)
         #expect(watch.check(leaderless: 3, at: at(4)) == nil)
@@ -15,7 +15,7 @@ import Testing
         #expect(watch.check(leaderless: 0, at: at(62)) == nil)
     }
 
-    @Test func anElectionIsNoLoss() {
+    @Test func briefElectionsAreNotReportedAsLoss() {
         var watch = MajorityWatch()
         for second in UInt64(0)..<20 { #expect(watch.check(leaderless: Int(second % 4), at: at(second)) == nil) }
     }

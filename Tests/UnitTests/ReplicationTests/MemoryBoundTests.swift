@@ -5,7 +5,7 @@ import Replication
 import Testing
 import Topology
 
-/// What a node holds in memory and sends to its peers stays within the configured bounds.
+/// A node's memory use and its traffic to peers stay within the configured limits.
 @Suite struct MemoryBoundTests {
     private static var small: ShardConfiguration {
         var configuration = ShardConfiguration()
@@ -32,7 +32,7 @@ import Topology
         #expect(nodes[1].inspector.memoryUse.readBuffers == 0)
     }
 
-    @Test func aStartDoesNotReadForAllGroupsAtOnce() throws {
+    @Test func restartLimitsConcurrentLogReads() throws {
         let nodes = ToyNodes.withHost(MemoryBoundTests.small)
         let queues = try (0..<10).map { try nodes.queue("q\($0)") }
         for queue in queues { nodes.fill(queue, messages: 30) }
@@ -61,7 +61,7 @@ import Topology
     }
 
     @Test(arguments: [false, true])
-    func aReturningNodeIsSentNoMoreThanItsDiskCanHold(bySnapshots: Bool) throws {
+    func returningNodeWithStalledDiskIsSentBoundedBacklog(bySnapshots: Bool) throws {
         var configuration = MemoryBoundTests.small
         if bySnapshots { configuration.snapshotThreshold = 16 }
         let nodes = ToyNodes.withHost(configuration)

@@ -52,7 +52,7 @@ import Topology
     private func numbers(_ page: BrowsedPage?) -> [UInt8] { page?.messages.map { $0.envelope[0] } ?? [] }
 
     @Test(arguments: [1, 3, 5, 30])
-    func pagesListEachMessageOnceUpToTheFirstEnd(limit: Int) throws {
+    func pagingListsEachMessageOnceAndExcludesLaterPublishes(limit: Int) throws {
         var all = try page(limit: limit)
         var selection = MessageSelection()
         selection.end = all.end
@@ -105,7 +105,7 @@ import Topology
         #expect(numbers(try page(selection)) == Array(15..<30))
     }
 
-    @Test func aPageOfHeldMessagesSurvivesItsEncoding() throws {
+    @Test func pageOfUnacknowledgedMessagesRoundTrips() throws {
         client.attach()
         let held = try page(MessageSelection(state: .unacknowledged), limit: 4)
         #expect(held.total == 10 && held.messages.first?.consumer?.session == client.session)

@@ -42,8 +42,8 @@ import Topology
         #expect(outcome(newer, at: 2) == .done)
     }
 
-    /// A node that nobody has seen may be of any release.
-    @Test func aNodeThatIsAwayCountsAsAnOlderOne() {
+    /// A node that has never connected may run any release.
+    @Test func neverSeenNodeCountsAsOlderRelease() {
         let nodes = ToyNodes()
         nodes.levels = [NodeID(1): .newest, NodeID(2): .newest, NodeID(3): .newest]
         nodes.cut.insert(NodeID(3))
@@ -62,7 +62,7 @@ import Topology
         #expect(Set([1, 2, 3].map { nodes[$0].topology.stateHash() }).count == 1)
     }
 
-    /// A node that is down may come back with its older release, and the next leader raises what the last one did not.
+    /// A node that is down may come back with its older release. A later leader must raise the level once it can.
     @Test func theLevelWaitsForNodesThatAreDown() {
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 500)

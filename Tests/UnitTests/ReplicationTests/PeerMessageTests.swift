@@ -31,7 +31,7 @@ import Testing
         }
     }
 
-    private let some = [
+    private let samples = [
         Message(kind: .raft, group: GroupID(7), content: Bytes([1, 2, 3])),
         Message(kind: .client, group: GroupID(.max), content: Bytes()),
         Message(kind: .gateway, group: .topology, content: Bytes([UInt8](repeating: 9, count: 300))),
@@ -39,14 +39,14 @@ import Testing
     ]
 
     @Test func roundTrip() throws {
-        let payloads = payloads(some)
+        let payloads = payloads(samples)
         #expect(payloads.count == 1)
         let result = read(try #require(payloads.first))
-        #expect(result.messages == some && result.failure == nil)
+        #expect(result.messages == samples && result.failure == nil)
     }
 
     @Test func theFormatIsFrozen() throws {
-        let payload = try #require(payloads(Array(some.prefix(2))).first)
+        let payload = try #require(payloads(Array(samples.prefix(2))).first)
         #expect(
             payload.toArray() == [1, 7, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 1, 2, 3, 2]
                 + [UInt8](repeating: 0xff, count: 8)
@@ -67,8 +67,7 @@ import Testing
         #expect(second.isEmpty)
     }
 
-    /// What exceeds a payload goes into further ones, whole messages each, in order.
-    @Test func largeTicksAreSplitBetweenMessages() {
+    @Test func largeOutputIsSplitIntoPayloadsAtMessageBoundaries() {
         let messages = (1...10).map { number in
             Message(
                 kind: .raft, group: GroupID(number),
@@ -86,20 +85,20 @@ import Testing
     }
 
     @Test func truncationIsNoticed() throws {
-        let payload = try #require(payloads(some).first)
+        let payload = try #require(payloads(samples).first)
         var ends: Set = [0]
-        for message in some { ends.insert((ends.max() ?? 0) + 13 + message.content.count) }
+        for message in samples { ends.insert((ends.max() ?? 0) + 13 + message.content.count) }
         for count in 0..<payload.count {
             let result = read(payload[0..<count])
-            #expect(result.messages == Array(some.prefix(result.messages.count)))
+            #expect(result.messages == Array(samples.prefix(result.messages.count)))
             #expect(result.failure == (ends.contains(count) ? nil : .truncated), "\(count) bytes")
         }
     }
 
-    @Test(arguments: UInt64(1)...50) func anyBytesAreReadOrRefused(_ seed: UInt64) throws {
+    @Test(arguments: UInt64(1)...50) func corruptPayloadsNeverCrashReader(_ seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         for _ in 0..<50 {
-            var bytes = try #require(payloads(some).first).toArray()
+            var bytes = try #require(payloads(samples).first).toArray()
             for _ in 0...random.next(below: 4) {
                 bytes[Int(random.next(below: UInt64(bytes.count)))] = UInt8(random.next(below: 256))
             }
@@ -110,7 +109,7 @@ import Testing
         }
     }
 
-    @Test func aLengthIsNeverTrusted() {
+    @Test func invalidLengthOrKindIsRejected() {
         let head: [UInt8] = [1, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff]
         #expect(read(Bytes(head + [1, 2, 3])).failure == .truncated)
         var unknown = head

@@ -28,7 +28,7 @@ import Testing
         #expect(String(decoding: entry.headers) == "abc" && String(decoding: entry.bodies) == "12")
     }
 
-    @Test func anEntryHasAtMostSoManyCommands() {
+    @Test func entryIsLimitedByCommandCount() {
         var pending = PendingCommands()
         pending.append(batch("a", commands: EntryHeader.commandLimit - 1))
         pending.append(batch("b", commands: 1))
@@ -38,7 +38,7 @@ import Testing
         #expect(takeHeaders(&pending) == "c")
     }
 
-    @Test func anEntryHasAtMostSoManyBytes() {
+    @Test func entryIsLimitedByByteCount() {
         let half = String(repeating: "x", count: EntryHeader.sizeLimit / 2)
         var pending = PendingCommands()
         for _ in 0..<3 { pending.append(batch("", half)) }
@@ -49,8 +49,7 @@ import Testing
         #expect(pending.isEmpty)
     }
 
-    /// A message larger than the limit travels alone, and what comes behind it stays behind it.
-    @Test func aLargeMessageTravelsAlone() {
+    @Test func oversizedMessageGetsItsOwnEntryInOrder() {
         let large = String(repeating: "x", count: EntryHeader.sizeLimit + 1)
         var pending = PendingCommands()
         pending.append(batch("a"))

@@ -32,7 +32,7 @@ import Topology
         toy.run()
     }
 
-    @Test func theyShareTheEntryOfTheNextBurst() throws {
+    @Test func acknowledgementsShareEntryWithNextPublishes() throws {
         publish(20)
         let before = try #require(nodes[1].replicaState(of: queue.group)?.applied)
         settle(1...20)
@@ -51,7 +51,7 @@ import Topology
         #expect(unacknowledged == 0)
     }
 
-    @Test func theyDoNotWaitIfSomebodyAwaitsTheirCommit() {
+    @Test func expeditedAcknowledgementsAreNotDeferred() {
         publish(3)
         settle(1...3)
         #expect(unacknowledged == 3)

@@ -17,7 +17,7 @@ import Topology
         #expect(nodes.messages(in: queue, on: 1) == 11)
     }
 
-    /// Shrinks the window of node 1 to its minimum, by commits that are slow on the given nodes' disks.
+    /// Shrinks the proposal window of node 1 to its minimum by delaying commits on the disks of the `slow` nodes.
     private func congest(_ nodes: ToyNodes, slow: [NodeID] = ToyNodes.nodes) throws {
         let client = nodes.fill(try nodes.queue("congesting"), messages: 1)
         // After one more round at the minimum, the delay would count as the disks' base time.
@@ -31,7 +31,7 @@ import Topology
     }
 
     @Test(arguments: [[1, 2, 3], [2, 3]] as [[UInt16]])
-    func aQuietQueuePassesTheBacklogOfACongestedMajority(slow: [UInt16]) throws {
+    func quietQueueBypassesBacklogOfBusyQueueDuringCongestion(slow: [UInt16]) throws {
         let nodes = ToyNodes.withHost()
         let (busy, quiet) = (try nodes.queue("busy"), try nodes.queue("quiet"))
         let (busyClient, quietClient) = (nodes.fill(busy, messages: 1), nodes.fill(quiet, messages: 1))
@@ -106,7 +106,7 @@ import Topology
         window.committed(sample, now: Self.time(end))
     }
 
-    /// A window of 200,000 bytes, whose round has begun after 200 ms.
+    /// Returns a window that one slow commit has reduced to 200,000 bytes. Its current round began at 200 ms.
     private func reduced() -> ProposalWindow {
         var window = ProposalWindow()
         commit(300_000, from: 0, to: 200, in: &window)
@@ -124,7 +124,7 @@ import Topology
         #expect(window.size == ProposalWindow.bounds.upperBound)
     }
 
-    @Test func slowSyncsOrADistantMajorityAreNoCongestion() {
+    @Test func constantHighLatencyIsNotTreatedAsCongestion() {
         var window = ProposalWindow()
         for round: UInt64 in 0..<8 { commit(100, from: round * 200, to: round * 200 + 150, in: &window) }
         commit(8 << 20, from: 2_000, to: 2_350, in: &window)

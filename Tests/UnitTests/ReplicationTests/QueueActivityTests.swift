@@ -4,7 +4,7 @@ import Replication
 import Testing
 import Topology
 
-/// Monitoring finds the queues that matter without reading the idle ones.
+/// Monitoring samples active queues without reading the idle ones.
 @Suite struct QueueActivityTests {
     @Test func onlyQueuesThatWereUsedOrElectedAreSampled() throws {
         let nodes = ToyNodes.withHost(ShardConfiguration())

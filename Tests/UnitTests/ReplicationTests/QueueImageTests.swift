@@ -5,10 +5,10 @@ import Replication
 import Testing
 import Topology
 
-/// What a backup reads of a queue that goes on meanwhile.
+/// Queue images: point-in-time views of a running queue, which a backup reads.
 @Suite struct QueueImageTests {
     /// - Parameter cacheLimit: bytes of entries in memory.
-    private func founded(cacheLimit: Int) throws -> (ToyNodes, QueueRecord) {
+    private func makeCluster(cacheLimit: Int) throws -> (ToyNodes, QueueRecord) {
         var configuration = ToyNodes.snapshotsOften
         configuration.cacheLimit = cacheLimit
         let nodes = ToyNodes(configuration)
@@ -21,7 +21,7 @@ import Topology
         return (nodes, queue)
     }
 
-    /// Opens an image at a node; nil when it has none to give.
+    /// Opens an image on `node`. Returns nil if the node refuses.
     private func open(at node: UInt16, _ queue: QueueRecord, _ nodes: ToyNodes) -> (id: UInt64, count: Int)? {
         let id = nodes[node].queues.openImage(of: queue.group, now: nodes.now)
         nodes.settle()
@@ -46,15 +46,15 @@ import Topology
     }
 
     @Test(arguments: [0, 1 << 20])
-    func anImageStaysWhileTheQueueGoesOn(cacheLimit: Int) throws {
-        let (nodes, queue) = try founded(cacheLimit: cacheLimit)
+    func imageIsUnaffectedByLaterPurgeAndPublishes(cacheLimit: Int) throws {
+        let (nodes, queue) = try makeCluster(cacheLimit: cacheLimit)
         let client = ToyClient(queue, nodes)
         let before = (1...50).map { "before \($0)" }
         for body in before { client.publish(body) }
         let image = try #require(open(at: 1, queue, nodes))
         #expect(image.count == 50)
         client.purge()
-        // Enough for many snapshots, which give up what was purged.
+        // Publish enough to cause many snapshots, which would release the purged entries.
         for number in 1...200 {
             client.publish("after \(number)")
             nodes.advance(milliseconds: 20)
@@ -64,14 +64,14 @@ import Topology
     }
 
     @Test func onlyTheLeaderHasImages() throws {
-        let (nodes, queue) = try founded(cacheLimit: 0)
+        let (nodes, queue) = try makeCluster(cacheLimit: 0)
         #expect(open(at: 2, queue, nodes) == nil)
         #expect(open(at: 1, queue, nodes)?.count == 0)
     }
 
-    /// A reader that goes away does not keep the log for ever.
-    @Test func anImageThatNobodyReadsIsGivenUp() throws {
-        let (nodes, queue) = try founded(cacheLimit: 0)
+    /// A reader that disappears must not prevent log compaction forever.
+    @Test func unreadImageExpires() throws {
+        let (nodes, queue) = try makeCluster(cacheLimit: 0)
         let client = ToyClient(queue, nodes)
         client.publish("a")
         let image = try #require(open(at: 1, queue, nodes))

@@ -3,9 +3,9 @@ import Replication
 import Testing
 import Topology
 
-/// Leaderships that come back to a node that was out of service, and heard all the while.
+/// Leadership returns to a preferred leader that stayed reachable while it was out of service.
 @Suite struct ReclaimTests {
-    @Test func whoeverAsksLeadsAgain() throws {
+    @Test func revivedNodeRegainsLeadershipOnRequest() throws {
         var configuration = ShardConfiguration()
         configuration.leaderReturnDelay = .milliseconds(100)
         let nodes = ToyNodes(configuration)

@@ -3,7 +3,7 @@ import Primitives
 import Replication
 import Testing
 
-/// What a start read for each group, and when the group had caught up.
+/// The record of what recovery read for each group, and of when the group caught up.
 @Suite struct RecoveryLedgerTests {
     private let start = Instant(nanoseconds: 5_000_000_000)
 
@@ -22,9 +22,9 @@ import Testing
             checksum: 0)
     }
 
-    @Test func aGroupTakesLittleMemory() { #expect(MemoryLayout<GroupRecovery>.stride <= 64) }
+    @Test func groupRecoveryFitsIn64Bytes() { #expect(MemoryLayout<GroupRecovery>.stride <= 64) }
 
-    @Test func countsWhatWasFound() throws {
+    @Test func countsRecoveredEntriesAndSnapshot() throws {
         var group = found(7, entries: 11...20, snapshot: 10)
         group.retained = [location(7, 3), location(7, 5)]
         group.missing = [LogIndex(4)]
@@ -49,7 +49,7 @@ import Testing
         #expect(entry.replayed == 9 && entry.repaired == 1 && entry.leader == NodeID(3))
         #expect(entry.caughtUpAfter == .milliseconds(1_234) && entry.isCaughtUp)
         #expect(ledger[GroupID(2)] == RecoveryLedger([found(2, entries: 1...4)], start: start)[GroupID(2)])
-        // What this start did not find has no row.
+        // Events of a group that was not recovered are ignored.
         ledger.replayed(GroupID(5), 1)
         ledger.repaired(GroupID(5))
         ledger.caughtUp(GroupID(5), leader: nil, now: start)

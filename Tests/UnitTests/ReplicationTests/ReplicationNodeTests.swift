@@ -9,23 +9,23 @@ import QueueHost
 import Replication
 import Testing
 
-/// A node with its sockets and its disk, and a peer that says what it likes.
+/// A node with real sockets and a real disk, and a peer that sends arbitrary payloads.
 @Suite(.timeLimit(.minutes(1))) struct ReplicationNodeTests {
     fileprivate static let liveness = {
         var liveness = LivenessConfiguration()
-        // A loaded machine must not turn this into a test of silence.
+        // The timeout is long, so that a loaded machine does not cause false suspicions.
         liveness.minimumSilence = .seconds(20)
         liveness.maximumSilence = .seconds(20)
         return liveness
     }()
 
-    @Test func aPayloadThatIsNoneResetsItsLinkAndOnlyThat() async throws {
+    @Test func malformedPayloadResetsOnlyItsLink() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
         let directory = FileManager.default.temporaryDirectory.appending(path: "replication-\(UUID())").path()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let secret = try #require(PeerSecret("sesame"))
-        let (peer, events, port) = try await loop.submit { try LoosePeer.start(secret, on: loop) }.get()
+        let (peer, events, port) = try await loop.submit { try RawPeer.start(secret, on: loop) }.get()
         var configuration = NodeConfiguration(
             node: NodeID(1), directory: directory, listen: PeerAddress(host: "127.0.0.1", port: 0),
             peers: [PeerEndpoint(node: NodeID(2), address: PeerAddress(host: "127.0.0.2", port: port))],
@@ -40,14 +40,14 @@ import Testing
             return NIOLoopBound(node, eventLoop: loop)
         }.get()
 
-        var told = events.makeAsyncIterator()
-        #expect(await told.next() == .up(isFounded: false))
-        // All are there, and the node founds the cluster: what it said a moment ago is not so any more.
-        #expect(await told.next() == .down(.closedByPeer))
-        #expect(await told.next() == .up(isFounded: true))
-        try await loop.submit { peer.value.say(Bytes([99, 1, 2])) }.get()
-        #expect(await told.next() == .down(.closedByPeer))
-        #expect(await told.next() == .up(isFounded: true))
+        var eventIterator = events.makeAsyncIterator()
+        #expect(await eventIterator.next() == .up(isBootstrapped: false))
+        // The node bootstraps the cluster and then resets the link, because its handshake report is out of date.
+        #expect(await eventIterator.next() == .down(.closedByPeer))
+        #expect(await eventIterator.next() == .up(isBootstrapped: true))
+        try await loop.submit { peer.value.send(Bytes([99, 1, 2])) }.get()
+        #expect(await eventIterator.next() == .down(.closedByPeer))
+        #expect(await eventIterator.next() == .up(isBootstrapped: true))
 
         try await loop.flatSubmit { peer.value.stop() }.get()
         let close = try await loop.flatSubmit { node.value.stop().map { node.value.storeCloser } }.get()
@@ -56,10 +56,10 @@ import Testing
     }
 }
 
-/// A node's links without a node behind them.
-private final class LoosePeer: PeerLinksDelegate {
+/// Peer links without a node, on which the test sends raw payloads.
+private final class RawPeer: PeerLinksDelegate {
     enum Event: Equatable, Sendable {
-        case up(isFounded: Bool)
+        case up(isBootstrapped: Bool)
         case down(PeerLinkDownReason)
     }
 
@@ -69,7 +69,7 @@ private final class LoosePeer: PeerLinksDelegate {
 
     static func start(
         _ secret: PeerSecret, on loop: any EventLoop
-    ) throws -> (peer: NIOLoopBound<LoosePeer>, events: AsyncStream<Event>, port: UInt16) {
+    ) throws -> (peer: NIOLoopBound<RawPeer>, events: AsyncStream<Event>, port: UInt16) {
         var configuration = PeerLinkConfiguration(
             identity: PeerIdentity(node: NodeID(2), store: StoreID(high: 0, low: 2), incarnation: Incarnation(1)),
             cluster: nil, listen: PeerAddress(host: "127.0.0.2", port: 0),
@@ -80,7 +80,7 @@ private final class LoosePeer: PeerLinksDelegate {
         let links = PeerLinks(
             configuration: configuration, eventLoop: loop, sources: HeartbeatSources(digest: { _ in 0 }),
             logger: logger)
-        let peer = LoosePeer(links)
+        let peer = RawPeer(links)
         links.delegate = peer
         return (NIOLoopBound(peer, eventLoop: loop), peer.events, try links.start())
     }
@@ -90,7 +90,7 @@ private final class LoosePeer: PeerLinksDelegate {
         (events, continuation) = AsyncStream.makeStream()
     }
 
-    func say(_ payload: Bytes) {
+    func send(_ payload: Bytes) {
         links.send(payload, to: NodeID(1))
         links.flush()
     }
@@ -98,7 +98,7 @@ private final class LoosePeer: PeerLinksDelegate {
     func stop() -> EventLoopFuture<Void> { links.shutdown() }
 
     func peerLinkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
-        continuation.yield(.up(isFounded: !bootstrap.isEmpty))
+        continuation.yield(.up(isBootstrapped: !bootstrap.isEmpty))
     }
     func peerLinkDown(_ node: NodeID, reason: PeerLinkDownReason) { continuation.yield(.down(reason)) }
     func received(_ payload: Bytes, from node: NodeID) {}

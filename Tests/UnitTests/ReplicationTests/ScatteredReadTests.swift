@@ -62,7 +62,7 @@ import Testing
         #expect(nodes.bytesRead.whole > intact.bytesRead.whole)
     }
 
-    @Test func aBacklogLargerThanTheLayoutCacheStillHitsIt() {
+    @Test func layoutCacheHitsEvenIfBacklogExceedsIt() {
         let layout = BodyLayout(headersLength: 0, capacity: 0)
         var cache = BodyLayoutCache(limit: 100 * layout.byteCount)
         var hits = 0

@@ -3,12 +3,12 @@ import Primitives
 import Replication
 import Testing
 
-/// The values of a shard that decide something by themselves.
+/// Small decision-making components of a shard, tested in isolation.
 @Suite struct ShardPartsTests {
     private let start = Instant.zero + .seconds(1)
     private let delay = Interval.milliseconds(100)
 
-    @Test func recordsThatNobodyWaitsForStayUntilTheFirstIsDue() {
+    @Test func deferrableRecordsAreHeldUntilOldestIsDue() {
         var held = HeldRecords()
         let stays = [0, 99, 100].enumerated().map { (count, age: UInt64) in
             held.addDeferrable()
@@ -18,7 +18,7 @@ import Testing
     }
 
     @Test(arguments: [(2, 10), (1, 1 << 20)])
-    func theyLeaveWithOneThatIsWaitedForOrWhenTheyAreLarge(count: Int, bytes: Int) {
+    func heldRecordsAreReleasedByUrgentRecordOrSize(count: Int, bytes: Int) {
         var held = HeldRecords()
         held.addDeferrable()
         let stays = held.holds(count, bytes: bytes, now: start, delay: delay)
@@ -26,7 +26,7 @@ import Testing
         #expect(!stays && !nextStays)
     }
 
-    @Test func leadershipsReturnSomeAtATimeWhenTheNodeHasSettled() {
+    @Test func preferredLeaderTransfersAreDelayedAndBatched() {
         var returns = PreferredLeaderTransfers()
         returns.expect(NodeID(2), at: start)
         #expect(returns.next == start)
@@ -40,13 +40,13 @@ import Testing
     }
 
     @Test(arguments: [2, 3, 4, 8], 1...8)
-    func queuesThatAreAFixedStepApartSpreadOverTheShards(shards: Int, step: Int) {
+    func evenlySpacedGroupIDsSpreadOverShards(shards: Int, step: Int) {
         let layout = ShardLayout(shards: shards)
         let hosts = (0..<16 * shards).map { layout.shard(of: GroupID(UInt64(11 + $0 * step))) }
         for shard in 1...shards { #expect((12...20).contains(hosts.count { $0 == shard })) }
     }
 
-    @Test func aLateCopyNeedsOnlyWhatWasCommittedWhenItsLeaderWasFirstHeard() {
+    @Test func laggingReplicaNeedsOnlyFirstObservedCommitIndex() {
         var late = LaggingReplicas()
         let group = GroupID(5)
         late.insert(group)
@@ -57,7 +57,7 @@ import Testing
         #expect(late.groups.isEmpty)
     }
 
-    @Test func theScrubReadsOneGroupAtATimeAndGoesOnBehindDamage() {
+    @Test func scrubReadsOneGroupAtATimeAndContinuesAfterDamage() {
         let locations = zip([5, 5, 5, 6] as [UInt64], UInt64(1)...).map { group, index in
             EntryLocation(
                 group: GroupID(group), index: LogIndex(index), term: Term(1), segment: 1, offset: 0, length: 100,

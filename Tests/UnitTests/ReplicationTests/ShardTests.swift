@@ -9,9 +9,9 @@ import Replication
 import Testing
 import Topology
 
-/// Dialogues of three shards in one topology group.
+/// Three shards that share one metadata group.
 @Suite struct ShardTests {
-    private func founded() -> ToyNodes {
+    private func makeCluster() -> ToyNodes {
         let nodes = ToyNodes()
         nodes.found()
         nodes.advance(milliseconds: 50)
@@ -24,47 +24,46 @@ import Topology
         return id
     }
 
-    private func knows(_ name: String, _ nodes: ToyNodes) -> [UInt16] {
+    private func nodesWith(_ name: String, _ nodes: ToyNodes) -> [UInt16] {
         [1, 2, 3].filter { nodes[$0].topology.virtualHost(name) != nil }
     }
 
     @Test func thePreferredNodeLeadsFirst() {
-        let nodes = founded()
+        let nodes = makeCluster()
         #expect([1, 2, 3].map { nodes.topology(of: $0)?.leader } == [NodeID(1), NodeID(1), NodeID(1)])
         #expect(nodes.topology(of: 1)?.isServing == true)
         #expect(nodes.topology(of: 1)?.term == Term(1))
     }
 
     @Test func anyNodeProposesAndLearnsTheOutcome() {
-        let nodes = founded()
+        let nodes = makeCluster()
         let id = propose("v", at: 3, nodes)
-        #expect(knows("v", nodes) == [1, 2, 3])
+        #expect(nodesWith("v", nodes) == [1, 2, 3])
         for node in ToyNodes.nodes {
             #expect(nodes.applied[node]?.map(\.request) == [id])
         }
     }
 
     @Test func nothingIsCommittedBeforeAMajorityHasItOnDisk() {
-        let nodes = founded()
+        let nodes = makeCluster()
         nodes.stalled = [NodeID(2), NodeID(3)]
         _ = propose("v", at: 1, nodes)
-        #expect(knows("v", nodes) == [])
+        #expect(nodesWith("v", nodes) == [])
         nodes.release(NodeID(3))
-        #expect(knows("v", nodes) == [1, 2, 3])
+        #expect(nodesWith("v", nodes) == [1, 2, 3])
     }
 
-    /// The leader's own disk is one of three.
-    @Test func aLeaderWithASlowDiskCommitsByItsFollowers() {
-        let nodes = founded()
+    /// The leader's own disk is not needed for a majority.
+    @Test func leaderWithStalledDiskCommitsThroughFollowers() {
+        let nodes = makeCluster()
         nodes.stalled = [NodeID(1)]
         _ = propose("v", at: 1, nodes)
-        #expect(knows("v", nodes) == [1, 2, 3])
+        #expect(nodesWith("v", nodes) == [1, 2, 3])
         nodes.release(NodeID(1))
         #expect(nodes.topology(of: 1)?.isServing == true)
     }
 
-    /// What waits in memory for a disk that stands still is bounded, and nothing is missing afterwards.
-    @Test func aFollowerWhoseDiskIsBehindTakesNoMore() {
+    @Test func stalledFollowerBuffersBoundedEntriesAndCatchesUp() {
         var configuration = ShardConfiguration()
         configuration.backlogLimit = 2_000
         let nodes = ToyNodes(configuration)
@@ -73,17 +72,17 @@ import Topology
         nodes.stalled = [NodeID(3)]
         for number in 0..<200 { _ = propose("vhost \(number)", at: 1, nodes) }
         nodes.advance(milliseconds: 2_000)
-        #expect(knows("vhost 199", nodes) == [1, 2])
+        #expect(nodesWith("vhost 199", nodes) == [1, 2])
         // The limit, and one more append.
         #expect(nodes.heldBytes(of: NodeID(3)) > 2_000 && nodes.heldBytes(of: NodeID(3)) < 12_000)
         nodes.release(NodeID(3))
         nodes.advance(milliseconds: 2_000)
-        #expect(knows("vhost 199", nodes) == [1, 2, 3])
+        #expect(nodesWith("vhost 199", nodes) == [1, 2, 3])
         #expect(Set([1, 2, 3].map { nodes.topology(of: $0)?.applied }).count == 1)
     }
 
-    /// Nor of the snapshots that follow each other while the queue goes on.
-    @Test func aFollowerWhoseDiskIsBehindTakesNoMoreSnapshots() throws {
+    /// The limit also applies to the successive snapshots of a busy queue.
+    @Test func stalledFollowerBuffersBoundedSnapshotData() throws {
         var configuration = ToyNodes.snapshotsOften
         configuration.backlogLimit = 2_000
         let nodes = ToyNodes(configuration)
@@ -96,18 +95,18 @@ import Topology
         nodes.cut(NodeID(3))
         client.attach()
         for _ in 1...10 { client.publish(String(repeating: "held", count: 100)) }
-        func goOn() {
+        func publishAndPurge() {
             for _ in 1...10 {
                 client.publish(String(repeating: "purged", count: 20))
                 client.purge()
             }
         }
-        for _ in 1...10 { goOn() }
+        for _ in 1...10 { publishAndPurge() }
         nodes.advance(milliseconds: 1_000)
         nodes.stalled = [NodeID(3)]
         nodes.heal(NodeID(3))
         for _ in 1...10 {
-            goOn()
+            publishAndPurge()
             nodes.advance(milliseconds: 6_000)
         }
         // The limit, and one more part.
@@ -117,9 +116,9 @@ import Topology
         #expect(Set([1, 2, 3].map { nodes[$0].replicaState(of: queue.group)?.applied }).count == 1)
     }
 
-    /// A client of node 1 has begun to consume, and the queue, which node 2 leads, has not heard of it yet.
-    private func attaching() throws -> (ToyNodes, QueueRecord, ToyClient) {
-        let nodes = founded()
+    /// Returns a cluster in which a consumer on node 1 has sent an attach that the leader, node 2, has not committed.
+    private func clusterWithPendingAttach() throws -> (ToyNodes, QueueRecord, ToyClient) {
+        let nodes = makeCluster()
         _ = propose("v", at: 1, nodes)
         let queue = try #require(
             nodes.declareQueue(placement: .quorum(members: ToyNodes.nodes, preferredLeader: NodeID(2))))
@@ -130,9 +129,9 @@ import Topology
         return (nodes, queue, client)
     }
 
-    /// What it said last comes into the queue when it is not heard any more.
-    @Test func aSessionThatBeginsAsItsNodeEndsIsSuspended() throws {
-        let (nodes, queue, client) = try attaching()
+    /// The attach is applied only after its node has become unreachable.
+    @Test func sessionCommittedAfterItsNodeFailsIsSuspended() throws {
+        let (nodes, queue, client) = try clusterWithPendingAttach()
         #expect(nodes[2].queues.machine(of: queue.group)?.consumerCount == 0)
         nodes.cut(NodeID(1))
         nodes.release(NodeID(2))
@@ -145,9 +144,9 @@ import Topology
         #expect(nodes[2].queues.machine(of: queue.group)?.suspendedNodes == [])
     }
 
-    /// The same, and it is heard again before its session is in the queue.
-    @Test func aSessionThatBeginsAsItsNodeIsAwayGoesOn() throws {
-        let (nodes, queue, client) = try attaching()
+    /// The node reconnects before its session is committed.
+    @Test func sessionIsNotSuspendedIfNodeReturnsBeforeCommit() throws {
+        let (nodes, queue, client) = try clusterWithPendingAttach()
         nodes.cut(NodeID(1))
         client.client.peerLinkReset(NodeID(2))
         nodes.heal(NodeID(1))
@@ -159,13 +158,13 @@ import Topology
         #expect(nodes[2].queues.machine(of: queue.group)?.suspendedNodes == [])
     }
 
-    /// The leader's word that it is back comes into the queue when it has gone again.
-    @Test func aNodeThatComesAndGoesWithinACommitIsSuspended() throws {
-        let (nodes, queue, _) = try attaching()
+    /// The command that reports the node's return is applied only after the node has failed again.
+    @Test func nodeThatReturnsAndFailsWithinOneCommitStaysSuspended() throws {
+        let (nodes, queue, _) = try clusterWithPendingAttach()
         nodes.cut(NodeID(1))
         for node in [NodeID(2), NodeID(3)] { nodes.release(node) }
         nodes.advance(milliseconds: 100)
-        // A leader in a later term has heard nothing of its gateways.
+        // The leader of a later term has had no contact with the node's gateways.
         nodes.cut(NodeID(2))
         nodes.heal(NodeID(2))
         nodes.cut(NodeID(1))
@@ -181,8 +180,8 @@ import Topology
         #expect(nodes[leader].queues.machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
     }
 
-    /// A vote that is not on disk is not given.
-    @Test func noLeaderIsElectedWithoutDisks() {
+    /// A vote is sent only after it is durable.
+    @Test func noLeaderIsElectedWhileVotersDisksAreStalled() {
         let nodes = ToyNodes()
         nodes.stalled = [NodeID(2), NodeID(3)]
         nodes.found()
@@ -194,7 +193,7 @@ import Topology
     }
 
     @Test func theOthersElectWhenALeaderIsSuspected() throws {
-        let nodes = founded()
+        let nodes = makeCluster()
         _ = propose("before", at: 1, nodes)
         nodes.cut = [NodeID(1)]
         for survivor: UInt16 in [2, 3] { nodes[survivor].nodeSuspected(NodeID(1), now: nodes.now) }
@@ -202,18 +201,18 @@ import Topology
         nodes.advance(milliseconds: 25)
         let leader = try #require([2, 3].first { nodes.topology(of: $0)?.isServing == true })
         _ = propose("after", at: 5 - leader, nodes)
-        #expect(knows("after", nodes) == [2, 3] && knows("before", nodes) == [1, 2, 3])
+        #expect(nodesWith("after", nodes) == [2, 3] && nodesWith("before", nodes) == [1, 2, 3])
     }
 
-    /// The old leader cannot commit; what it proposed gives way to what the others agreed on.
+    /// The old leader cannot commit, and the new leader's entries overwrite its proposal.
     @Test func aLeaderThatWasCutOffFollowsAgain() {
-        let nodes = founded()
+        let nodes = makeCluster()
         nodes.cut = [NodeID(1)]
         for survivor: UInt16 in [2, 3] { nodes[survivor].nodeSuspected(NodeID(1), now: nodes.now) }
         _ = propose("lost or late", at: 1, nodes)
         nodes.advance(milliseconds: 100)
         _ = propose("agreed", at: 2, nodes)
-        #expect(knows("agreed", nodes) == [2, 3] && knows("lost or late", nodes) == [])
+        #expect(nodesWith("agreed", nodes) == [2, 3] && nodesWith("lost or late", nodes) == [])
         nodes.cut = []
         for node: UInt16 in [1, 2, 3] {
             for peer in ToyNodes.nodes where peer != NodeID(node) && (node == 1 || peer == NodeID(1)) {
@@ -225,16 +224,15 @@ import Topology
         }
         nodes.settle()
         nodes.advance(milliseconds: 500)
-        #expect(knows("agreed", nodes) == [1, 2, 3])
+        #expect(nodesWith("agreed", nodes) == [1, 2, 3])
         // The proposal was kept and sent again to the new leader: it is applied once, everywhere.
-        #expect(knows("lost or late", nodes) == [1, 2, 3])
+        #expect(nodesWith("lost or late", nodes) == [1, 2, 3])
         #expect(Set([1, 2, 3].map { nodes.topology(of: $0)?.applied }).count == 1)
     }
 
-    /// The request for a vote comes in the payload that tells of the commit: the voter's copy of the topology has not
-    /// applied it yet.
+    /// The vote request arrives in the same payload as the commit that creates the group, before the voter applies it.
     @Test func aNewGroupHasItsLeaderBeforeAnyTimePasses() throws {
-        let nodes = founded()
+        let nodes = makeCluster()
         _ = propose("v", at: 1, nodes)
         for name in ["a", "b", "c"] { nodes.declareQueue(name) }
         let groups = nodes[2].topology.queues(vhost: "v").map(\.group)
@@ -247,9 +245,9 @@ import Topology
         #expect(nodes[3].replicaGroups == [.topology] + groups.sorted())
     }
 
-    /// Of a group with a single member, too, whose own vote elects it.
-    @Test func anElectionTakesFromItsCampaignOn() {
-        let nodes = founded()
+    /// This includes a single-member group, which its own vote elects.
+    @Test func electionTimeIsMeasuredFromCampaignStart() {
+        let nodes = makeCluster()
         _ = propose("v", at: 1, nodes)
         nodes.declareQueue(placement: .quorum(members: [NodeID(1)], preferredLeader: NodeID(1)))
         let elections = nodes[1].times.elections
@@ -258,7 +256,7 @@ import Topology
     }
 
     @Test func aMessageForAnUnknownGroupCreatesNothing() throws {
-        let nodes = founded()
+        let nodes = makeCluster()
         var outbox = PeerOutbox()
         outbox.append(.raft, group: GroupID(99)) { RaftMessage.leaderGone(Term(1)).encode(into: &$0) }
         let payload = try #require(outbox.take().first)
@@ -267,9 +265,9 @@ import Topology
         #expect(nodes[1].replicaGroups == [.topology])
     }
 
-    /// The cache counts the bytes of entries, so they must not hold much more than that.
-    @Test func anEntryInMemoryDoesNotHoldThePayloadItCameIn() throws {
-        let nodes = founded()
+    /// The cache counts only the entries' bytes, so an entry must not retain a much larger buffer.
+    @Test func cachedEntryDoesNotRetainWholePayload() throws {
+        let nodes = makeCluster()
         let state = try #require(nodes.topology(of: 2))
         let append = Append(
             term: state.term, prevIndex: state.lastIndex, prevTerm: state.term, commit: state.commit, count: 1,
@@ -290,8 +288,8 @@ import Topology
         #expect(cached.bytes.heldByteCount <= 4 * cached.bytes.count)
     }
 
-    @Test func aMalformedPayloadIsToldAndChangesNothing() {
-        let nodes = founded()
+    @Test func malformedPayloadIsReportedAndChangesNothing() {
+        let nodes = makeCluster()
         let before = nodes.topology(of: 1)
         #expect(!nodes[1].receive(Bytes([99, 1, 2]), from: NodeID(2), now: nodes.now))
         nodes.settle()
@@ -323,7 +321,7 @@ import Topology
         #expect(nodes[1].commandBudget(to: NodeID(2)) == 1_000)
     }
 
-    /// Neither appends nor commands can keep the other from a link that has too little room for both.
+    /// Neither appends nor commands may starve the other on a link that is too slow for both.
     @Test func commandsAndAppendsTakeTurns() {
         var configuration = ShardConfiguration()
         configuration.tickBytesLimit = 1_000
@@ -331,23 +329,23 @@ import Topology
         nodes.found()
         nodes.advance(milliseconds: 50)
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        var rooms: [Int?] = []
+        var budgets: [Int?] = []
         for _ in 0..<4 {
-            // As if by commands.
+            // Use up the tick's budget, as commands would.
             nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 1_000)))
             _ = nodes[1].flush(now: nodes.now, wall: .zero)
-            rooms.append(nodes[1].commandBudget(to: NodeID(2)))
+            budgets.append(nodes[1].commandBudget(to: NodeID(2)))
         }
-        #expect(rooms == [0, 1_000, 0, 1_000])
+        #expect(budgets == [0, 1_000, 0, 1_000])
         #expect(nodes[1].commandBudget(to: NodeID(3)) == 1_000)
-        // The appends leave in the turn that is left to them.
+        // The appends are sent in their turn.
         _ = nodes[1].flush(now: nodes.now, wall: .zero)
         #expect(!nodes[1].hasPostponedWork)
     }
 
-    /// A member with another store is not that member: it may have lost what it promised.
-    @Test func aPeerOnAnotherStoreIsNotListenedTo() throws {
-        let nodes = founded()
+    /// A node with a different data directory is not the same member, because it may have lost its votes and entries.
+    @Test func raftMessagesFromUnknownDirectoryAreIgnored() throws {
+        let nodes = makeCluster()
         let stranger = PeerIdentity(node: NodeID(2), store: StoreID(high: 1, low: 1), incarnation: Incarnation(2))
         nodes[1].peerLinkUp(stranger, now: nodes.now)
         var outbox = PeerOutbox()
@@ -358,14 +356,14 @@ import Topology
         #expect(nodes[1].receive(payload, from: NodeID(2), now: nodes.now))
         nodes.settle()
         #expect(nodes.topology(of: 1)?.term == Term(1) && nodes.topology(of: 1)?.role == .leader)
-        // Once it is heard, it is taken for a node that lost its disk.
+        // Once its heartbeats arrive, the peer is treated as a node that lost its disk.
         nodes[1].nodeUp(NodeID(2), stranger.incarnation, now: nodes.now)
         nodes.settle()
         #expect(nodes[1].topology.store(of: NodeID(2)) == stranger.store)
     }
 
-    /// It may have been one on a disk that is lost.
-    @Test func aNodeThatIsNoMemberWaits() {
+    /// The node may have been a member with a disk that is now lost.
+    @Test func nonMemberDoesNotCampaign() {
         let nodes = ToyNodes()
         let others = ToyNodes.members.map { member in
             GroupDescriptor.Member(node: member.node, store: StoreID(high: 9, low: member.store.low))
@@ -386,8 +384,8 @@ import Topology
         return location
     }
 
-    @Test func anEntryThatTheScrubFoundDamagedComesFromAPeer() throws {
-        let nodes = founded()
+    @Test func entryDamageFoundByScrubIsRepairedFromPeer() throws {
+        let nodes = makeCluster()
         _ = propose("v", at: 1, nodes)
         let index = try #require(nodes.topology(of: 2)?.lastIndex)
         let location = try damage(index, at: 2, nodes)
@@ -399,8 +397,8 @@ import Topology
         #expect(nodes[2].repair.totals.found == 1 && nodes[2].repair.totals.repaired == 1)
     }
 
-    @Test func damageOfWhatIsNotNeededChangesNothing() throws {
-        let nodes = founded()
+    @Test func damageToObsoleteEntriesIsIgnored() throws {
+        let nodes = makeCluster()
         _ = propose("v", at: 1, nodes)
         let index = try #require(nodes.topology(of: 2)?.lastIndex)
         var location = try #require(nodes[2].inspector.location(of: .topology, at: index))
@@ -413,8 +411,8 @@ import Topology
         #expect(nodes.events[NodeID(2)] == before && nodes[2].repair.totals == RepairTotals())
     }
 
-    @Test func otherRecordsAreWrittenAgain() throws {
-        let nodes = founded()
+    @Test func damagedControlRecordsAreRewritten() throws {
+        let nodes = makeCluster()
         let count = nodes.records[NodeID(3)]?.count ?? 0
         let damaged = [
             DamagedRecord(.groupCreated, group: .topology, segment: 1, offset: 5_000),

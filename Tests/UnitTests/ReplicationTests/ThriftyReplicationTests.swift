@@ -7,7 +7,7 @@ import Testing
     private let start = Instant.zero + .seconds(1)
     private let configuration = ShardConfiguration()
 
-    @Test func whatIsHeldCountsFromItsFirstEntry() {
+    @Test func holdTimeStartsAtFirstHeldEntry() {
         var thrifty = ThriftyReplication()
         thrifty.hold(bytes: 10, at: start)
         thrifty.hold(bytes: 5, at: start + .milliseconds(1))
@@ -16,7 +16,7 @@ import Testing
         #expect(thrifty.heldSince == nil && thrifty.heldBytes == 0)
     }
 
-    @Test func eachSlowQuorumDoublesThePauseUpToItsLimitAndGivesAnotherTheTurn() {
+    @Test func slowQuorumDoublesBackoffAndRotatesFollowers() {
         var thrifty = ThriftyReplication()
         for (turn, pause) in zip(UInt64(1)..., [10, 20, 40, 80, 160, 320, 640, 1_000, 1_000] as [UInt64]) {
             thrifty.quorumWasSlow(at: start, configuration)

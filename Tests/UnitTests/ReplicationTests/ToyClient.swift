@@ -11,7 +11,7 @@ final class ToyClient {
     var client: QueueClient
     let session: SessionID
     private(set) var isGone = false
-    /// Requests for counts that were answered.
+    /// The IDs of the status requests that were answered.
     private(set) var answered: [UInt64] = []
     private let nodes: ToyNodes
 

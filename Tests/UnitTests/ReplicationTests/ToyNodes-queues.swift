@@ -7,10 +7,10 @@ import Topology
 extension ToyNodes {
     /// A registered cluster with the virtual host `v`.
     static func withHost(_ configuration: ShardConfiguration = ShardConfiguration()) -> ToyNodes {
-        let toys = registered(configuration)
-        _ = toys[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: toys.now)
-        toys.settle()
-        return toys
+        let cluster = registered(configuration)
+        _ = cluster[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: cluster.now)
+        cluster.settle()
+        return cluster
     }
 
     /// Declares a queue on all nodes and waits for its first leader.
@@ -39,7 +39,7 @@ extension ToyNodes {
         }
     }
 
-    /// The node that leads a group and serves it.
+    /// Returns the node that leads and serves the queue.
     func server(of queue: QueueRecord) -> UInt16? {
         shards.first { !cut.contains($0.node) && $0.replicaState(of: queue.group)?.isServing == true }?.node.rawValue
     }

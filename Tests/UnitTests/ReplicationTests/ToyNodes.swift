@@ -7,13 +7,13 @@ import Raft
 import Replication
 import Topology
 
-/// Three shards joined without sockets, disks or time: what one asks for is done at once, in order, unless the test
-/// holds it back.
+/// A cluster of shards, initially three, with simulated network, disks and time. Every output of a shard is carried out
+/// at once and in order, unless the test delays it.
 final class ToyNodes {
     static let nodes = [NodeID(1), NodeID(2), NodeID(3)]
     static let everywhere = QueuePlacement.quorum(members: nodes, preferredLeader: NodeID(1))
 
-    /// Little sets a snapshot off.
+    /// A configuration with a very low snapshot threshold.
     static var snapshotsOften: ShardConfiguration {
         var configuration = ShardConfiguration()
         configuration.snapshotThreshold = 64
@@ -22,11 +22,11 @@ final class ToyNodes {
 
     var shards: [Shard] = []
     var now = Instant.zero + .seconds(1)
-    /// What the nodes' wall clocks say at the beginning, in milliseconds; changed later, the clocks jump.
+    /// The offset of the nodes' wall clocks, in milliseconds. Changing it makes the clocks jump.
     var clockStart: UInt64 = 0
-    /// Nodes whose disk takes records and does not answer.
+    /// Nodes whose disks accept writes but do not complete them.
     var stalled: Set<NodeID> = []
-    /// Nodes that are dead to the others.
+    /// Nodes that are partitioned from all others.
     var cut: Set<NodeID> = []
     /// Pairs of nodes that cannot reach each other.
     private var cutLinks: Set<Set<NodeID>> = []
@@ -37,42 +37,41 @@ final class ToyNodes {
     var bytesReceived: [NodeID: Int] = [:]
     /// Entries that a node's disk cannot read.
     var damaged: [NodeID: (group: GroupID, index: LogIndex)] = [:]
-    /// What the release of each node knows, as far as the others are told. The cluster's level is raised only where a
-    /// test says more, so that the others have a log of their own entries alone.
+    /// The feature level that each node announces. The default is the first level, so that the metadata log of most
+    /// tests has no entry that raises the level.
     var levels: [NodeID: FeatureLevel] = [:]
     var events: [NodeID: [ShardEvent]] = [:]
     var applied: [NodeID: [TopologyApplied]] = [:]
-    /// Answers about images, by the numbers of the questions.
+    /// Replies to queue image requests, by request ID.
     private(set) var images: [UInt64: QueueImageAnswer] = [:]
     var pieces: [PieceAnswer] = []
-    /// Answers about the copies of the metadata, by the numbers of the questions.
+    /// Replies to metadata queries, by request ID.
     private(set) var metadataAnswers: [UInt64: Bool] = [:]
     /// Everything that was written.
     var records: [NodeID: [LogRecord]] = [:]
-    private var held: [NodeID: [LogCompletion]] = [:]
+    private var unsynced: [NodeID: [LogCompletion]] = [:]
     /// The segment that disks report for new entries. After a restart, all entries are in the first.
     var activeSegment: UInt32 = 1
-    /// Whether disks take their time to read.
+    /// Whether disk reads wait for `readAll`.
     var readsLate = false
     /// The bytes that disks have read as whole entries, and as parts of entries.
     var bytesRead = (whole: 0, partial: 0)
-    /// The offset of a byte in every entry that is wrong unless the whole entry is read.
+    /// If set, partial reads return a corrupt byte at this offset of every entry.
     var flippedInPartialReads: Int?
     private var heldReads: [() -> Void] = []
-    /// Whoever listens to the leaders.
+    /// Receives the messages that queue leaders send to gateways.
     var onLeaderMessage: (LeaderMessage, GroupID, NodeID) -> Void = { _, _, _ in }
     private let configuration: ShardConfiguration
     /// The services that shards are created with from now on.
     var services: [any MachineService.Type]
-    /// The store and the start of each node.
+    /// The data directory and incarnation of each node.
     private(set) var identities: [NodeID: PeerIdentity] = [:]
 
     static func store(_ node: NodeID) -> StoreID { StoreID(high: 7, low: UInt64(node.rawValue)) }
 
     static let members = nodes.map { GroupDescriptor.Member(node: $0, store: store($0)) }
 
-    /// - Parameter groups: what the nodes' stores held.
-    /// The zones of the first nodes, in their order.
+    /// The zones of the first nodes, in node order.
     private let zones: [String]
 
     init(
@@ -87,7 +86,7 @@ final class ToyNodes {
         }
     }
 
-    /// - Parameter groups: what the store held; nil when it is empty.
+    /// - Parameter groups: the recovered groups; nil for an empty data directory.
     private func makeShard(
         _ node: NodeID, _ store: StoreID, _ incarnation: Incarnation, _ groups: [RecoveredGroup]? = nil
     ) -> Shard {
@@ -127,20 +126,20 @@ final class ToyNodes {
         }
     }
 
-    /// The node's machine ends, and it starts on an empty store.
+    /// Disconnects the node and restarts it on an empty data directory.
     func loseDisk(of node: NodeID, newStore: StoreID) {
         cut(node)
-        held[node] = nil
+        unsynced[node] = nil
         records[node] = nil
         let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
         shards[Int(node.rawValue) - 1] = makeShard(node, newStore, incarnation)
         self[node.rawValue].found(members: ToyNodes.members, now: now)
     }
 
-    /// All nodes end at once, and start on what their disks have. Nothing is read before `readAll`.
+    /// Crashes all nodes at once and restarts them from their disks. Disk reads wait for `readAll`.
     func restart() {
         readsLate = true
-        held = [:]
+        unsynced = [:]
         for node in ToyNodes.nodes { cut(node) }
         for node in ToyNodes.nodes {
             let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
@@ -149,9 +148,9 @@ final class ToyNodes {
         for node in ToyNodes.nodes { heal(node) }
     }
 
-    /// Starts a node that is cut off on what its disk has.
+    /// Restarts a disconnected node from its disk.
     func restart(_ node: NodeID) {
-        held[node] = nil
+        unsynced[node] = nil
         let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
         var groups = recovered(of: node)
         if let (group, index) = damaged[node], let position = groups.firstIndex(where: { $0.group == group }) {
@@ -161,7 +160,7 @@ final class ToyNodes {
         shards[Int(node.rawValue) - 1] = makeShard(node, ToyNodes.store(node), incarnation, groups)
     }
 
-    /// The groups of a disk that has lost nothing, and whose snapshots are of one chunk.
+    /// Rebuilds a node's groups from the records that it wrote. Supports only snapshots of one chunk.
     func recovered(of node: NodeID) -> [RecoveredGroup] {
         var groups: [GroupID: RecoveredGroup] = [:]
         var state = Bytes()
@@ -192,7 +191,7 @@ final class ToyNodes {
         return groups.values.sorted { $0.group < $1.group }
     }
 
-    /// The disks read what they were asked for, and are quick from now on.
+    /// Completes the delayed disk reads. Later reads complete at once.
     func readAll() {
         readsLate = false
         let reads = heldReads
@@ -201,7 +200,7 @@ final class ToyNodes {
         settle()
     }
 
-    /// A node joins the cluster: it is let in by the metadata, and gets the next number.
+    /// Admits a new node with the next free ID and connects it to all others.
     func enter() -> NodeID {
         let node = NodeID(UInt16(shards.count) + 1)
         let shard = makeShard(node, ToyNodes.store(node), Incarnation(1))
@@ -221,7 +220,7 @@ final class ToyNodes {
 
     subscript(node: UInt16) -> Shard { shards[Int(node) - 1] }
 
-    /// The cluster is founded and everybody hears everybody, but for a node that is away from the beginning.
+    /// Bootstraps the cluster and connects all nodes except `absent`.
     func found(without absent: NodeID? = nil) {
         for shard in shards { shard.found(members: ToyNodes.members, now: now) }
         for shard in shards where shard.node != absent {
@@ -230,10 +229,9 @@ final class ToyNodes {
         settle()
     }
 
-    /// Declares a durable queue in a virtual host that is there.
+    /// Declares a durable queue in an existing virtual host. By default it is on all nodes and led by node 1.
     ///
-    /// - Parameter placement: on all nodes, led by the first, unless told.
-    /// - Returns: what the first node knows of it; nil when it does not hear of it.
+    /// - Returns: the queue's record on node 1; nil if that node has not applied the declaration.
     @discardableResult
     func declareQueue(
         _ name: String = "q", vhost: String = "v", autoDelete: Bool = false, arguments: TopologyArguments = [:],
@@ -258,7 +256,7 @@ final class ToyNodes {
         shard.clock.receive(nil, sequence: now.nanoseconds, from: peer, now: now)
     }
 
-    /// A node is dead to the others.
+    /// Partitions a node from all others.
     func cut(_ node: NodeID) {
         cut.insert(node)
         for peer in shards.map(\.node) where peer != node {
@@ -270,7 +268,7 @@ final class ToyNodes {
         settle()
     }
 
-    /// A node is back.
+    /// Reconnects a node to all others.
     func heal(_ node: NodeID) {
         cut.remove(node)
         for peer in shards.map(\.node) where peer != node {
@@ -305,7 +303,7 @@ final class ToyNodes {
         settle()
     }
 
-    /// Does what the shards ask for until they ask for nothing.
+    /// Carries out the shards' outputs until no shard has any left.
     func settle() {
         var isBusy = true
         while isBusy {
@@ -352,7 +350,7 @@ final class ToyNodes {
         if !output.records.isEmpty {
             var locations = output.records.compactMap(ToyNodes.location)
             for index in locations.indices { locations[index].segment = activeSegment }
-            held[shard.node, default: []].append(LogCompletion(ticket: output.ticket, locations: locations))
+            unsynced[shard.node, default: []].append(LogCompletion(ticket: output.ticket, locations: locations))
         }
         for (to, payload) in output.payloads where !cut.contains(to) && !cut.contains(shard.node) {
             guard !cutLinks.contains([to, shard.node]) else { continue }
@@ -369,7 +367,7 @@ final class ToyNodes {
         for (request, isConfirmed) in output.metadataAnswers { metadataAnswers[request] = isConfirmed }
         for request in output.metadataSyncRequests { shard.metadataQueries.answer(request) }
         for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: now) }
-        answer(shard)
+        completeWrites(of: shard)
     }
 
     private static func location(of record: LogRecord) -> EntryLocation? {
@@ -387,8 +385,8 @@ final class ToyNodes {
         return nil
     }
 
-    private func answer(_ shard: Shard) {
-        guard !stalled.contains(shard.node), let completions = held.removeValue(forKey: shard.node) else { return }
+    private func completeWrites(of shard: Shard) {
+        guard !stalled.contains(shard.node), let completions = unsynced.removeValue(forKey: shard.node) else { return }
         // Each record counts as a frame.
         shard.histories.noteDurable(frame: UInt64(records[shard.node]?.count ?? 0))
         shard.logCompleted(completions, now: now)
@@ -396,13 +394,13 @@ final class ToyNodes {
 
     /// Bytes of entries that wait for a stalled disk.
     func heldBytes(of node: NodeID) -> Int {
-        held[node, default: []].flatMap(\.locations).reduce(0) { $0 + Int($1.length) }
+        unsynced[node, default: []].flatMap(\.locations).reduce(0) { $0 + Int($1.length) }
     }
 
-    /// The disk goes on.
+    /// Ends the stall of a node's disk and completes its pending writes.
     func release(_ node: NodeID) {
         stalled.remove(node)
-        answer(shards[Int(node.rawValue) - 1])
+        completeWrites(of: shards[Int(node.rawValue) - 1])
         settle()
     }
 
@@ -415,7 +413,7 @@ final class ToyNodes {
         }
     }
 
-    /// The newest snapshot of the topology that a node has written, of one chunk.
+    /// Returns the newest topology snapshot that a node has written. Supports only snapshots of one chunk.
     func topologySnapshot(of node: NodeID) -> RecoveredSnapshot? {
         recovered(of: node).first { $0.group == .topology }?.snapshot
     }

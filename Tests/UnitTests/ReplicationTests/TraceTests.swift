@@ -4,9 +4,9 @@ import Replication
 import Testing
 import Topology
 
-/// What a queue's leader notes of traced messages.
+/// The steps that a queue's leader records for traced messages.
 @Suite struct TraceTests {
-    /// What happened to the message, in which entry, and on whose disk.
+    /// Returns the steps recorded for `trace`, each with its entry index and member.
     private func steps(_ nodes: ToyNodes, _ trace: String) -> [Step] {
         nodes[1].tracer.journal.records.filter { $0.trace == trace }.map { Step($0.step, $0.index, $0.member) }
     }
@@ -32,7 +32,7 @@ import Topology
         return (nodes, queue.group, ToyClient(queue, nodes))
     }
 
-    @Test func anEntryIsFollowedToAllDisks() throws {
+    @Test func traceRecordsAppendStorageAndCommit() throws {
         let (nodes, queue, client) = try cluster()
         client.publish("before")
         let last = try #require(nodes[1].replicaState(of: queue)).lastIndex
@@ -44,15 +44,15 @@ import Topology
         let index = last.next
         #expect(steps(nodes, "cut").contains(Step(.committed, index)))
         #expect(!steps(nodes, "cut").contains(Step(.stored, index, NodeID(3))))
-        // Another node's queue is not followed here.
+        // A follower does not trace the queue.
         nodes[2].tracer.trace("elsewhere", in: queue)
         #expect(nodes[2].tracer.journal.records.isEmpty)
         let stored = [NodeID(1), NodeID(2)].map { Step(.stored, last, $0) }
         #expect(Set(steps(nodes, "behind")).isSuperset(of: stored + [Step(.committed, last)]))
     }
 
-    /// More waits than one entry holds.
-    @Test func aMessageIsNotTakenForOneBeforeIt() throws {
+    /// More messages are pending than fit into one entry.
+    @Test func traceIsNotAttributedToEarlierEntry() throws {
         let (nodes, queue, client) = try cluster()
         nodes.stalled = Set(ToyNodes.nodes)
         let size = 600_000
@@ -64,7 +64,7 @@ import Topology
         #expect(steps(nodes, "last").first == Step(.appended, last))
     }
 
-    @Test func theOldestRecordsMakeRoom() {
+    @Test func fullJournalEvictsOldestRecords() {
         var journal = TraceJournal()
         for number in 0...TraceJournal.capacity {
             journal.note(TraceRecord(trace: "\(number)", at: .zero, step: .received, vhost: "/"))

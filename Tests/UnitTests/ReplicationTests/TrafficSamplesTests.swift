@@ -5,14 +5,14 @@ import Replication
 import Testing
 
 @Suite struct TrafficSamplesTests {
-    /// Messages came, and of each ten one is still there.
+    /// Returns a sample in which a tenth of the published messages are still ready.
     private func queue(_ published: UInt64) -> QueueSample {
         var sample = QueueSample(ready: Int(published) / 10)
         sample.traffic.published = published
         return sample
     }
 
-    @Test func aSteadyFlowHasItsRate() {
+    @Test func steadyFlowYieldsItsRate() {
         var samples = TrafficSamples()
         var last = Instant.zero
         for tenth in 1...300 {
@@ -21,11 +21,11 @@ import Testing
         }
         let rates = samples.rates(at: last, queue(6_000))
         #expect(abs(rates.of(\.published) - 200) < 5 && abs(rates.ready - 20) < 1 && rates.unacknowledged == 0)
-        // Some seconds without anything, and nothing moves.
+        // After six idle seconds all rates are zero.
         #expect(samples.rates(at: last + .seconds(6), queue(6_000)) == QueueRates())
     }
 
-    @Test func aRestIsNoPartOfWhatFollows() {
+    @Test func idlePeriodDoesNotDiluteLaterRate() {
         var samples = TrafficSamples()
         let start = Instant.zero + .seconds(100)
         samples.noteActivity(at: start, queue(0))

@@ -6,7 +6,7 @@ import Testing
         evidence.reduce(into: DirectoryTrust()) { $0.apply($1) }
     }
 
-    /// Every value that some evidence leads to.
+    /// All values that are reachable by some sequence of evidence.
     private var reachable: Set<DirectoryTrust> {
         var found: Set = [DirectoryTrust()]
         for _ in DirectoryTrust.State.allCases {
@@ -25,13 +25,13 @@ import Testing
 
     @Test func everyStateIsReachable() { #expect(Set(reachable.map(\.state)) == Set(DirectoryTrust.State.allCases)) }
 
-    @Test func aLostVoteNeverReturns() {
+    @Test func lostVotingRightIsNeverRegained() {
         for trust in reachable where !trust.mayVote {
             #expect(successors(of: trust).allSatisfy { !$0.next.mayVote && !$0.next.mayLead(isSoleReplica: true) })
         }
     }
 
-    @Test func aCopyReplicatesOnlyAfterItsVerification() {
+    @Test func copiedDirectoryReplicatesOnlyAfterVerification() {
         for trust in reachable where trust.awaitsVerification {
             #expect(!trust.mayReplicate)
             for (evidence, next) in successors(of: trust) where evidence != .copyVerified {
@@ -40,7 +40,7 @@ import Testing
         }
     }
 
-    @Test func aRecoveryLeadsNothingBeforeItsEpoch() {
+    @Test func forcedRecoveryCannotLeadBeforeNewEpoch() {
         for trust in reachable where trust.awaitsEpoch {
             #expect(!trust.mayLead(isSoleReplica: true))
             #expect(successors(of: trust).allSatisfy { $0.next.awaitsEpoch || $0.evidence == .epochEntered })
@@ -52,7 +52,7 @@ import Testing
         #expect(trust(after: [.recoveryOrdered, .mayBeCopy, .copyVerified, .epochEntered]).state == .trusted)
     }
 
-    @Test func aWaitingNodeLeadsOnlyQueuesWithOneReplica() {
+    @Test func unverifiedNodeLeadsOnlySingleReplicaQueues() {
         for waiting in [trust(after: [.restarted]), trust(after: [.mayBeCopy])] {
             #expect(waiting.mayLead(isSoleReplica: true) && !waiting.mayLead(isSoleReplica: false))
         }

@@ -6,7 +6,8 @@ import Replication
 import Testing
 import Topology
 
-/// Restored data directories: two histories never merge, and a node is emptied only if the cluster can spare it.
+/// Restored data directories. Diverged logs never merge, and a node is wiped only if the cluster can spare it. A
+/// "witness" is a node that saw writes which the restored directory lacks.
 @Suite struct HistoryTests {
     private let one = NodeID(1)
     private let two = NodeID(2)
@@ -18,7 +19,7 @@ import Topology
 
     /// The three cases are those in which the restored branch has a later, the same or an earlier term.
     @Test(arguments: [0, 1, 4], [false, true])
-    func aReturningWitnessSetsItsDataAsideInsteadOfMerging(elections: Int, restartsAgain: Bool) throws {
+    func returningWitnessAbandonsDivergedDataInsteadOfMerging(elections: Int, restartsAgain: Bool) throws {
         let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: elections)
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
@@ -44,7 +45,7 @@ import Topology
         #expect(![two, three].contains { has(.historyAbandoned(for: one), on: $0, in: nodes) })
     }
 
-    @Test func branchesWithoutAMajorityWait() throws {
+    @Test func divergedNodesWithoutMajorityDoNotServe() throws {
         let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 1)
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
@@ -78,7 +79,7 @@ import Topology
         #expect(nodes.messages(in: queue, on: 3) == 20 && !has(.copyVerified, on: two, in: nodes))
     }
 
-    @Test func aReportedLogStopsCountingWhenItsDiskIsLost() throws {
+    @Test func reportedLogEndIsForgottenWhenItsDiskIsLost() throws {
         var configuration = ShardConfiguration()
         configuration.verifiesEveryStart = true
         let nodes = ToyNodes.registered(configuration)
@@ -93,7 +94,7 @@ import Topology
         #expect(nodes[1].copyVerifier.allowsLeader(of: queue, endingAt: short))
     }
 
-    @Test func theCopyOfASingleNodeWaitsForTheNodesThatWereConfiguredSince() {
+    @Test func copiedSingleNodeDirectoryWaitsForNewlyConfiguredPeers() {
         let nodes = ToyNodes()
         for node in ToyNodes.nodes { nodes.levels[node] = .newest }
         for shard in nodes.shards { shard.found(members: [ToyNodes.members[0]], now: nodes.now) }
@@ -108,7 +109,7 @@ import Topology
         #expect(nodes[1].topologyLeader == one && !nodes[1].trust.awaitsVerification)
     }
 
-    @Test(arguments: [false, true]) func onlyAMajorityOfCopiesWaitsForAConfiguredStranger(isMajority: Bool) {
+    @Test(arguments: [false, true]) func copiesWaitForUnknownConfiguredPeerOnlyIfTheyAreMajority(isMajority: Bool) {
         let nodes = ToyNodes.withHost()
         nodes.advance(milliseconds: 1_100)
         let copies = isMajority ? [two, three] : [two]
@@ -122,7 +123,7 @@ import Topology
         nodes.link(two, three)
         nodes.advance(milliseconds: 500)
         #expect(nodes[2].copyVerifier.missing == (isMajority ? [NodeID(4)] : []))
-        // Node 3 knows of no stranger, and only gives one the time to connect.
+        // Node 3 is not configured with node 4. It only waits briefly in case an unknown node connects.
         #expect(nodes[3].trust.awaitsVerification == isMajority)
         nodes.advance(milliseconds: 500)
         #expect(!nodes[3].trust.awaitsVerification)
@@ -144,7 +145,7 @@ import Topology
         #expect(nodes.server(of: queue) != nil)
     }
 
-    @Test func aSecondNodeIsNotEmptiedWhileTheFirstIsRefilled() throws {
+    @Test func secondNodeIsNotWipedWhileFirstIsRejoining() throws {
         let nodes = ToyNodes.withHost()
         try #require(nodes.declareQueue() != nil)
         nodes.advance(milliseconds: 50)
@@ -158,7 +159,7 @@ import Topology
         )
     }
 
-    @Test func historiesMergeIntoChainsOnly() {
+    @Test func startHistoriesMergeOnlyIfConsistent() {
         let store = ToyNodes.store(two)
         func history(_ starts: [(incarnation: UInt32, previous: UInt32, found: UInt64, frame: UInt64)])
             -> StartHistories

@@ -5,9 +5,9 @@ import Primitives
 import Replication
 import Testing
 
-/// What a node leaves word of for its next start.
+/// The `known-stores` file, which records the peers' last durable frames for the node's next start.
 @Suite struct KnownStoresTests {
-    @Test func whatCannotBeReadIsNothing() throws {
+    @Test func fileRoundTripsAndMalformedLinesAreIgnored() throws {
         let path = FileManager.default.temporaryDirectory.appending(path: "known-stores-\(UUID())").path()
         defer { try? FileManager.default.removeItem(atPath: path) }
         let disk = try FileDisk(path: path)

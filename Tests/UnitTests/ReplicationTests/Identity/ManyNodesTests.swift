@@ -5,7 +5,7 @@ import Replication
 import Testing
 import Topology
 
-/// Which nodes a large cluster waits for, and how it keeps the starts of all of them.
+/// Which nodes a large cluster waits for, and how it stores the start histories of all nodes.
 @Suite struct ManyNodesTests {
     private func nineNodes() -> ToyNodes {
         let nodes = ToyNodes.registered()
@@ -64,7 +64,7 @@ import Topology
         }
     }
 
-    @Test func aCopyWaitsForANodeWithWhichItSharesNoQueue() throws {
+    @Test func copiedDirectoryWaitsEvenForNodeWithoutSharedQueue() throws {
         let nodes = nineNodes()
         let others = try learners(of: nodes)
         let copy = nodes[others[0].rawValue]
@@ -76,7 +76,7 @@ import Topology
         #expect(!copy.trust.awaitsVerification)
     }
 
-    @Test func aCopyWaitsForANodeThatWasAdmittedAfterItWasMade() throws {
+    @Test func copiedDirectoryWaitsForNodeAdmittedAfterCopy() throws {
         let nodes = nineNodes()
         let others = try learners(of: nodes)
         let copy = nodes[others[0].rawValue]
@@ -95,7 +95,7 @@ import Topology
     }
 
     @Test(arguments: [false, true])
-    func onlyASlowVoterDelaysTheVerdictOnAnEndedNode(isVoter: Bool) throws {
+    func onlySlowVoterDelaysDeletingQueuesOfCrashedNode(isVoter: Bool) throws {
         let nodes = nineNodes()
         let others = try learners(of: nodes)
         let owner = others[0]
@@ -134,7 +134,7 @@ import Topology
         #expect(nodes.server(of: queue) == (hasReplica ? nil : survivor.rawValue))
     }
 
-    @Test func aFullListKeepsTheDirectoriesInUse() {
+    @Test func limitingStartHistoriesKeepsDirectoriesInUse() {
         let kept = histories(count: 100).limited(to: StartHistories.storeLimit, keeping: [store(1)])
         #expect(kept.storeCount == StartHistories.storeLimit)
         #expect(!kept[store(1)].isEmpty && kept[store(2)].isEmpty)
@@ -143,7 +143,7 @@ import Topology
         #expect((try? ReplicaMetadata(decoding: metadata.encoded())) == metadata)
     }
 
-    @Test func changesOmitOnlyWhatThePeerKnowsOrHearsItself() {
+    @Test func historyDeltaOmitsOnlyFramesThatPeerAlreadyKnows() {
         let shared = histories(count: 31)
         var known = shared
         for number in UInt16(2)...4 {

@@ -11,7 +11,7 @@ import Topology
 
     private func mark(frame: UInt64) -> StoreMark { StoreMark(incarnation: Incarnation(1), frame: frame) }
 
-    @Test func aNewStartJudgesByWhatTheLastOneHeard() {
+    @Test func restoredHighWaterMarksDetectRollback() {
         let before = ToyNodes.registered()
         before[1].rollbacks.heard(process(1), frame: 50)
         let after = ToyNodes()
@@ -21,30 +21,30 @@ import Topology
         #expect(after[1].rollbacks.verdict(on: process(2), found: mark(frame: 49)) == .isOlder)
     }
 
-    @Test func anEarlierProcessIsOutrunByALaterOne() {
-        let toys = ToyNodes.registered()
-        toys[1].rollbacks.heard(process(3), frame: 50)
+    @Test func earlierIncarnationIsReportedAsStale() {
+        let nodes = ToyNodes.registered()
+        nodes[1].rollbacks.heard(process(3), frame: 50)
         #expect(
-            toys[1].rollbacks.verdict(on: process(2), found: mark(frame: 50))
+            nodes[1].rollbacks.verdict(on: process(2), found: mark(frame: 50))
                 == .staleIncarnation(by: Incarnation(3)))
     }
 
     @Test func anAcceptedDirectoryIsNoLongerSuspected() {
-        let toys = ToyNodes.registered()
-        toys[1].rollbacks.heard(process(1), frame: 50)
-        #expect(toys[1].rollbacks.verdict(on: process(2), found: mark(frame: 49), knowing: .newest) == .awaitsHistory)
-        #expect(toys[1].rollbacks.suspects(process(2)))
-        toys[1].rollbacks.accepted(process(2))
-        #expect(!toys[1].rollbacks.suspects(process(2)))
-        #expect(toys[1].rollbacks.verdict(on: process(2), found: nil, knowing: .newest) == .welcome)
+        let nodes = ToyNodes.registered()
+        nodes[1].rollbacks.heard(process(1), frame: 50)
+        #expect(nodes[1].rollbacks.verdict(on: process(2), found: mark(frame: 49), knowing: .newest) == .awaitsHistory)
+        #expect(nodes[1].rollbacks.suspects(process(2)))
+        nodes[1].rollbacks.accepted(process(2))
+        #expect(!nodes[1].rollbacks.suspects(process(2)))
+        #expect(nodes[1].rollbacks.verdict(on: process(2), found: nil, knowing: .newest) == .welcome)
     }
 
-    @Test func aNodeThatIsHeldBackStepsDownAndIsNotReady() {
-        let toys = ToyNodes.registered()
-        toys.settle()
-        #expect(toys.topology(of: 1)?.isServing == true)
-        toys[1].trustKeeper.report(.refusedByPeer)
-        #expect(toys.topology(of: 1)?.isServing == false && toys.topology(of: 1)?.mayVote == false)
-        #expect(toys[1].readiness.serviceObstacle == .olderCopy)
+    @Test func nodeRefusedByPeerStepsDownAndIsNotReady() {
+        let nodes = ToyNodes.registered()
+        nodes.settle()
+        #expect(nodes.topology(of: 1)?.isServing == true)
+        nodes[1].trustKeeper.report(.refusedByPeer)
+        #expect(nodes.topology(of: 1)?.isServing == false && nodes.topology(of: 1)?.mayVote == false)
+        #expect(nodes[1].readiness.serviceObstacle == .olderCopy)
     }
 }

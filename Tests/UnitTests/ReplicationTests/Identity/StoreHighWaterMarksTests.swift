@@ -3,7 +3,7 @@ import Primitives
 import Replication
 import Testing
 
-/// A data directory that was put back to an older copy shows by its log's last frame.
+/// A rolled-back data directory is detected by comparing its last frame with the highest frame that it reported.
 @Suite struct HighWaterMarksTests {
     private static func process(_ incarnation: UInt32) -> PeerIdentity {
         PeerIdentity(node: NodeID(2), store: StoreID(high: 1, low: 2), incarnation: Incarnation(incarnation))
@@ -11,64 +11,64 @@ import Testing
 
     private static func found(_ frame: UInt64) -> StoreMark { StoreMark(incarnation: Incarnation(1), frame: frame) }
 
-    @Test func whatAnEarlierProcessHadMustBeThere() {
-        var memory = StoreHighWaterMarks()
-        memory.heard(HighWaterMarksTests.process(5), frame: 100)
-        memory.heard(HighWaterMarksTests.process(5), frame: 90)
-        #expect(!memory.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
-        #expect(memory.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(99)))
-        // An older release says nothing, and whoever is not known is taken at its word.
-        #expect(!memory.hasRolledBack(HighWaterMarksTests.process(6), found: nil))
+    @Test func missingFramesOfEarlierIncarnationIndicateRollback() {
+        var marks = StoreHighWaterMarks()
+        marks.heard(HighWaterMarksTests.process(5), frame: 100)
+        marks.heard(HighWaterMarksTests.process(5), frame: 90)
+        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
+        #expect(marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(99)))
+        // No rollback is assumed for an older release, which reports no frame, or for an unknown directory.
+        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(6), found: nil))
         let other = PeerIdentity(node: NodeID(2), store: StoreID(high: 3, low: 3), incarnation: Incarnation(6))
-        #expect(!memory.hasRolledBack(other, found: HighWaterMarksTests.found(0)))
+        #expect(!marks.hasRolledBack(other, found: HighWaterMarksTests.found(0)))
     }
 
-    /// The links of a process that runs are made anew, and its log has grown since its start.
-    @Test func whatTheSameProcessWroteSinceItsStartProvesNothing() {
-        var memory = StoreHighWaterMarks()
-        memory.heard(HighWaterMarksTests.process(5), frame: 100)
-        memory.heard(HighWaterMarksTests.process(6), frame: 140)
-        #expect(!memory.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
-        #expect(memory.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(50)))
-        #expect(memory.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(139)))
+    /// A running process that reconnects reports the frame that it found at its start, although its log has grown.
+    @Test func framesOfSameIncarnationDoNotIndicateRollback() {
+        var marks = StoreHighWaterMarks()
+        marks.heard(HighWaterMarksTests.process(5), frame: 100)
+        marks.heard(HighWaterMarksTests.process(6), frame: 140)
+        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
+        #expect(marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(50)))
+        #expect(marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(139)))
     }
 
-    /// All nodes are started again, and nobody but an earlier start of this one has heard anything.
-    @Test func whatWasHeardOutlivesAStart() {
-        var memory = StoreHighWaterMarks()
-        #expect(!memory.isRestored)
-        memory.heard(HighWaterMarksTests.process(5), frame: 100)
-        // The next process has said nothing of its log yet.
-        memory.heard(HighWaterMarksTests.process(6), frame: 0)
+    /// After a restart of all nodes, only the persisted marks show what the peers had written.
+    @Test func highWaterMarksSurviveRestart() {
+        var marks = StoreHighWaterMarks()
+        #expect(!marks.isRestored)
+        marks.heard(HighWaterMarksTests.process(5), frame: 100)
+        // The next incarnation has not reported a frame yet.
+        marks.heard(HighWaterMarksTests.process(6), frame: 0)
         var next = StoreHighWaterMarks()
-        next.restore(memory.known)
-        #expect(next.isRestored && next.known == memory.known)
+        next.restore(marks.known)
+        #expect(next.isRestored && next.known == marks.known)
         #expect(next.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(99)))
         #expect(!next.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(100)))
     }
 
-    /// An operator took an older copy for good: it is the directory from then on.
-    @Test func whatWasAcceptedIsNotRefusedLater() {
-        var memory = StoreHighWaterMarks()
-        memory.heard(HighWaterMarksTests.process(5), frame: 100)
-        memory.accept(HighWaterMarksTests.process(6))
-        memory.heard(HighWaterMarksTests.process(6), frame: 60)
-        memory.accept(HighWaterMarksTests.process(6))
-        // What was heard of earlier processes is told again with each handshake.
-        memory.heard(HighWaterMarksTests.process(5), frame: 100)
-        #expect(!memory.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(60)))
-        #expect(memory.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(59)))
+    /// Once an operator accepts a rolled-back directory, later starts are compared with that directory.
+    @Test func acceptedRollbackResetsHighWaterMark() {
+        var marks = StoreHighWaterMarks()
+        marks.heard(HighWaterMarksTests.process(5), frame: 100)
+        marks.accept(HighWaterMarksTests.process(6))
+        marks.heard(HighWaterMarksTests.process(6), frame: 60)
+        marks.accept(HighWaterMarksTests.process(6))
+        // Every handshake reports the frames of earlier incarnations again.
+        marks.heard(HighWaterMarksTests.process(5), frame: 100)
+        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(60)))
+        #expect(marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(59)))
     }
 
-    @Test func whatALeaderFoundMissingCountsForThatProcess() {
-        var memory = StoreHighWaterMarks()
-        memory.markRolledBack(HighWaterMarksTests.process(6))
-        #expect(memory.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
-        #expect(!memory.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(100)))
+    @Test func rollbackReportedByLeaderAppliesToOneIncarnation() {
+        var marks = StoreHighWaterMarks()
+        marks.markRolledBack(HighWaterMarksTests.process(6))
+        #expect(marks.hasRolledBack(HighWaterMarksTests.process(6), found: HighWaterMarksTests.found(100)))
+        #expect(!marks.hasRolledBack(HighWaterMarksTests.process(7), found: HighWaterMarksTests.found(100)))
     }
 
-    /// Two directories of a node that hear of the same later start do not go on from the same number.
-    @Test func startsBehindTheSameOneDiffer() {
+    /// Two directories of one node that learn of the same later incarnation must not choose the same next one.
+    @Test func successorsOfSameIncarnationAreDistinct() {
         var randomness = SeededRandom(seed: 7)
         let known = Incarnation(1_724_061_001)
         let next = (0..<8).map { _ in known.overtaken(using: &randomness) }

@@ -4,12 +4,12 @@ import Replication
 import Testing
 import Topology
 
-/// What the metadata's group makes of requests that are sent again, and of data directories that come and go.
+/// How the metadata group handles retried requests and replaced data directories.
 @Suite struct StoreTests {
     private static let empty = StoreID(high: 8, low: 2)
 
     /// All nodes registered, with a virtual host and a queue.
-    private static func founded() -> ToyNodes {
+    private static func makeCluster() -> ToyNodes {
         let nodes = ToyNodes.registered()
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
         nodes.settle()
@@ -18,9 +18,9 @@ import Topology
         return nodes
     }
 
-    /// The answer to a deletion is lost, and the same thing is made again before it is asked for once more.
-    @Test func aRequestThatIsSentAgainTakesEffectOnce() {
-        let nodes = StoreTests.founded()
+    /// The reply to a deletion is lost, and the virtual host is created again before the deletion is retried.
+    @Test func retriedRequestTakesEffectOnce() {
+        let nodes = StoreTests.makeCluster()
         nodes.stalled = [NodeID(1), NodeID(2)]
         _ = nodes[3].propose(.deleteVirtualHost("v"), now: nodes.now)
         nodes.settle()
@@ -38,9 +38,9 @@ import Topology
         }
     }
 
-    /// While its queues are not whole on the new directory, the old one keeps its vote on the metadata; then it goes.
-    @Test func theMetadataLetADirectoryGoLast() throws {
-        let nodes = StoreTests.founded()
+    /// The old directory stays a metadata voter until the queues have been rebuilt on the new directory.
+    @Test func metadataGroupReplacesLostDirectoryLast() throws {
+        let nodes = StoreTests.makeCluster()
         let queue = try #require(nodes[1].topology.queue("q", vhost: "v")?.group)
         let old = ToyNodes.store(NodeID(2))
         nodes.loseDisk(of: NodeID(2), newStore: StoreTests.empty)
@@ -57,8 +57,8 @@ import Topology
         #expect(nodes.events[NodeID(2)]?.contains { if case .rejoined = $0 { true } else { false } } == true)
     }
 
-    @Test func aNodeOnAnOlderCopyIsToBeginAnew() {
-        let nodes = StoreTests.founded()
+    @Test func rolledBackNodeIsReplaceableOnlyWithMetadataLeader() {
+        let nodes = StoreTests.makeCluster()
         let old = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
         let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
         nodes[1].rollbacks.heard(old, frame: 50)
@@ -67,15 +67,15 @@ import Topology
         #expect(
             nodes[1].rollbacks.verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 49))
                 == .isReplaceable)
-        // Without a leader of the metadata it may be needed.
+        // Without a metadata leader, the rolled-back node's data may still be needed.
         nodes.cut(NodeID(2))
         nodes.cut(NodeID(3))
         #expect(
             nodes[1].rollbacks.verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 49)) == .isOlder)
     }
 
-    @Test func aProcessThatWasPutBackWithItsMemoryIsToBeginAnew() {
-        let nodes = StoreTests.founded()
+    @Test func processRolledBackWhileRunningIsReplaceable() {
+        let nodes = StoreTests.makeCluster()
         let process = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
         let found = StoreMark(incarnation: Incarnation(0), frame: 0)
         #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .welcome)
@@ -85,9 +85,9 @@ import Topology
         #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isReplaceable)
     }
 
-    /// By its number nobody can tell what it has: it starts anew with a higher one.
-    @Test func aProcessBehindALaterOneOfItsDirectoryIsOutrun() {
-        let nodes = StoreTests.founded()
+    /// A stale incarnation's frames cannot be compared, so the process must restart with a higher incarnation.
+    @Test func processOlderThanKnownIncarnationIsStale() {
+        let nodes = StoreTests.makeCluster()
         let later = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(9))
         let next = PeerIdentity(node: NodeID(2), store: later.store, incarnation: Incarnation(8))
         nodes[1].rollbacks.heard(later, frame: 50)
@@ -95,8 +95,8 @@ import Topology
         #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .staleIncarnation(by: Incarnation(9)))
     }
 
-    /// A start without a majority has no metadata, and must not forget for the next one.
-    @Test func whatWasRememberedIsPassedOn() {
+    /// A start without a majority has no metadata, but must still keep the known frames for the next start.
+    @Test func restoredKnownStoresAreKeptWithoutMetadata() {
         let nodes = ToyNodes()
         let known = [ToyNodes.store(NodeID(2)): ProcessFrame(incarnation: Incarnation(3), frame: 70)]
         #expect(nodes[1].rollbacks.knownStores.isEmpty)
@@ -104,9 +104,9 @@ import Topology
         #expect(nodes[1].rollbacks.knownStores == known)
     }
 
-    /// The connection of the process before still delivers what that had acknowledged, and its successor lacks.
-    @Test func whatAnOlderCopyHadAcknowledgedDoesNotCountLater() {
-        let nodes = StoreTests.founded()
+    /// The previous process's connection still delivers acknowledgements of entries that its successor lacks.
+    @Test func acknowledgementsOfRolledBackNodeDoNotCommit() {
+        let nodes = StoreTests.makeCluster()
         nodes.cut(NodeID(3))
         let old = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
         let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
@@ -122,9 +122,9 @@ import Topology
         #expect(nodes[1].topology.virtualHost("w") != nil)
     }
 
-    /// A connection may stand long after the process behind it has ended, and another has taken its place.
-    @Test func theMetadataGoByTheProcessThatIsHeard() {
-        let nodes = StoreTests.founded()
+    /// A connection can stay open long after its process has ended and been replaced.
+    @Test func staleLinkDoesNotRestoreReplacedDirectory() {
+        let nodes = StoreTests.makeCluster()
         nodes.loseDisk(of: NodeID(2), newStore: StoreTests.empty)
         nodes.heal(NodeID(2))
         nodes.advance(milliseconds: 300)

@@ -5,7 +5,8 @@ import Replication
 import Testing
 import Topology
 
-/// A queue with a live majority serves the clients of every ready node, and leadership moves only to fit replicas.
+/// A queue with a live majority serves the clients of every ready node. Leadership moves only to a replica that can
+/// serve.
 @Suite struct AvailabilityTests {
     private let one = NodeID(1)
     private let two = NodeID(2)
@@ -17,7 +18,7 @@ import Topology
         return configuration
     }
 
-    @Test func leadershipMovesToTheNodeThatBothEndsOfACutLinkReach() throws {
+    @Test func leadershipMovesToNodeThatReachesBothEndsOfCutLink() throws {
         let nodes = ToyNodes.withHost()
         let queue = try nodes.queue(ledBy: 1)
         nodes.cutLink(one, three)
@@ -43,7 +44,7 @@ import Topology
         #expect(nodes.server(of: queue) == 1 && nodes[1].replicaState(of: queue.group)?.term == term)
     }
 
-    @Test func aGrowingBacklogIsNotReplayedAtAStart() throws {
+    @Test func growingBacklogIsNotFullyReplayedAtRestart() throws {
         let nodes = ToyNodes.withHost(AvailabilityTests.snapshots(after: 10_000))
         let queue = try nodes.queue()
         nodes.fill(queue, messages: 300)
@@ -120,7 +121,7 @@ import Topology
     }
 
     /// Node 1 finds an uncommitted entry damaged, and then gets a snapshot with another entry at that index.
-    @Test func aSnapshotClearsTheDamageOfTheBranchThatItReplaces() throws {
+    @Test func installedSnapshotClearsDamageOfReplacedEntries() throws {
         let nodes = ToyNodes.withHost(AvailabilityTests.snapshots(after: 16))
         let queue = try nodes.queue(ledBy: 2)
         nodes.cut.insert(two)

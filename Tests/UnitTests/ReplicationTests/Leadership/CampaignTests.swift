@@ -20,7 +20,7 @@ import Topology
         self.nodes = nodes
     }
 
-    private var asking: [GroupID] {
+    private var campaigningGroups: [GroupID] {
         queues.map(\.group).filter { nodes[2].replicaState(of: $0)?.role == .preCandidate }
     }
 
@@ -30,14 +30,14 @@ import Topology
         nodes[2].nodeSuspected(NodeID(1), now: nodes.now)
     }
 
-    @Test func aCampaignKeepsItsPlaceUntilItIsAnswered() {
+    @Test func unansweredCampaignsCountTowardsConcurrencyLimit() {
         loseLeaderWithoutAnswers()
         nodes.advance(milliseconds: 900)
-        #expect((1...2).contains(asking.count))
-        // Lost requests make room after a second. The metadata takes one of the two places, and the groups that node 3
-        // should lead spend 15 seconds on standby.
+        #expect((1...2).contains(campaigningGroups.count))
+        // An unanswered campaign frees its slot after a second. The metadata group takes one of the two slots, and the
+        // groups that node 3 should lead spend 15 seconds on standby.
         nodes.advance(milliseconds: (CampaignTests.queues + 15) * 1_000)
-        #expect(asking.count == CampaignTests.queues)
+        #expect(campaigningGroups.count == CampaignTests.queues)
 
         nodes.cut = [NodeID(1)]
         nodes[3].nodeSuspected(NodeID(1), now: nodes.now)
@@ -45,16 +45,16 @@ import Topology
         #expect(nodes[2].campaigns.leaderlessGroups == 0 && nodes[3].campaigns.leaderlessGroups == 0)
     }
 
-    @Test func queuesWithClientsOvertakeIdleOnes() throws {
+    @Test func queuesWithClientsCampaignBeforeIdleOnes() throws {
         nodes.fill(queues[10], messages: 1)
         loseLeaderWithoutAnswers()
         nodes.advance(milliseconds: 50)
-        #expect(asking.contains(queues[10].group))
+        #expect(campaigningGroups.contains(queues[10].group))
 
-        let waiting = try #require(queues.first { !asking.contains($0.group) })
+        let waiting = try #require(queues.first { !campaigningGroups.contains($0.group) })
         nodes[2].campaigns.expedite(waiting.group)
         nodes.advance(milliseconds: 1)
-        #expect(asking.contains(waiting.group) && asking.count <= 4)
+        #expect(campaigningGroups.contains(waiting.group) && campaigningGroups.count <= 4)
     }
 
     @Test func aStartElectsEachPreferredLeaderOnceDespiteASlowDisk() {

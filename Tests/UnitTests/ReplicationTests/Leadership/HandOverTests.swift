@@ -4,10 +4,10 @@ import Replication
 import Testing
 import Topology
 
-/// A leadership that finds nobody to take it.
+/// Leadership transfers that find no successor.
 @Suite struct HandOverTests {
-    /// The first node leads and offers that to a successor, which does not hear of it.
-    private func offered() -> ToyNodes {
+    /// Returns a cluster in which node 1 has started a leadership transfer whose messages were lost.
+    private func clusterWithLostTransfer() -> ToyNodes {
         let nodes = ToyNodes()
         nodes.found()
         nodes.advance(milliseconds: 50)
@@ -18,26 +18,26 @@ import Topology
         return nodes
     }
 
-    private func isTaken(_ name: String, _ nodes: ToyNodes) -> Bool {
+    private func commitsVirtualHost(_ name: String, _ nodes: ToyNodes) -> Bool {
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: name)), now: nodes.now)
         nodes.advance(milliseconds: 1_000)
         return nodes[1].topology.virtualHost(name) != nil
     }
 
-    @Test func aLeaderThatNobodyFollowsGoesOn() {
-        let nodes = offered()
+    @Test func leaderKeepsServingAfterFailedTransfer() {
+        let nodes = clusterWithLostTransfer()
         #expect(nodes.topology(of: 1)?.role == .leader)
-        #expect(isTaken("v", nodes))
+        #expect(commitsVirtualHost("v", nodes))
     }
 
-    /// A node is drained and stays so. Then the leader ends, and the third node lacks what was confirmed last.
-    @Test func aDrainedNodeLeadsRatherThanNobody() {
+    /// Node 3 stays drained. The leader then fails, and node 2 lacks the last committed entry.
+    @Test func drainedNodeLeadsTemporarilyIfNoOtherNodeCan() {
         let nodes = ToyNodes()
         nodes.found()
         nodes.advance(milliseconds: 50)
         nodes[3].balancer.handOver(now: nodes.now)
         nodes.cut(NodeID(2))
-        #expect(isTaken("last", nodes))
+        #expect(commitsVirtualHost("last", nodes))
         nodes.cut(NodeID(1))
         nodes.heal(NodeID(2))
         nodes.cut(NodeID(1))
@@ -53,12 +53,12 @@ import Topology
         nodes.cut(NodeID(3))
         for node: UInt16 in [1, 2] { nodes[node].balancer.handOver(now: nodes.now) }
         nodes.advance(milliseconds: 500)
-        #expect(isTaken("v", nodes))
+        #expect(commitsVirtualHost("v", nodes))
     }
 
-    @Test func aNodeThatIsRevivedGoesOn() {
-        let nodes = offered()
+    @Test func revivedNodeKeepsServing() {
+        let nodes = clusterWithLostTransfer()
         nodes[1].balancer.revive(now: nodes.now)
-        #expect(isTaken("v", nodes))
+        #expect(commitsVirtualHost("v", nodes))
     }
 }

@@ -29,7 +29,7 @@ import Topology
 
     private var served: Int { idle.count { nodes.server(of: $0) != nil } }
 
-    @Test func aQueueWithAClientElectsAtOnceAndIdleOnesFollowInSteps() {
+    @Test func activeQueueElectsAtOnceAndIdleQueuesInBatches() {
         nodes.cut(NodeID(2))
         nodes.advance(milliseconds: 50)
         #expect(nodes.server(of: busy) != nil)
@@ -61,7 +61,7 @@ import Topology
         #expect(served == idle.count && nodes[2].readiness.lateReplicas == 0)
     }
 
-    @Test func aStalledLeaderStepsDownBeforeItTakesACommand() {
+    @Test func stalledLeaderStepsDownBeforeAcceptingCommand() {
         nodes[2].nodeStalled(for: .seconds(5), now: nodes.now)
         #expect(nodes.server(of: last) == 2)
         let client = ToyClient(last, nodes)
@@ -91,7 +91,7 @@ import Topology
         #expect(idle.allSatisfy { nodes.server(of: $0) == 2 })
     }
 
-    @Test func aDrainHandsOverTheQueuesInUseAtOnceAndIdleOnesInSteps() {
+    @Test func drainTransfersActiveQueuesAtOnceAndIdleQueuesInBatches() {
         nodes[2].balancer.handOver(now: nodes.now)
         nodes.advance(milliseconds: 10)
         #expect([1, 3].contains(nodes.server(of: busy)))

@@ -2,7 +2,7 @@ import Primitives
 import Replication
 import Testing
 
-/// Dialogues of a node with an empty store, node 1 of three.
+/// Cluster formation on a node with an empty data directory. Unless stated otherwise, it is node 1 of three.
 @Suite struct FormationTests {
     private typealias Member = GroupDescriptor.Member
 
@@ -18,7 +18,7 @@ import Testing
         Formation(node: NodeID(1), store: FormationTests.store(1), configured: nodes.map { NodeID($0) })
     }
 
-    /// Node `peer` reports; `members` are those of the cluster that its store knows.
+    /// Delivers a report from `peer`. `members` are the initial members that the peer's data directory records.
     private func report(
         _ formation: inout Formation, _ peer: UInt16, members: [Member] = [], store: UInt64? = nil
     ) -> Formation.Decision {
@@ -26,7 +26,7 @@ import Testing
             by: NodeID(peer), store: FormationTests.store(store ?? UInt64(peer)), report: StoreReport(members: members))
     }
 
-    @Test func allFreshFoundACluster() {
+    @Test func clusterIsBootstrappedWhenAllNodesAreEmpty() {
         var formation = formation()
         #expect(formation.decision == .wait)
         #expect(formation.missing == [NodeID(2), NodeID(3)])
@@ -36,7 +36,7 @@ import Testing
         #expect(formation.missing == [])
     }
 
-    @Test func wipedFoundersWaitForNodesThatJoinedLater() {
+    @Test func wipedInitialMembersWaitForNodesThatJoinedLater() {
         var formation = formation()
         for peer in UInt16(2)...3 { _ = report(&formation, peer) }
         #expect(formation.foundingDelay > .zero)
@@ -45,28 +45,28 @@ import Testing
         #expect(formation.foundingDelay == .zero)
     }
 
-    @Test func aLargeClusterNeedsItsFoundersAndMostOtherNodes() {
+    @Test func largeClusterNeedsInitialMembersAndMostOtherNodes() {
         var formation = formation(of: Array(1...9))
-        let founders = (UInt16(1)...5).map { FormationTests.member($0) }
+        let initialMembers = (UInt16(1)...5).map { FormationTests.member($0) }
         for peer in UInt16(2)...7 { #expect(report(&formation, peer) == .wait) }
-        #expect(report(&formation, 8) == .found(founders))
+        #expect(report(&formation, 8) == .found(initialMembers))
         formation.forget(NodeID(5))
         #expect(report(&formation, 9) == .wait)
     }
 
-    @Test func wipedFoundersJoinTheClusterThatAnotherNodeKnows() {
+    @Test func wipedInitialMembersJoinClusterKnownToAnotherNode() {
         var formation = formation(of: Array(1...9))
-        let founders = (UInt16(1)...5).map { FormationTests.member($0, 70 + UInt64($0)) }
+        let initialMembers = (UInt16(1)...5).map { FormationTests.member($0, 70 + UInt64($0)) }
         for peer in UInt16(2)...5 { #expect(report(&formation, peer) == .wait) }
-        #expect(report(&formation, 9, members: founders) == .join(founders))
+        #expect(report(&formation, 9, members: initialMembers) == .join(initialMembers))
     }
 
-    @Test func oneNodeFoundsAlone() {
+    @Test func singleNodeBootstrapsAlone() {
         #expect(formation(of: [1]).decision == .found([FormationTests.member(1)]))
     }
 
-    /// A node was killed while the cluster was founded: the others already know it, with the store it has.
-    @Test func aClusterThatNamesThisStoreIsJoined() {
+    /// The node was killed during bootstrap, after the other nodes had recorded its data directory.
+    @Test func nodeResumesBootstrapOfClusterThatListsItsDirectory() {
         var formation = formation()
         #expect(report(&formation, 2, members: FormationTests.all) == .found(FormationTests.all))
         #expect(report(&formation, 3) == .found(FormationTests.all))
@@ -77,27 +77,27 @@ import Testing
             node: NodeID(own), store: FormationTests.store(UInt64(own)), configured: [NodeID(2), NodeID(3), NodeID(1)])
     }
 
-    /// Were each to found by what it was told once, two could name different stores.
-    @Test func onlyTheLowestNodeFounds() {
+    /// If every node bootstrapped from the reports that it has, two nodes could record different data directories.
+    @Test func onlyLowestNodeBootstraps() {
         for own in UInt16(2)...3 {
             var formation = formation(on: own)
             for peer in UInt16(1)...3 where peer != own { #expect(report(&formation, peer) == .wait) }
             #expect(formation.missing == [] && formation.waiting == [NodeID(1), NodeID(own == 2 ? 3 : 2)])
             #expect(formation.waitingFor.hasPrefix("node 1, which has the lowest number, bootstraps the cluster"))
-            // It is told anew.
+            // Node 1 reports again after it has bootstrapped.
             formation.forget(NodeID(1))
             #expect(report(&formation, 1, members: FormationTests.all) == .found(FormationTests.all))
         }
     }
 
-    /// Node 1 founded with node 2, whose disk was then lost; its report to node 3 is from before all that.
-    @Test func aReportOfOldMakesNoSecondCluster() {
+    /// Node 1 bootstrapped with node 2, which then lost its disk. Node 3 has only an earlier report from node 1.
+    @Test func staleReportDoesNotCreateSecondCluster() {
         var formation = formation(on: 3)
         #expect(report(&formation, 1) == .wait)
         #expect(report(&formation, 2, store: 99) == .wait)
     }
 
-    @Test func whatAPeerReportedGoesWithItsLink() {
+    @Test func peerReportIsForgottenWhenLinkCloses() {
         var formation = formation()
         #expect(report(&formation, 2) == .wait)
         formation.forget(NodeID(2))
@@ -110,40 +110,38 @@ import Testing
                 ]))
     }
 
-    /// The disk of this node was lost: it must neither found a second cluster nor vote with an empty log. One peer is
-    /// enough to know.
-    @Test func aNodeThatLostItsStoreRejoins() {
+    /// A node that lost its disk must neither bootstrap a second cluster nor vote with an empty log. One peer's report
+    /// is enough to detect the loss.
+    @Test func nodeThatLostItsDirectoryRejoins() {
         var formation = formation()
-        let founders = [FormationTests.member(1, 77), FormationTests.member(2), FormationTests.member(3)]
-        #expect(report(&formation, 2, members: founders) == .join(founders))
-        #expect(report(&formation, 3) == .join(founders))
+        let initialMembers = [FormationTests.member(1, 77), FormationTests.member(2), FormationTests.member(3)]
+        #expect(report(&formation, 2, members: initialMembers) == .join(initialMembers))
+        #expect(report(&formation, 3) == .join(initialMembers))
     }
 
-    /// Whoever founded it, a cluster that is there is joined, and no other is founded.
-    @Test func aClusterOfOthersIsJoined() {
-        for founders in [[2, 3], [2, 4], [1, 2, 4]] as [[UInt16]] {
+    @Test func existingClusterIsJoinedWhateverItsInitialMembers() {
+        for initialMembers in [[2, 3], [2, 4], [1, 2, 4]] as [[UInt16]] {
             var formation = formation()
-            let others = founders.map { FormationTests.member($0, $0 == 1 ? 77 : nil) }
+            let others = initialMembers.map { FormationTests.member($0, $0 == 1 ? 77 : nil) }
             #expect(report(&formation, 2, members: others) == .join(others))
         }
     }
 
-    /// Node 3's disk was lost, too: what counts is who founded the cluster.
-    @Test func theStoresOfPeersDoNotMatterOnceThereIsACluster() {
+    /// Node 3 lost its disk too, but only the recorded initial members matter.
+    @Test func peerDirectoriesAreIgnoredOnceClusterExists() {
         var formation = formation()
         #expect(report(&formation, 3, store: 99) == .wait)
         #expect(report(&formation, 2, members: FormationTests.all) == .found(FormationTests.all))
     }
 
-    /// Those that it names may have left the cluster since.
-    @Test func aMemberThatIsNotConfiguredTellsOfTheCluster() {
+    /// The configured nodes may have left the cluster since.
+    @Test func reportFromUnconfiguredMemberIsAccepted() {
         var formation = formation()
-        let founders = [FormationTests.member(1, 77), FormationTests.member(2), FormationTests.member(3)]
-        #expect(report(&formation, 4, members: founders) == .join(founders))
+        let initialMembers = [FormationTests.member(1, 77), FormationTests.member(2), FormationTests.member(3)]
+        #expect(report(&formation, 4, members: initialMembers) == .join(initialMembers))
     }
 
-    /// A report is replaced by a newer one: a peer that was asked before it founded says more later.
-    @Test func theNewestReportCounts() {
+    @Test func newerReportReplacesOlderOne() {
         var formation = formation()
         #expect(report(&formation, 2, store: 50) == .wait)
         #expect(report(&formation, 2) == .wait)

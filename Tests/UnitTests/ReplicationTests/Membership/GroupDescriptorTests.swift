@@ -13,7 +13,7 @@ import Testing
         #expect(descriptor.members.map(\.node) == [NodeID(1), NodeID(3)])
     }
 
-    /// The record is on disks: this text never changes.
+    /// The record is stored on disk, so these bytes must never change.
     @Test func theFormatIsFrozen() {
         let hex = descriptor.encoded().toArray().map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
         let golden =
@@ -44,8 +44,8 @@ import Testing
         #expect(hex == golden)
     }
 
-    /// Whatever comes from a disk or a peer, the core gets members that it can work with.
-    @Test func impossibleMembersAreRefused() {
+    /// Decoding must reject any member list that `RaftCore` cannot work with.
+    @Test func invalidMemberListsAreRejected() {
         let member = GroupDescriptor.Member(node: NodeID(1), store: StoreID(high: 1, low: 1))
         let learner = GroupDescriptor.Member(node: NodeID(1), store: StoreID(high: 1, low: 1), role: .learner)
         let eight = (1...8).map { GroupDescriptor.Member(node: NodeID($0), store: StoreID(high: 1, low: 1)) }
@@ -72,7 +72,7 @@ import Testing
         }
     }
 
-    @Test func onlyKindsOtherThanQueuesAreWritten() throws {
+    @Test func kindIsEncodedOnlyForNonQueueGroups() throws {
         var descriptor = GroupDescriptor(members: ToyNodes.members, preferredLeader: NodeID(1))
         let implied = descriptor.encoded().toArray()
         #expect(implied.first == 1)

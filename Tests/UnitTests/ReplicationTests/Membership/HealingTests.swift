@@ -45,7 +45,7 @@ import Topology
         #expect(nodes[1].topology.queues.allSatisfy { nodes[3].replicaState(of: $0.group) == nil })
     }
 
-    @Test func nothingMovesUnlessEnabledOrIntoAWorseZone() {
+    @Test func healingIsSkippedIfDisabledOrZoneSpreadWouldWorsen() {
         for nodes in [cluster(zones: "abcc", after: nil), cluster(zones: "abca")] {
             nodes.cut(NodeID(3))
             nodes.advance(milliseconds: 3_000)
@@ -61,14 +61,14 @@ import Topology
         #expect(voters(nodes) == [[1, 2, 5]])
     }
 
-    @Test func aNodeThatOthersHearIsNotLost() {
+    @Test func nodeReachableByOtherPeersIsNotReplaced() {
         let nodes = cluster(zones: "abcc")
         nodes.cutLink(NodeID(1), NodeID(3))
         nodes.advance(milliseconds: 3_000)
         #expect(voters(nodes) == [[1, 2, 3]])
     }
 
-    @Test func theTimeStartsAgainAfterAPartition() {
+    @Test func healingDelayRestartsAfterPartition() {
         let nodes = cluster(zones: "abcac")
         nodes.cut(NodeID(3))
         nodes.cut(NodeID(4))

@@ -12,7 +12,7 @@ import Topology
     private static let newStore = StoreID(high: 8, low: 2)
 
     /// With a queue, and all nodes registered.
-    private func founded() -> ToyNodes {
+    private func makeCluster() -> ToyNodes {
         let nodes = ToyNodes()
         nodes.found()
         nodes.advance(milliseconds: 50)
@@ -32,7 +32,7 @@ import Topology
         try #require(nodes[1].topology.queue(name, vhost: "/")?.group)
     }
 
-    /// The stores of a group's members in the eyes of each node, voters only.
+    /// Returns the data directories of the group's voters, as each node sees them.
     private func voters(_ group: GroupID, _ nodes: ToyNodes) -> [[StoreID]] {
         [1, 2, 3].map { node in
             (nodes[node].inspector.configurations(of: group).last?.descriptor.members ?? []).filter {
@@ -45,8 +45,8 @@ import Topology
     private static let before = ToyNodes.nodes.map { ToyNodes.store($0) }
     private static let after = [ToyNodes.store(NodeID(1)), newStore, ToyNodes.store(NodeID(3))]
 
-    @Test func aNodeThatLostItsDiskHasEverythingAgain() throws {
-        let nodes = founded()
+    @Test func nodeThatLostItsDiskRegainsAllReplicas() throws {
+        let nodes = makeCluster()
         let queue = try group("q", nodes)
         #expect(voters(queue, nodes) == Array(repeating: MemberTests.before, count: 3))
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
@@ -68,15 +68,15 @@ import Topology
             if case .rejoined(let queues, _) = event { queues } else { nil }
         }
         #expect(queues == [2])
-        // It is worth as much as the old one: with it, the others can do without the leader.
+        // The rebuilt node is a full voter: the other two nodes can elect a leader without node 1.
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 500)
         #expect([2, 3].contains { nodes[$0].replicaState(of: queue)?.isServing == true })
     }
 
-    /// Who restarts nodes in turn must not go on while a node is heard and yet no voter.
-    @Test func aNodeIsNeededUntilTheOthersAreAMajority() throws {
-        let nodes = founded()
+    /// A rolling restart must pause while a node is reachable but not yet a voter.
+    @Test func nodeIsQuorumCriticalUntilOthersFormMajority() throws {
+        let nodes = makeCluster()
         let groups = [GroupID.topology, try group("q", nodes)]
         #expect(nodes[1].readiness.groupsThatNeedThisNode == groups)
         nodes.announceStarts()
@@ -84,7 +84,7 @@ import Topology
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
         nodes.advance(milliseconds: 300)
         #expect(nodes[1].readiness.groupsThatNeedThisNode == groups)
-        // Its disk answers nothing yet.
+        // The rejoining node's disk completes no writes yet.
         nodes.stalled.insert(MemberTests.lost)
         nodes.heal(MemberTests.lost)
         nodes.advance(milliseconds: 100)
@@ -96,9 +96,8 @@ import Topology
         #expect([1, 2, 3].allSatisfy { nodes[$0].readiness.groupsThatNeedThisNode.isEmpty })
     }
 
-    /// Until it is taken in, nothing that it says makes a majority.
-    @Test func anEmptyStoreCountsForNothing() throws {
-        let nodes = founded()
+    @Test func emptyDirectoryDoesNotCountTowardsMajority() throws {
+        let nodes = makeCluster()
         let queue = try group("q", nodes)
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
         nodes.cut(NodeID(3))
@@ -114,9 +113,9 @@ import Topology
         #expect(voters(queue, nodes) == Array(repeating: MemberTests.after, count: 3))
     }
 
-    /// The old disk comes back after another has taken its place.
-    @Test func anOldStoreIsAStranger() throws {
-        let nodes = founded()
+    /// The old disk comes back after it has been replaced.
+    @Test func retiredDirectoryIsReportedAsForeign() throws {
+        let nodes = makeCluster()
         let old = try #require(nodes.identities[MemberTests.lost])
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
         nodes.heal(MemberTests.lost)
@@ -129,8 +128,8 @@ import Topology
         #expect(nodes[1].topology.store(of: old.node) == MemberTests.newStore)
     }
 
-    @Test func aMemberLetGoIsTakenInAgain() throws {
-        let nodes = founded()
+    @Test func dismissedMemberIsAddedAgain() throws {
+        let nodes = makeCluster()
         let queue = try group("q", nodes)
         nodes[1].inspector.dismiss(NodeID(3), from: queue)
         nodes.settle()
@@ -139,37 +138,37 @@ import Topology
         #expect(nodes[1].inspector.configurations(of: queue).count == 4)
     }
 
-    /// Its disk was lost twice, and the first change of stores was under way when the second was asked for.
-    @Test func aStoreThatWasAskedForInVainIsAskedForAgain() throws {
-        let nodes = founded()
+    /// The node lost its disk twice, and the second replacement was requested while the first was in progress.
+    @Test func supersededDirectoryReplacementIsRetried() throws {
+        let nodes = makeCluster()
         let queue = try group("q", nodes)
         let between = StoreID(high: 9, low: 2)
         nodes.loseDisk(of: MemberTests.lost, newStore: MemberTests.newStore)
-        // As an earlier leader asked for it, ordered ahead of what this one asks for at the link.
+        // An earlier leader's proposal is ordered before the one that this leader makes when the link comes up.
         _ = nodes[1].propose(
             .replaceStore(MemberTests.lost, ToyNodes.store(MemberTests.lost), by: between), now: nodes.now)
         nodes.heal(MemberTests.lost)
-        // The link counts again once it would have been given up if its process had ended before that change.
+        // The link is trusted again after the timeout that would have closed it if its process had ended.
         nodes.advance(milliseconds: 4_000)
         #expect(nodes[1].topology.store(of: MemberTests.lost) == MemberTests.newStore)
         #expect(voters(queue, nodes) == Array(repeating: MemberTests.after, count: 3))
     }
 
-    /// The node's machine is gone, which this leader has not noticed yet; an earlier one has told where the node is.
-    @Test func anOldLinkIsNoNews() throws {
-        let nodes = founded()
+    /// An earlier leader recorded the node's new directory. This leader has not noticed that the old machine is gone.
+    @Test func staleLinkDoesNotRevertDirectoryReplacement() throws {
+        let nodes = makeCluster()
         _ = nodes[1].propose(
             .replaceStore(MemberTests.lost, ToyNodes.store(MemberTests.lost), by: MemberTests.newStore), now: nodes.now)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes[1].topology.store(of: MemberTests.lost) == MemberTests.newStore)
     }
 
-    /// A learner that gets nowhere keeps nobody from a place among those that are being changed.
+    /// Groups with stuck learners must not use up the limit on concurrent membership changes.
     @Test func groupsTakeTurnsWhenTheirLearnersAreStuck() throws {
-        let nodes = founded()
+        let nodes = makeCluster()
         for number in 1...70 { declare("q\(number)", nodes) }
         let groups = try (1...70).map { try group("q\($0)", nodes) }
-        // A log that is more than what a learner may lack.
+        // Make each log longer than the lag that is allowed for a learner's promotion.
         for _ in 1...6 {
             for group in groups { nodes[1].inspector.dismiss(NodeID(3), from: group) }
             nodes.advance(milliseconds: 200)
@@ -191,8 +190,8 @@ import Topology
         for group in groups { #expect(voters(group, nodes) == Array(repeating: MemberTests.after, count: 3)) }
     }
 
-    /// Whoever stops leading gives up its turn, and the next group begins in the middle of that.
-    @Test func queuesAreLedAgainWhenTheirLeaderStoodStillDuringARefill() throws {
+    /// A group that steps down frees its membership-change slot, so the next group starts while others step down.
+    @Test func queuesRegainLeadersAfterLeaderStallsDuringRejoin() throws {
         let nodes = ToyNodes.registered()
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "/")), now: nodes.now)
         nodes.settle()
@@ -210,8 +209,8 @@ import Topology
         #expect(leaderless == [])
     }
 
-    /// A node that ends in the middle of its way back says when it has everything nonetheless.
-    @Test func theWayBackGoesOnAfterARestart() throws {
+    /// A node that restarts while it is rejoining must still report when the rejoin is complete.
+    @Test func rejoinContinuesAfterRestart() throws {
         let descriptor = GroupDescriptor(
             members: ToyNodes.members.map {
                 $0.node == MemberTests.lost ? .init(node: $0.node, store: StoreID(high: 1, low: 1)) : $0
@@ -229,8 +228,8 @@ import Topology
 
     // MARK: Learners
 
-    /// In a busy group it never has what is committed this moment.
-    @Test func aLearnerIsTakenWhenItIsLessThanASecondBehind() {
+    /// A learner of a busy group never reaches the current commit index.
+    @Test func learnerIsCaughtUpWhenLessThanOneSecondBehind() {
         var catchUp = CatchUp(counted: .zero, commit: LogIndex(1_000), now: .zero)
         func isComplete(_ counted: UInt64, _ commit: UInt64, at milliseconds: UInt64) -> Bool {
             catchUp.isComplete(
@@ -268,7 +267,7 @@ import Topology
         return metadata
     }
 
-    @Test func notesRoundTrip() throws {
+    @Test func replicaMetadataRoundTrips() throws {
         var metadata = metadata()
         #expect(try ReplicaMetadata(decoding: metadata.encoded()) == metadata)
         metadata.installation = ReplicaMetadata.Installation(
@@ -281,7 +280,7 @@ import Topology
         let plain = ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(3)))
         #expect(plain.encoded().toArray() == [3, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0])
         #expect(try ReplicaMetadata(decoding: plain.encoded()) == plain)
-        // Earlier versions did not tell a transfer from a loss.
+        // Earlier format versions do not distinguish a transfer from a loss.
         let old = ReplicaMetadata(
             UnverifiedLogRange(transferredThrough: LogIndex(0x0102), lostThrough: LogIndex(0x0102)))
         #expect(try ReplicaMetadata(decoding: Bytes([1, 2, 1, 0, 0, 0, 0, 0, 0])) == old)
@@ -289,7 +288,7 @@ import Topology
     }
 
     /// A stored configuration is valid if the log has its entry or a snapshot covers it.
-    @Test func aNoteCountsAsFarAsTheLogHasItsEntries() {
+    @Test func storedConfigurationNeedsItsEntryOrSnapshot() {
         let metadata = metadata()
         func indices(_ metadata: ReplicaMetadata, base: UInt64, terms: [UInt64: UInt64]) -> [LogIndex] {
             metadata.configurations(base: LogIndex(base)) { terms[$0.rawValue].map { Term($0) } }.map(\.index)
@@ -297,10 +296,10 @@ import Topology
         let all = [LogIndex(5), LogIndex(10), LogIndex(20)]
         #expect(indices(metadata, base: 0, terms: [5: 1, 10: 3, 20: 3]) == all)
         #expect(indices(metadata, base: 7, terms: [10: 3, 20: 3]) == all)
-        // The last one was never written, or another entry has taken its place.
+        // The last configuration's entry was never written, or has been overwritten.
         #expect(indices(metadata, base: 7, terms: [10: 3]) == all.dropLast())
         #expect(indices(metadata, base: 7, terms: [10: 3, 20: 4]) == all.dropLast())
-        // It was covered by a snapshot when it was noted, and an older one is left: the log has it.
+        // The snapshot that covered this configuration is gone. With an older snapshot, the log must have the entry.
         var covered = metadata
         covered.configurations[1].term = .zero
         #expect(indices(covered, base: 7, terms: [10: 3, 20: 3]) == all)
@@ -308,7 +307,7 @@ import Topology
         var installing = metadata
         installing.installation = ReplicaMetadata.Installation(
             snapshot: LogIndex(15), index: LogIndex(12), descriptor: MemberTests.descriptor(60))
-        // Before the snapshot's mark is there, and after it.
+        // Check before and after the installed snapshot becomes current.
         #expect(indices(installing, base: 7, terms: [10: 3, 20: 3]) == all)
         #expect(indices(installing, base: 15, terms: [20: 3]) == [LogIndex(12), LogIndex(20)])
         installing.installation?.index = .zero

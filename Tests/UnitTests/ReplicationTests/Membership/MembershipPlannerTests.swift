@@ -18,14 +18,14 @@ import Testing
     /// Returns the configurations that node 1 proposes until it has no further step.
     private func steps(
         from members: [Member], to target: [Member], revision: UInt64 = 0, replaced: Member? = nil,
-        canSpare: Bool = true, keepsSeat: Bool = false, hasCaughtUp: Bool = true
+        canSpare: Bool = true, staysVoter: Bool = false, hasCaughtUp: Bool = true
     ) -> [GroupDescriptor] {
         let target = GroupDescriptor(members: target, preferredLeader: NodeID(1), revision: revision)
         var steps = [GroupDescriptor(members: members, preferredLeader: NodeID(1))]
         while steps.count < 10 {
             let planner = MembershipPlanner(
                 leader: NodeID(1), current: steps[steps.count - 1], target: target, isReplaced: { $0 == replaced },
-                canSpare: { _ in canSpare }, staysVoter: { _ in keepsSeat }, hasCaughtUp: { _ in hasCaughtUp })
+                canSpare: { _ in canSpare }, staysVoter: { _ in staysVoter }, hasCaughtUp: { _ in hasCaughtUp })
             guard let next = planner.next() else { break }
             steps.append(next)
         }
@@ -42,7 +42,7 @@ import Testing
             ])
     }
 
-    @Test func aFullGroupMakesRoomOnceTheLearnerHasCaughtUp() {
+    @Test func fullGroupRemovesVoterOnceLearnerHasCaughtUp() {
         let six: [Member] = (1...6).map { voter($0) }
         let (current, target) = (six + [voter(7)], six + [voter(8)])
         let expected: [[Member]] = [current + [learner(8)], six + [learner(8)], target]
@@ -67,7 +67,7 @@ import Testing
         #expect(steps.map(\.members) == [[voter(1), voter(2), learner(3)]])
     }
 
-    @Test func aVoterThatCannotBeSparedStays() {
+    @Test func voterNeededForQuorumIsNotRemoved() {
         #expect(steps(from: [voter(1), voter(2), voter(3)], to: [voter(1), voter(2)], canSpare: false).isEmpty)
     }
 
@@ -87,7 +87,7 @@ import Testing
             steps(from: current, to: target, replaced: voter(3)).map(\.members) == [
                 [voter(1), voter(2)], [voter(1), voter(2), learner(3, store: 9)], target,
             ])
-        #expect(steps(from: current, to: target, replaced: voter(3), keepsSeat: true).isEmpty)
+        #expect(steps(from: current, to: target, replaced: voter(3), staysVoter: true).isEmpty)
     }
 
     /// The local metadata may be older than the group's configuration.

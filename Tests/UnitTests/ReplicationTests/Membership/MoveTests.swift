@@ -4,7 +4,7 @@ import Replication
 import Testing
 import Topology
 
-/// Queues that move from node to node, and nodes that come and go.
+/// Moving queues between nodes, and adding and removing nodes.
 @Suite struct MoveTests {
     private static let stay = [NodeID(1), NodeID(2), NodeID(3)]
     private static let move = [NodeID(2), NodeID(3), NodeID(4)]
@@ -69,8 +69,8 @@ import Topology
         }
     }
 
-    /// The leader is on the node that is left, too: it goes last.
-    @Test func aQueueMoves() throws {
+    /// The leader is on the node that the queue leaves, so that replica is removed last.
+    @Test func queueMovesOffItsLeaderNode() throws {
         let (nodes, queue) = try cluster()
         #expect(leader(of: queue, nodes) == NodeID(1))
         move(queue, to: MoveTests.move, leader: NodeID(4), nodes)
@@ -79,7 +79,7 @@ import Topology
         #expect(nodes.events[NodeID(1)]?.contains(.replicaRemoved(queue)) == true)
     }
 
-    /// The copy that comes back knows nothing of the votes of the first one: it has to be taken in anew.
+    /// The new replica does not know the votes of the node's earlier replica, so it must join as a new member.
     @Test func aQueueMovesBack() throws {
         let (nodes, queue) = try cluster()
         for _ in 1...3 {
@@ -94,8 +94,8 @@ import Topology
         #expect(leader(of: queue, nodes) != nil)
     }
 
-    /// Nobody gives a copy up before the new one is there.
-    @Test func aMoveWaitsForItsNode() throws {
+    /// The old replica is kept until the new one exists.
+    @Test func moveWaitsForUnreachableTargetNode() throws {
         let (nodes, queue) = try cluster()
         nodes.cut(NodeID(4))
         move(queue, to: MoveTests.move, leader: NodeID(2), nodes)
@@ -106,8 +106,7 @@ import Topology
         expect(queue, on: MoveTests.move, nodes)
     }
 
-    /// A leader whose metadata are behind its group's members changes nothing.
-    @Test func onlyTheLeaderChanges() throws {
+    @Test func changingOnlyPreferredLeaderKeepsMembers() throws {
         let (nodes, queue) = try cluster()
         move(queue, to: MoveTests.stay, leader: NodeID(3), nodes)
         expect(queue, on: MoveTests.stay, nodes)
@@ -115,7 +114,7 @@ import Topology
         #expect(nodes[1].inspector.configurations(of: queue).last?.descriptor.revision ?? 0 > 0)
     }
 
-    @Test func aNodeIsForgottenOnceItHasNothing() throws {
+    @Test func nodeCanBeForgottenOnlyWithoutReplicas() throws {
         let (nodes, queue) = try cluster()
         propose(.forgetNode(NodeID(1), ToyNodes.store(NodeID(1))), nodes)
         #expect(nodes.applied[NodeID(2)]?.last?.outcome == .invalid("node 1 still has replicas of 1 queues"))

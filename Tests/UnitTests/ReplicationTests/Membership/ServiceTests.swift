@@ -3,7 +3,7 @@ import Replication
 import Testing
 import Topology
 
-/// What operators and load balancers are told while a node loses its disk, its links or its leader.
+/// The readiness that operators and load balancers see when a node loses its disk, its links or its leader.
 @Suite struct ServiceTests {
     /// Leases need a majority of these nodes, so a node that fails while it joins must not be among them.
     @Test func aJoiningNodeCountsOnlyOnceItVotes() {
@@ -24,7 +24,7 @@ import Topology
     private static let newStore = StoreID(high: 8, low: 2)
 
     /// All nodes are ready, and have one queue.
-    private func founded(levels: FeatureLevel = .first) -> ToyNodes {
+    private func makeCluster(levels: FeatureLevel = .first) -> ToyNodes {
         let nodes = ToyNodes()
         for node in ToyNodes.nodes { nodes.levels[node] = levels }
         nodes.found()
@@ -38,7 +38,7 @@ import Topology
         return nodes
     }
 
-    /// A start of a node makes itself known, as its broker does when the metadata have a leader.
+    /// Registers the node and its incarnation, as its broker does once the metadata group has a leader.
     private func announce(_ node: NodeID, _ nodes: ToyNodes) {
         let shard = nodes[node.rawValue]
         let record = NodeRecord(
@@ -56,10 +56,10 @@ import Topology
 
     // MARK: Rejoining
 
-    /// Who replaces one disk after the other goes by this: at no moment is it said too early.
+    /// An operator who replaces disks one by one relies on readiness never being reported early.
     @Test(arguments: [0, 1, 60, 300])
-    func aNodeThatLostItsDiskIsReadyWhenEveryCopyIsWhole(diskDelay: Int) {
-        let nodes = founded()
+    func nodeThatLostItsDiskIsReadyOnlyWhenAllReplicasAreRebuilt(diskDelay: Int) {
+        let nodes = makeCluster()
         for number in 1...20 { nodes.declareQueue("q\(number)") }
         let groups = nodes[1].replicaGroups
         #expect(groups.count == 22)
@@ -82,9 +82,9 @@ import Topology
         #expect(groups.allSatisfy { nodes[2].replicaState(of: $0)?.isVoter == true })
     }
 
-    /// What was on the lost disk alone never comes back by itself.
-    @Test func aQueueWithoutAnotherCopyIsNamed() throws {
-        let nodes = founded()
+    /// A queue whose only replica was on the lost disk cannot be rebuilt.
+    @Test func queueWithoutOtherReplicaIsReportedAsOrphan() throws {
+        let nodes = makeCluster()
         let alone = QueuePlacement.quorum(members: [ServiceTests.lost], preferredLeader: ServiceTests.lost)
         let orphan = try #require(nodes.declareQueue("alone", placement: alone))
         nodes.advance(milliseconds: 50)
@@ -100,9 +100,9 @@ import Topology
         #expect(nodes[2].readiness.serviceObstacle == nil)
     }
 
-    /// Whoever had the queue before keeps it until the new copy is whole.
-    @Test func aNodeThatIsGivenCopiesStaysReady() throws {
-        let nodes = founded(levels: .newest)
+    /// The existing replicas keep the queue until the new replica has caught up.
+    @Test func nodeReceivingNewReplicasStaysReady() throws {
+        let nodes = makeCluster(levels: .newest)
         let two = QueuePlacement.quorum(members: [NodeID(1), NodeID(2)], preferredLeader: NodeID(1))
         let queue = try #require(nodes.declareQueue("two", placement: two))
         nodes.advance(milliseconds: 50)
@@ -114,9 +114,9 @@ import Topology
         nodes.release(NodeID(3))
     }
 
-    /// The others may have answered everything while its log was still being read.
+    /// The followers may have sent all their replies while the leader was still reading its log.
     @Test func aLeaderWithASlowDiskIsReadyOnceItServes() {
-        let nodes = founded()
+        let nodes = makeCluster()
         for number in 1...20 { nodes.declareQueue("q\(number)") }
         nodes.restart()
         nodes.advance(milliseconds: 5_000)
@@ -128,20 +128,20 @@ import Topology
 
     // MARK: Links
 
-    /// With a wrong address or certificate a node is heard and takes part in nothing.
-    @Test func aNodeThatIsMerelyHeardIsNobodyToCountOn() {
-        let nodes = founded()
+    /// With a wrong address or certificate, a node's heartbeats arrive but it replicates nothing.
+    @Test func nodeWithHeartbeatsButNoLinkDoesNotCountTowardsQuorum() {
+        let nodes = makeCluster()
         let groups = nodes[1].replicaGroups
         #expect(ToyNodes.nodes.allSatisfy { nodes[$0.rawValue].readiness.groupsThatNeedThisNode.isEmpty })
         unlink(1, 3, nodes)
         #expect(nodes[1].isUp(NodeID(3)) && nodes[1].readiness.groupsThatNeedThisNode == groups)
-        // It reaches both, and they do not reach each other.
+        // Node 2 reaches both other nodes, which do not reach each other.
         #expect(nodes[2].readiness.groupsThatNeedThisNode.isEmpty)
         let apart = [NodeID(1): Set([NodeID(3)]), NodeID(3): Set([NodeID(1)])]
         #expect(nodes[2].readiness.groupsThatNeedThisNode(apart: apart) == groups)
     }
 
-    @Test func aNodeThatNeverWasLinkedIsNobodyToCountOn() {
+    @Test func neverLinkedNodeDoesNotCountTowardsQuorum() {
         let nodes = ToyNodes()
         nodes.found(without: NodeID(3))
         nodes[1].nodeUp(NodeID(3), Incarnation(1), now: nodes.now)
@@ -149,7 +149,7 @@ import Topology
     }
 
     @Test func aNodeWithoutLinksIsNotReady() {
-        let nodes = founded()
+        let nodes = makeCluster()
         unlink(1, 2, nodes)
         #expect(nodes[1].readiness.serviceObstacle == nil)
         unlink(1, 3, nodes)

@@ -24,16 +24,16 @@ private struct PlannedGroup {
     var voters: [UInt16] { current.members.filter { $0.role == .voter }.map(\.node.rawValue) }
     var hasLiveQuorum: Bool { voters.count(where: isLive) > voters.count / 2 }
 
-    var isSettled: Bool {
+    var isStable: Bool {
         var copy = self
-        return copy.settle().isEmpty
+        return copy.converge().isEmpty
     }
 
     func isLive(_ node: UInt16) -> Bool { health[NodeID(node)]?.isLive ?? false }
 
-    /// Takes steps until there is none, and returns the voters after each change of them.
+    /// Applies the planner's steps until none is left. Returns the voters after each change.
     @discardableResult
-    mutating func settle() -> [[UInt16]] {
+    mutating func converge() -> [[UInt16]] {
         var history: [[UInt16]] = []
         for _ in 0..<40 {
             let planner = VoterPlanner(leader: leader, current: current, nodes: nodes, zones: zones, health: health)
@@ -65,40 +65,40 @@ private struct PlannedGroup {
     @Test(arguments: [(4, 3, 3), (5, 3, 5), (8, 7, 5), (31, 5, 5)])
     func threeOrFiveNodesVote(nodes: Int, before: Int, after: Int) {
         var group = PlannedGroup(zones: String(repeating: "a", count: nodes), voters: before)
-        group.settle()
+        group.converge()
         #expect(group.voters.count == after)
         #expect(group.current.members.count == nodes)
     }
 
-    @Test func anAbsentVoterIsReplacedFromItsZoneAndStaysALearner() {
+    @Test func absentVoterIsReplacedFromItsZoneAndStaysLearner() {
         var group = PlannedGroup(zones: "abcababc", voters: 5)
         group.health[NodeID(3)] = .interrupted
-        #expect(group.isSettled)
+        #expect(group.isStable)
         group.health[NodeID(3)] = .absent
-        let steps = group.settle()
+        let steps = group.converge()
         #expect(steps == [[1, 2, 3, 4, 5, 8], [1, 2, 4, 5, 8]])
         group.health[NodeID(3)] = .steady
-        #expect(group.isSettled)
+        #expect(group.isStable)
     }
 
     @Test func aZoneRegainsItsVoteOnceItIsSteady() {
         var group = PlannedGroup(zones: "ababac", voters: 5)
         group.health[NodeID(6)] = .fresh
-        #expect(group.isSettled)
+        #expect(group.isStable)
         group.health[NodeID(6)] = .steady
-        group.settle()
+        group.converge()
         #expect(group.voters == [1, 2, 3, 4, 6])
     }
 
     @Test func aForgottenLeaderHandsOver() {
         var group = PlannedGroup(zones: "aaaaaa", voters: 5)
         group.nodes.removeFirst()
-        let steps = group.settle()
+        let steps = group.converge()
         #expect(steps == [[1, 2, 3, 4, 5, 6], [2, 3, 4, 5, 6]])
         #expect(group.current.member(NodeID(1)) == nil)
     }
 
-    @Test func randomFaultsEndWithTheBestSpread() {
+    @Test func randomFaultsEndWithVotersBalancedAcrossZones() {
         for seed in UInt64(1)...60 {
             var random = SeededRandom(seed: seed)
             let size = Int(4 + random.next(below: seed % 10 == 0 ? 28 : 7))
@@ -110,10 +110,10 @@ private struct PlannedGroup {
                 guard node != group.leader else { continue }
                 group.health[node] = VoterPlanner.Health.allCases[Int(random.next(below: 4))]
                 if random.next(below: 4) == 0 { group.nodes[position].store = StoreID(high: 9, low: round) }
-                group.settle()
+                group.converge()
             }
             group.health = group.health.mapValues { _ in .steady }
-            group.settle()
+            group.converge()
             let voting: [String?] = group.voters.map { group.zones[NodeID($0)] }
             let counts = Dictionary(grouping: voting) { $0 }.mapValues(\.count)
             #expect(voting.count == VoterPlanner.voterCount(ofNodes: size), "seed \(seed)")

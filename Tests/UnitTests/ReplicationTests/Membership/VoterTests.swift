@@ -18,7 +18,7 @@ import Topology
         return nodes
     }
 
-    @Test func aLearnerIsReadyAndTakesTheVoteOfALostLeader() {
+    @Test func learnerIsReadyAndReplacesLostLeaderAsVoter() {
         let nodes = cluster()
         _ = nodes[4].propose(.nodeIncarnation(NodeID(4), nodes[4].incarnation), now: nodes.now)
         nodes.advance(milliseconds: 100)
@@ -79,7 +79,7 @@ import Topology
         #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isOlder)
     }
 
-    @Test func aMinorityOfTheNodesOutvotesAWrongClock() {
+    @Test func twoCorrectPeersOverrideWrongClockWithoutMajority() {
         var clock = ClusterClock()
         clock.size = 9
         let right = WallTime(milliseconds: 1_000_000)

@@ -4,9 +4,9 @@ import Replication
 import Testing
 import Topology
 
-/// Whether a node's copy of the metadata is as new as what others were told.
+/// Checks that a node's copy of the metadata includes every change that has been confirmed to a client.
 @Suite struct FreshnessTests {
-    @Test func everyNodeCanTellThatItsCopyIsNew() {
+    @Test func everyNodeCanConfirmItsMetadataIsCurrent() {
         let nodes = ToyNodes.registered()
         for node in 1...3 as ClosedRange<UInt16> {
             _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v\(node)")), now: nodes.now)
@@ -18,8 +18,8 @@ import Topology
         }
     }
 
-    /// It hears nobody: what it does not know of may be there.
-    @Test func aNodeThatIsCutOffCannotTell() {
+    /// A partitioned node cannot rule out changes that it has missed.
+    @Test func partitionedNodeCannotConfirmItsMetadata() {
         let nodes = ToyNodes.registered()
         nodes.cut(NodeID(3))
         let request = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
@@ -27,7 +27,7 @@ import Topology
         #expect(nodes.metadataAnswers[request] == nil)
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.metadataAnswers[request] == false)
-        // Who asks then need not wait as long.
+        // A later request fails sooner.
         let next = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
         nodes.advance(milliseconds: 200)
         #expect(nodes.metadataAnswers[next] == false)
@@ -38,8 +38,8 @@ import Topology
         #expect(nodes.metadataAnswers[last] == true)
     }
 
-    /// Its copy does not even show what the cluster's nodes can do.
-    @Test func aNodeThatHasHeardOfNothingCannotTell() {
+    /// The node's copy does not even have the cluster's feature level.
+    @Test func nodeWithoutMetadataConfirmsOnlyAfterConnecting() {
         let nodes = ToyNodes()
         for node in ToyNodes.nodes { nodes.levels[node] = .newest }
         nodes.found(without: NodeID(3))
@@ -56,8 +56,8 @@ import Topology
         #expect(nodes[3].topology.virtualHost("v") != nil)
     }
 
-    /// A release from before the question leads the metadata.
-    @Test func anOldLeaderIsNotAsked() {
+    /// The metadata leader runs a release that does not support the confirmation request.
+    @Test func confirmationIsSkippedWithOlderLeader() {
         let nodes = ToyNodes()
         for node in ToyNodes.nodes.dropFirst() { nodes.levels[node] = .newest }
         nodes.found()
@@ -71,19 +71,18 @@ import Topology
         #expect(nodes.metadataAnswers[others] == true)
     }
 
-    @Test func anAnswerWaitsForTheOtherCopies() {
+    @Test func awaitFollowersWaitsOnlyForReachableNodes() {
         let nodes = ToyNodes.registered()
         let request = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
         nodes.advance(milliseconds: 20)
         #expect(nodes.metadataAnswers[request] == true)
-        // One that is not heard is not waited for.
         nodes.cut(NodeID(3))
         let next = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
         nodes.advance(milliseconds: 20)
         #expect(nodes.metadataAnswers[next] == true)
     }
 
-    @Test func aNodeKnowsThatTwoOthersDoNotReachEachOther() {
+    @Test func cutLinkBetweenTwoPeersIsVisibleToThirdNode() {
         let nodes = ToyNodes.registered()
         nodes.advance(milliseconds: 10)
         #expect(nodes[2].balancer.isFullyConnected)

@@ -33,7 +33,7 @@ import Topology
         #expect(requests.nextDeadline == at(100))
     }
 
-    @Test func whatWasAppliedIsNotSentAgain() throws {
+    @Test func appliedRequestsAreNotResent() throws {
         var requests = TopologyRequests()
         for name in ["a", "b", "c", "d"] { _ = add(name, to: &requests) }
         requests.applied(1)
@@ -60,15 +60,15 @@ import Topology
         #expect(requests.popExpired(now: at(1_000)) == nil && requests.isEmpty)
     }
 
-    /// The metadata remember only so many: one that is further ahead of the oldest waits for it.
-    @Test func whatIsTooFarAheadIsHeldBack() throws {
+    /// The metadata deduplicates only a window of requests, so a request beyond the window waits for the oldest one.
+    @Test func requestsBeyondWindowAreHeldBack() throws {
         var requests = TopologyRequests()
         let window = Int(Topology.requestWindow)
         for number in 1...window + 3 { _ = add("\(number)", to: &requests) }
         #expect(requests.encoded.count == window && requests.takeDue().isEmpty)
         requests.applied(2)
         #expect(requests.takeDue().isEmpty)
-        // One that is refused before it leaves.
+        // This request is refused before it is sent.
         requests.applied(UInt64(window) + 2)
         requests.applied(1)
         #expect(requests.takeDue().count == 1 && requests.encoded.count == window - 1)

@@ -6,7 +6,8 @@ import Replication
 import Testing
 import Topology
 
-/// A forced recovery keeps the longest logs, reuses no number, and never merges with another history.
+/// A forced recovery keeps the longest logs, reuses no term or ID, and never merges diverged logs. A "copy" is a
+/// directory restored from a backup. A "witness" is a node that saw writes which a copy lacks.
 @Suite struct EpochTests {
     private let one = NodeID(1)
     private let two = NodeID(2)
@@ -18,7 +19,8 @@ import Topology
         ToyNodes.nodes.map { nodes.messages(in: queue, on: $0.rawValue) }
     }
 
-    /// All nodes store ten messages. Then all restart without links, `restored` on recovered copies from before.
+    /// Stores ten messages on all nodes and restarts the nodes without links. The `restored` nodes run `warren recover`
+    /// on a copy that predates the messages.
     private func recovering(_ restored: [NodeID]) throws -> (ToyNodes, QueueRecord) {
         let nodes = ToyNodes.withHost()
         let queue = try nodes.queue()
@@ -33,7 +35,7 @@ import Topology
     }
 
     @Test(arguments: [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]], [0, 1_000])
-    func twoCopiesJoinTheirWitnessInAnyOrder(linksWithout: [Int], pause: Int) throws {
+    func twoRecoveredCopiesKeepWitnessMessagesInAnyLinkOrder(linksWithout: [Int], pause: Int) throws {
         let (nodes, queue) = try recovering([one, two])
         for third in linksWithout {
             let pair = ToyNodes.nodes.filter { $0.rawValue != third }
@@ -45,7 +47,7 @@ import Topology
         #expect(!nodes.hasDiverged && epochs(nodes) == [1, 1, 1] && counts(queue, nodes) == [10, 10, 10])
     }
 
-    @Test func copiesAloneWaitForEveryNode() throws {
+    @Test func recoveredCopiesWithoutIntactVoterWaitForAllNodes() throws {
         let (nodes, queue) = try recovering([one, two])
         nodes.link(one, two)
         nodes.advance(milliseconds: 5_000)
@@ -53,7 +55,7 @@ import Topology
         #expect(nodes.events[one]?.last == .awaitsSurvivors([three]))
     }
 
-    @Test(arguments: [1, 3] as [UInt16]) func aCopyDoesNotSplitTheRunningNodes(first: UInt16) throws {
+    @Test(arguments: [1, 3] as [UInt16]) func recoveredCopyDoesNotMakeRunningNodesDiverge(first: UInt16) throws {
         let (nodes, queue) = try recovering([two])
         nodes.link(one, three)
         nodes.advance(milliseconds: 1_500)
@@ -66,7 +68,7 @@ import Topology
     }
 
     /// The witness's disk stalls, so that only node 3, which lacks the messages, can complete a campaign.
-    @Test(arguments: [false, true]) func aCopyElectsNobodyBehindARunningWitness(isDirect: Bool) throws {
+    @Test(arguments: [false, true]) func recoveredCopyElectsNoNodeThatLagsRunningWitness(isDirect: Bool) throws {
         let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
         nodes.recover(two)
         nodes.stalled = [one]
@@ -80,7 +82,7 @@ import Topology
         #expect(counts(queue, nodes) == [20, 20, 20])
     }
 
-    @Test func anIntactVoterGoesOnWithoutAnAbsentWitnessInNewTerms() throws {
+    @Test func intactVoterContinuesInNewEpochWithoutAbsentWitness() throws {
         let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 1)
         nodes.recover(two)
         nodes.link(two, three)
@@ -91,7 +93,7 @@ import Topology
         #expect([two, three].allSatisfy { nodes.events[one, default: []].contains(.historiesDiverged(from: $0)) })
     }
 
-    @Test func anAbsentNodeThatHasSeenNothingForgottenKeepsItsData() throws {
+    @Test func absentNodeThatSawNoLostWritesKeepsItsData() throws {
         let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
         nodes.recover(two)
         nodes.link(one, two)
@@ -102,7 +104,7 @@ import Topology
         #expect(!nodes.hasDiverged && epochs(nodes) == [1, 1, 1] && counts(queue, nodes) == [20, 20, 20])
     }
 
-    @Test func anUnverifiedCopyIsNoIntactVoter() throws {
+    @Test func unverifiedCopyDoesNotCountAsIntactVoter() throws {
         let (nodes, queue) = try ToyNodes.restoredWithoutWitness(elections: 0)
         nodes.recover(two)
         nodes[3].copyVerifier.begin()
@@ -128,7 +130,7 @@ import Topology
         #expect(epochs(nodes) == [2, 2, 2] && counts(queue, nodes) == [10, 10, 10])
     }
 
-    @Test func aCopyDoesNotFoundAQueueAgain() throws {
+    @Test func recoveredCopyDoesNotRecreateExistingQueue() throws {
         let nodes = ToyNodes.withHost()
         nodes.cut(three)
         let copy = nodes.records[one]

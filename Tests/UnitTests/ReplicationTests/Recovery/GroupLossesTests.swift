@@ -5,7 +5,7 @@ import Replication
 import Testing
 import Topology
 
-/// A majority is lost for good, and the survivors go on without it.
+/// Forced recovery after the permanent loss of a group's majority.
 @Suite struct GroupLossesTests {
     private static let queue = GroupID(1_000)
 
@@ -24,8 +24,8 @@ import Topology
         GroupLosses(group, store: ToyNodes.store(NodeID(node)), lost: lost)
     }
 
-    /// What the store of a node holds after it was told of the losses.
-    private static func told(_ node: UInt16, of count: Int, _ lost: Set<NodeID>) throws -> [RecoveredGroup] {
+    /// Returns the groups in a node's data directory after the `lost` nodes have been declared lost.
+    private static func withLosses(_ node: UInt16, of count: Int, _ lost: Set<NodeID>) throws -> [RecoveredGroup] {
         try [GroupID.topology, queue].map { id in
             var group = group(id, of: count)
             let losses = try #require(GroupLossesTests.losses(group, on: node, lost))
@@ -37,13 +37,13 @@ import Topology
 
     private static func nodes(_ numbers: ClosedRange<UInt16>) -> Set<NodeID> { Set(numbers.map { NodeID($0) }) }
 
-    // MARK: Who counts
+    // MARK: Quorum after the losses
 
     @Test(
         arguments: [
             (3, 2...3, 1, 0), (5, 3...5, 2, 1), (5, 2...5, 1, 0), (7, 4...7, 3, 2), (4, 3...4, 2, 1), (2, 2...2, 1, 0),
         ] as [(Int, ClosedRange<UInt16>, Int, Int)])
-    func survivorsAreABareMajority(count: Int, lost: ClosedRange<UInt16>, survivors: Int, counted: Int) throws {
+    func survivorsFormBareMajority(count: Int, lost: ClosedRange<UInt16>, survivors: Int, counted: Int) throws {
         let descriptor = GroupDescriptor(members: GroupLossesTests.members(count), preferredLeader: NodeID(1))
         let losses = try #require(descriptor.losses(of: GroupLossesTests.nodes(lost)))
         #expect(losses.map(\.node) == lost.map { NodeID($0) })
@@ -52,17 +52,17 @@ import Topology
         #expect(voters == survivors + counted && voters / 2 + 1 == survivors)
     }
 
-    @Test func aMajorityIsLeftAsItIs() throws {
+    @Test func groupWithSurvivingMajorityIsUnchanged() throws {
         let group = GroupLossesTests.group(.topology, of: 5)
         let losses = try #require(GroupLossesTests.losses(group, on: 1, GroupLossesTests.nodes(4...5)))
         #expect(losses.quorumState == .goesOn && losses.metadata == nil)
         #expect(losses.members.count == 5 && losses.survivors.count == 3)
-        // A store of the lost ones has no say, and a stranger's loss is none.
+        // The result is nil on a lost node itself, and for lost nodes that are not members.
         #expect(GroupLossesTests.losses(group, on: 4, GroupLossesTests.nodes(4...5)) == nil)
         #expect(GroupLossesTests.losses(group, on: 1, GroupLossesTests.nodes(8...9)) == nil)
     }
 
-    @Test func aDamagedLogIsNamed() throws {
+    @Test func damagedLogIsReported() throws {
         var group = GroupLossesTests.group(.topology, of: 3)
         group.mayVote = false
         group.mayLead = false
@@ -73,8 +73,8 @@ import Topology
         #expect(GroupLossesTests.losses(group, on: 1, lost)?.quorumState == .isDamaged)
     }
 
-    /// The record is on disks: this text never changes.
-    @Test func theNoteIsFrozen() throws {
+    /// The record is stored on disk, so these bytes must never change.
+    @Test func lossRecordFormatIsFrozen() throws {
         var metadata = ReplicaMetadata(.none)
         metadata.losses = [.init(node: NodeID(3), store: StoreID(high: 1, low: 2), role: .learner)]
         let bytes = metadata.encoded()
@@ -86,8 +86,8 @@ import Topology
         }
     }
 
-    /// Who waits for a survivor that will not come is told that it is lost, too.
-    @Test func anotherNodeCanBeGivenUpLater() throws {
+    /// If a supposed survivor never returns, the operator can declare it lost too.
+    @Test func moreNodesCanBeDeclaredLostLater() throws {
         var group = GroupLossesTests.group(.topology, of: 3)
         let lost = GroupLossesTests.nodes(2...3)
         func metadata(_ lost: Set<NodeID>) throws -> ReplicaMetadata {
@@ -100,18 +100,18 @@ import Topology
         #expect(GroupLossesTests.losses(group, on: 1, lost) == nil)
         let second = try metadata(GroupLossesTests.nodes(2...4))
         #expect(second.losses.prefix(2) == first.losses[...] && second.losses.map(\.node).last == NodeID(4))
-        // Those before stay, also where they are not named again.
+        // Earlier losses are kept even if they are not named again.
         #expect(try metadata([NodeID(5)]).losses.prefix(3) == second.losses[...])
     }
 
-    // MARK: Going on
+    // MARK: Continuing without the lost nodes
 
-    /// As the broker does when a node has started.
+    /// Records the node's incarnation, as its broker does at startup.
     private static func announce(_ node: UInt16, _ nodes: ToyNodes) {
         _ = nodes[node].propose(.nodeIncarnation(NodeID(node), Incarnation(1)), now: nodes.now)
     }
 
-    @Test func theLastNodeGoesOnAloneAndIsJoinedByOthers() throws {
+    @Test func soleSurvivorServesAloneAndAdmitsReplacements() throws {
         let lost = GroupLossesTests.nodes(2...3)
         func start(_ groups: [RecoveredGroup]) -> ToyNodes {
             let nodes = ToyNodes(groups: [NodeID(1): groups])
@@ -121,10 +121,10 @@ import Topology
             return nodes
         }
         let ids = [GroupID.topology, GroupLossesTests.queue]
-        let helpless = start(ids.map { GroupLossesTests.group($0, of: 3) })
-        #expect(ids.allSatisfy { helpless[1].replicaState(of: $0)?.isServing == false })
+        let unrecovered = start(ids.map { GroupLossesTests.group($0, of: 3) })
+        #expect(ids.allSatisfy { unrecovered[1].replicaState(of: $0)?.isServing == false })
 
-        let nodes = start(try GroupLossesTests.told(1, of: 3, lost))
+        let nodes = start(try GroupLossesTests.withLosses(1, of: 3, lost))
         #expect(ids.allSatisfy { nodes[1].replicaState(of: $0)?.isServing == true })
         for node in lost {
             let store = ToyNodes.store(node)
@@ -136,15 +136,15 @@ import Topology
         }
         #expect(members(1) == Array(ToyNodes.members.prefix(1)))
 
-        // A lost disk turns up again: it is a stranger.
+        // A lost disk reappears and is treated as foreign.
         let term = nodes.topology(of: 1)?.term
         nodes.heal(NodeID(2))
         nodes.advance(milliseconds: 500)
-        let stranger = ShardEvent.foreignStore(node: NodeID(2), store: ToyNodes.store(NodeID(2)))
-        #expect(nodes.events[NodeID(1)]?.contains(stranger) == true)
+        let foreign = ShardEvent.foreignStore(node: NodeID(2), store: ToyNodes.store(NodeID(2)))
+        #expect(nodes.events[NodeID(1)]?.contains(foreign) == true)
         #expect(nodes.topology(of: 1)?.term == term && nodes.topology(of: 1)?.isServing == true)
 
-        // Empty ones take the places.
+        // Nodes with empty disks replace the lost ones.
         for node in lost.sorted() { nodes.loseDisk(of: node, newStore: StoreID(high: 8, low: UInt64(node.rawValue))) }
         for node in lost.sorted() { nodes.heal(node) }
         nodes.advance(milliseconds: 2_000)
@@ -158,17 +158,20 @@ import Topology
         #expect([2, 3].contains { nodes.topology(of: $0)?.isServing == true })
     }
 
-    /// A node that lost a disk before is there on another one, and may know more than a survivor that lags.
-    @Test func whoLostAnEarlierDiskIsHeardAsWell() throws {
-        func told(_ id: GroupID, of count: Int, _ lost: Set<NodeID>) throws -> RecoveredGroup {
+    /// A node whose earlier disk was declared lost has rejoined on a new disk, and may be ahead of the survivor.
+    @Test func recoveryWaitsForNodeThatRejoinedAfterEarlierLoss() throws {
+        func withLosses(_ id: GroupID, of count: Int, _ lost: Set<NodeID>) throws -> RecoveredGroup {
             var group = GroupLossesTests.group(id, of: count)
             group.configuration = try #require(GroupLossesTests.losses(group, on: 1, lost)?.metadata).encoded()
             return group
         }
         let lost = GroupLossesTests.nodes(2...3)
-        // Node 3 came back since; the metadata here lag behind that, and node 2 is lost again.
+        // Node 3 has rejoined, which the metadata on node 1 does not show yet. Node 2 is lost again.
         let nodes = ToyNodes(groups: [
-            NodeID(1): [try told(.topology, of: 2, [NodeID(2)]), try told(GroupLossesTests.queue, of: 3, lost)]
+            NodeID(1): [
+                try withLosses(.topology, of: 2, [NodeID(2)]),
+                try withLosses(GroupLossesTests.queue, of: 3, lost),
+            ]
         ])
         for node in lost { nodes.cut(node) }
         GroupLossesTests.announce(1, nodes)
@@ -180,11 +183,12 @@ import Topology
         #expect(nodes.topology(of: 1)?.isServing == true)
     }
 
-    /// The one that knows more leads, so it has to be heard first.
+    /// The survivor with the longest log must lead, so every survivor has to take part.
     @Test func allSurvivorsAreNeededForTheFirstElection() throws {
         let lost = GroupLossesTests.nodes(3...5)
         let nodes = ToyNodes(groups: [
-            NodeID(1): try GroupLossesTests.told(1, of: 5, lost), NodeID(2): try GroupLossesTests.told(2, of: 5, lost),
+            NodeID(1): try GroupLossesTests.withLosses(1, of: 5, lost),
+            NodeID(2): try GroupLossesTests.withLosses(2, of: 5, lost),
         ])
         nodes.cut.formUnion([NodeID(4), NodeID(5)])
         nodes.cut(NodeID(3))

@@ -9,7 +9,7 @@ import Testing
             group: GroupID(5), index: LogIndex(index), term: Term(term), segment: 1, offset: 0, length: 10, checksum: 0)
     }
 
-    @Test func anEntryIsTakenOnceAndOnlyWithItsTerm() {
+    @Test func fetchedEntryIsAcceptedOnceAndOnlyWithMatchingTerm() {
         var damaged = DamagedEntries()
         damaged.insert(LogIndex(3), Term(2))
         let fetched = [entry(4, term: 2), entry(3, term: 1), entry(3, term: 2), entry(3, term: 2)]

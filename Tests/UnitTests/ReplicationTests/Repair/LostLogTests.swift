@@ -6,15 +6,16 @@ import Replication
 import Testing
 import Topology
 
-/// A replica that finds a part of its log missing makes good what it had acknowledged before it counts again.
+/// A replica that has lost part of its log votes again only after it has regained everything that it may have
+/// acknowledged. Until then, that range of its log is "unverified".
 @Suite struct LostLogTests {
     private static let lost = LogIndex(12)
 
-    /// Node 3 had acknowledged up to `lost`, and its store holds nothing of it.
+    /// Returns a cluster in which node 3 had acknowledged entries up to `lost` and now has none of them.
     private func nodes(_ configuration: ShardConfiguration = ShardConfiguration()) -> ToyNodes {
         var group = group(metadata: nil, mayVote: false)
         group.lostThrough = LostLogTests.lost
-        return founded([group], configuration)
+        return makeCluster([group], configuration)
     }
 
     private func group(metadata: Bytes?, mayVote: Bool) -> RecoveredGroup {
@@ -24,7 +25,7 @@ import Topology
             configuration: metadata, snapshot: nil, entries: [], mayVote: mayVote, mayLead: mayVote)
     }
 
-    private func founded(
+    private func makeCluster(
         _ groups: [RecoveredGroup], _ configuration: ShardConfiguration = ShardConfiguration()
     ) -> ToyNodes {
         let nodes = ToyNodes(configuration, groups: [NodeID(3): groups])
@@ -48,8 +49,8 @@ import Topology
         return name
     }
 
-    /// More than a snapshot of the topology holds, so that there is one.
-    private func comeAndGo(_ nodes: ToyNodes) {
+    /// Creates and deletes enough virtual hosts to trigger a topology snapshot.
+    private func forceSnapshot(_ nodes: ToyNodes) {
         for number in 1...40 {
             _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v\(number)")), now: nodes.now)
             nodes.settle()
@@ -66,7 +67,7 @@ import Topology
         }
     }
 
-    @Test func itVotesWhenAllItMayHaveAcknowledgedIsCommitted() throws {
+    @Test func replicaVotesOnceLostRangeIsCommitted() throws {
         let nodes = nodes()
         #expect(try storedMetadata(nodes) == [LostLogTests.lost])
         propose(4, nodes)
@@ -87,8 +88,8 @@ import Topology
         #expect(nodes.topology(of: 2)?.isServing == true || nodes.topology(of: 3)?.isServing == true)
     }
 
-    /// An older copy has forgotten more than its replica metadata says, and may have had any group before.
-    @Test func aNodeThatIsHeldBackGetsNoVoteByACommitNorInANewGroup() throws {
+    /// A rolled-back directory has lost more than its replica metadata says, and may have held any group before.
+    @Test func rolledBackNodeCannotVoteAfterCommitOrInNewGroup() throws {
         let nodes = nodes()
         nodes[3].trustKeeper.report(.refusedByPeer)
         propose(16, nodes)
@@ -100,7 +101,7 @@ import Topology
         #expect(nodes[3].replicaState(of: queue)?.mayVote == false)
     }
 
-    @Test func aCandidateThatIsHeldBackDoesNotWinByAVoteOnItsWay() throws {
+    @Test func rolledBackCandidateDoesNotWinWithInFlightVote() throws {
         let nodes = ToyNodes()
         nodes.stalled = [NodeID(2), NodeID(3)]
         nodes.found()
@@ -111,8 +112,8 @@ import Topology
         #expect(nodes.topology(of: 1)?.role != .leader && nodes.topology(of: 1)?.commit == .zero)
     }
 
-    /// The leader of a group in which nothing happens learns that the answers count again.
-    @Test func itsWordCountsAgainWithoutAnotherEntry() throws {
+    /// The leader of an idle group must learn that the replica's acknowledgements count again.
+    @Test func acknowledgementsCountAgainWithoutNewEntry() throws {
         let nodes = nodes()
         while try #require(nodes.topology(of: 1)?.commit) < LostLogTests.lost { propose(1, nodes) }
         nodes.advance(milliseconds: 1_000)
@@ -121,7 +122,7 @@ import Topology
     }
 
     /// A committed entry of a later term also verifies the log, and the replica forces one in an idle group.
-    @Test func itVotesInAGroupWhereNothingHappens() throws {
+    @Test func replicaRegainsVoteInIdleGroup() throws {
         let nodes = nodes()
         nodes.advance(milliseconds: 500)
         #expect(nodes.topology(of: 3)?.mayVote == false)
@@ -130,12 +131,12 @@ import Topology
         let state = try #require(nodes.topology(of: 3))
         #expect(state.mayVote && state.commit < LostLogTests.lost && state.term > term)
         #expect(try storedMetadata(nodes) == [LostLogTests.lost, .zero])
-        // Nothing of what was there may join what comes.
+        // The truncation keeps remnants of the old log from being joined to new entries.
         let truncations = (nodes.records[NodeID(3)] ?? []).compactMap { record -> LogIndex? in
             if case .truncate(.topology, let from) = record { from } else { nil }
         }
         #expect(truncations == [state.lastIndex.next])
-        // Once is enough.
+        // The replica forces only one new term.
         nodes.advance(milliseconds: 3_000)
         #expect(nodes.topology(of: 3)?.term == state.term)
         nodes.cut(NodeID(1))
@@ -143,14 +144,14 @@ import Topology
         #expect(nodes.topology(of: 2)?.isServing == true || nodes.topology(of: 3)?.isServing == true)
     }
 
-    /// The snapshot that makes it whole brings a queue that it is to lead, whose first campaign is a step of its own.
-    @Test func aSnapshotThatBringsAQueueToLeadSettlesItNonetheless() throws {
+    /// The snapshot that verifies the log also creates a queue that this node should lead, which starts a campaign.
+    @Test func snapshotThatCreatesQueueToLeadStillRestoresVote() throws {
         let configuration = ToyNodes.snapshotsOften
         let nodes = nodes(configuration)
         nodes.cut(NodeID(3))
         propose(1, nodes)
         let name = try declareQueue(ledBy: NodeID(3), nodes)
-        comeAndGo(nodes)
+        forceSnapshot(nodes)
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 1_000)
         let isInstalled = nodes.events[NodeID(3), default: []].contains {
@@ -161,7 +162,7 @@ import Topology
     }
 
     /// An interrupted transfer loses no acknowledged entry, so that replica and an intact one form a majority.
-    @Test func anInterruptedTransferCostsNoVote() {
+    @Test func interruptedTransferKeepsVotingRight() {
         let nodes = ToyNodes(groups: [
             NodeID(3): [
                 group(
@@ -175,7 +176,7 @@ import Topology
         #expect(nodes.topology(of: 1)?.isServing == true)
         propose(4, nodes)
         #expect(nodes.topology(of: 1)?.applied == nodes.topology(of: 1)?.commit)
-        // It leads when everything that came is known to be committed, not before.
+        // The replica must not lead until all transferred entries are known to be committed.
         nodes.heal(NodeID(2))
         nodes.advance(milliseconds: 500)
         nodes.cut(NodeID(1))
@@ -184,16 +185,16 @@ import Topology
         #expect(nodes.topology(of: 3)?.role == .follower)
     }
 
-    /// Entries without their beginning are a transfer's only where one is noted.
+    /// Entries after a gap are attributed to a transfer only if the replica metadata records one.
     @Test(arguments: [UnverifiedLogRange.none, UnverifiedLogRange(transferredThrough: LogIndex(9))])
-    func strayEntriesCostTheVoteUnlessATransferLeftThem(unverified: UnverifiedLogRange) {
+    func strayEntriesDisableVotingUnlessLeftByTransfer(unverified: UnverifiedLogRange) {
         var found = group(metadata: ReplicaMetadata(unverified).encoded(), mayVote: true)
         found.strayThrough = LogIndex(6)
         #expect(ToyNodes(groups: [NodeID(3): [found]]).topology(of: 3)?.mayVote == (unverified != .none))
     }
 
-    /// The new leader has brought its whole log, and ends before it can tell of a commit: nobody else can be elected.
-    @Test func aLogThatALeaderHasGoneOverMayLeadWithoutACommit() throws {
+    /// A new leader replicates its whole log and fails before it announces a commit. Only node 3 can be elected.
+    @Test func logVerifiedByLeaderMayLeadWithoutCommit() throws {
         var found = group(
             metadata: ReplicaMetadata(UnverifiedLogRange(transferredThrough: LogIndex(1))).encoded(), mayVote: true)
         found.term = .zero
@@ -201,7 +202,7 @@ import Topology
         let nodes = ToyNodes(groups: [NodeID(3): [found]])
         nodes.found()
         nodes.cut(NodeID(1))
-        // The vote waits for the disk, so that the leader's own can be stopped before its first entry.
+        // Delay the vote, so that the new leader's disk can be stalled before its first entry.
         nodes.stalled.insert(NodeID(3))
         for _ in 0..<1_000 where nodes.topology(of: 3)?.vote == nil { nodes.advance(milliseconds: 1) }
         try #require(nodes.topology(of: 3)?.vote == NodeID(2))
@@ -211,20 +212,20 @@ import Topology
         try #require(state.durable == LogIndex(1) && state.commit == .zero)
         nodes.cut(NodeID(2))
         nodes.heal(NodeID(1))
-        // Healing has told node 1 that node 2 is there.
+        // `heal` has also reconnected node 1 to node 2.
         nodes.cut(NodeID(2))
         nodes.advance(milliseconds: 5_000)
         #expect(nodes.topology(of: 3)?.isServing == true)
     }
 
     /// A crash can follow the snapshot that verifies the log before that is recorded, and no commit may come later.
-    @Test func whatASnapshotCoversIsNotInDoubt() throws {
+    @Test func unverifiedRangeCoveredBySnapshotIsCleared() throws {
         let configuration = ToyNodes.snapshotsOften
         let nodes = ToyNodes(configuration)
         nodes.found()
-        comeAndGo(nodes)
+        forceSnapshot(nodes)
         let snapshot = try #require(nodes.topologySnapshot(of: NodeID(3)))
-        func restart(_ unverified: UnverifiedLogRange) throws -> (state: ReplicaState, doubts: [UnverifiedLogRange]) {
+        func restart(_ unverified: UnverifiedLogRange) throws -> (state: ReplicaState, ranges: [UnverifiedLogRange]) {
             var group = group(metadata: ReplicaMetadata(unverified).encoded(), mayVote: true)
             group.snapshot = snapshot
             let store = RecoveredStore(
@@ -235,32 +236,32 @@ import Topology
                 services: [QueueService.self],
                 seed: 1, now: nodes.now)
             let records = shard.flush(now: nodes.now, wall: .zero).records
-            let doubts = records.compactMap { record -> UnverifiedLogRange? in
+            let ranges = records.compactMap { record -> UnverifiedLogRange? in
                 guard case .configuration(.topology, let bytes) = record else { return nil }
                 return try? ReplicaMetadata(decoding: bytes).unverified
             }
-            return (try #require(shard.replicaState(of: .topology)), doubts)
+            return (try #require(shard.replicaState(of: .topology)), ranges)
         }
         for unverified in [
             UnverifiedLogRange(transferredThrough: snapshot.index), UnverifiedLogRange(lostThrough: snapshot.index),
         ] {
-            let (state, doubts) = try restart(unverified)
-            #expect(state.mayVote && state.isJoined && doubts == [.none])
+            let (state, ranges) = try restart(unverified)
+            #expect(state.mayVote && state.isJoined && ranges == [.none])
         }
-        let (state, doubts) = try restart(UnverifiedLogRange(lostThrough: snapshot.index.next))
-        #expect(!state.mayVote && doubts.isEmpty)
+        let (state, ranges) = try restart(UnverifiedLogRange(lostThrough: snapshot.index.next))
+        #expect(!state.mayVote && ranges.isEmpty)
     }
 
-    /// The records of creation of the topology and of its queues are damaged: the snapshot of the metadata says again
-    /// who they are.
-    @Test func queuesComeBackWithAMetadataThatLostItsRecordOfCreation() throws {
+    /// The creation records of the metadata group and its queues are damaged. The metadata snapshot restores the
+    /// queues.
+    @Test func queuesAreRestoredAfterMetadataLosesCreationRecord() throws {
         let configuration = ToyNodes.snapshotsOften
         let nodes = ToyNodes(configuration)
         nodes.found()
         nodes.advance(milliseconds: 200)
         propose(1, nodes)
         let name = try declareQueue(ledBy: NodeID(1), nodes)
-        comeAndGo(nodes)
+        forceSnapshot(nodes)
         let queue = try #require(nodes[3].topology.queue("q", vhost: name)?.group)
         var topology = group(metadata: nil, mayVote: false)
         topology.created = nil
@@ -277,8 +278,8 @@ import Topology
         #expect(shard.replicaGroups == [.topology, queue])
     }
 
-    /// Its entries are needed where they stand, and nowhere else.
-    @Test func aLogWithoutItsRecordOfCreationCanBeMoved() {
+    /// Reclamation must still see the group's entries as live, and only at their current locations.
+    @Test func entriesOfGroupWithoutCreationRecordCanBeRelocated() {
         func location(_ segment: UInt32, _ index: UInt64) -> EntryLocation {
             EntryLocation(
                 group: .topology, index: LogIndex(index), term: Term(1), segment: segment, offset: 0, length: 100,
@@ -293,8 +294,8 @@ import Topology
         #expect(nodes[3].lifecycle.isLive([location(1, 1), location(1, 2), location(2, 1)]) == [false, true, true])
     }
 
-    /// The replica of a queue that was created and deleted while its node knew neither, and that its disk holds.
-    @Test func aSnapshotThatNeverToldOfAQueueRemovesIt() throws {
+    /// The disk holds a replica of a queue whose creation and deletion the node's metadata both missed.
+    @Test func snapshotRemovesReplicaOfQueueThatNodeNeverSawCreated() throws {
         let configuration = ToyNodes.snapshotsOften
         func declared(_ groups: [NodeID: [RecoveredGroup]]) throws -> (ToyNodes, GroupID) {
             let nodes = ToyNodes(configuration, groups: groups)
@@ -305,7 +306,7 @@ import Topology
             let name = try declareQueue(ledBy: NodeID(1), nodes)
             let queue = try #require(nodes[1].topology.queue("q", vhost: name)?.group)
             _ = nodes[1].propose(.deleteQueue(vhost: name, name: "q", expected: nil), now: nodes.now)
-            comeAndGo(nodes)
+            forceSnapshot(nodes)
             return (nodes, queue)
         }
         let (_, queue) = try declared([:])
@@ -324,8 +325,8 @@ import Topology
     // MARK: Replica metadata
 
     /// The record that replaces damaged metadata must not rule out an interrupted transfer or changed members.
-    @Test func aDamagedNoteStaysOneOverStarts() throws {
-        var nodes = founded([group(metadata: Bytes(), mayVote: false)])
+    @Test func damagedReplicaMetadataDisablesVotingAcrossRestarts() throws {
+        var nodes = makeCluster([group(metadata: Bytes(), mayVote: false)])
         #expect(nodes.topology(of: 3)?.mayVote == false)
         let record = DamagedRecord(.configuration, group: .topology, segment: 1, offset: 0)
         nodes[3].repair.scrubbed(ScrubReport(segment: 1, bytes: 0, records: [record]), now: nodes.now)
@@ -334,8 +335,8 @@ import Topology
             if case .configuration(.topology, let bytes) = record { bytes } else { nil }
         }
         let metadata = try #require(storedMetadata.last)
-        nodes = founded([group(metadata: metadata, mayVote: true)])
-        // Nor does a later term say who the members are.
+        nodes = makeCluster([group(metadata: metadata, mayVote: true)])
+        // A later term does not help either, because it does not reveal the members.
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 1_000)
         nodes.heal(NodeID(1))
@@ -346,14 +347,14 @@ import Topology
         #expect(try #require(nodes.topology(of: 3)?.applied) >= LogIndex(20))
         #expect(nodes.topology(of: 3)?.mayVote == false)
         #expect(nodes[3].readiness.votelessReplicas == 1)
-        // Its leader repeats it when the copy goes on saying that its word does not count.
+        // The leader resends the configuration if the replica keeps replying without a voting right.
         nodes.advance(milliseconds: 25_000)
         #expect(nodes.topology(of: 3)?.mayVote == true)
         #expect(nodes[3].readiness.votelessReplicas == 0)
     }
 
-    /// The replica's own entry of an old branch lies under one of an earlier term.
-    private func withFallingTerms(_ unverified: UnverifiedLogRange) -> ToyNodes {
+    /// Returns a cluster in which the log of node 3 has an entry of term 3 followed by one of term 2.
+    private func withDecreasingTerms(_ unverified: UnverifiedLogRange) -> ToyNodes {
         var found = group(metadata: ReplicaMetadata(unverified).encoded(), mayVote: true)
         found.term = Term(3)
         found.entries = [(1, 1), (2, 3), (3, 2)].map { index, term in
@@ -364,8 +365,8 @@ import Topology
         return ToyNodes(groups: [NodeID(3): [found]])
     }
 
-    @Test func fallingTermsOfAnInterruptedTransferCostNoVote() throws {
-        let nodes = withFallingTerms(UnverifiedLogRange(transferredThrough: LogIndex(3)))
+    @Test func decreasingTermsFromInterruptedTransferKeepVotingRight() throws {
+        let nodes = withDecreasingTerms(UnverifiedLogRange(transferredThrough: LogIndex(3)))
         let state = try #require(nodes.topology(of: 3))
         #expect(state.mayVote && !state.isJoined && state.lastIndex == LogIndex(2))
         nodes.found()
@@ -378,29 +379,29 @@ import Topology
     @Test(arguments: [
         UnverifiedLogRange.none, UnverifiedLogRange(transferredThrough: LogIndex(3), lostThrough: LogIndex(3)),
     ])
-    func termsThatFallForAnotherReasonCostTheVote(unverified: UnverifiedLogRange) {
-        #expect(withFallingTerms(unverified).topology(of: 3)?.mayVote == false)
+    func decreasingTermsWithoutTransferDisableVoting(unverified: UnverifiedLogRange) {
+        #expect(withDecreasingTerms(unverified).topology(of: 3)?.mayVote == false)
     }
 
-    /// What a later start could take for the continuation of the log goes before the log grows.
-    @Test func anInterruptedTransferIsCutOffAtTheStart() {
-        let nodes = withFallingTerms(UnverifiedLogRange(transferredThrough: LogIndex(3)))
-        let cuts = nodes[3].flush(now: nodes.now, wall: .zero).records.compactMap { record -> LogIndex? in
+    /// The stray entries must be removed before the log grows, or a later restart could take them for part of the log.
+    @Test func interruptedTransferIsTruncatedAtRestart() {
+        let nodes = withDecreasingTerms(UnverifiedLogRange(transferredThrough: LogIndex(3)))
+        let truncationIndexes = nodes[3].flush(now: nodes.now, wall: .zero).records.compactMap { record -> LogIndex? in
             if case .truncate(.topology, let from) = record { from } else { nil }
         }
-        #expect(cuts == [LogIndex(3)])
+        #expect(truncationIndexes == [LogIndex(3)])
     }
 
-    /// The same where the transfer's entries have terms that may follow: the log seems whole, the snapshot finds its
-    /// last entry there, and yet what lies below may be another branch.
-    @Test func aSnapshotOverALogInDoubtIsMarked() throws {
+    /// If the transfer's entries have plausible terms, the log looks intact and has the snapshot's last entry. The
+    /// earlier entries may still be from a divergent log.
+    @Test func snapshotOverUnverifiedLogIsMarkedAsReplacingLog() throws {
         func installed(over found: RecoveredGroup) throws -> SnapshotMark {
             let nodes = ToyNodes(ToyNodes.snapshotsOften, groups: [NodeID(3): [found]])
             nodes.cut(NodeID(3))
             nodes.found()
             nodes.advance(milliseconds: 200)
             propose(1, nodes)
-            comeAndGo(nodes)
+            forceSnapshot(nodes)
             nodes.heal(NodeID(3))
             nodes.advance(milliseconds: 1_000)
             let marks = (nodes.records[NodeID(3)] ?? []).compactMap { record -> SnapshotMark? in
@@ -423,9 +424,9 @@ import Topology
         #expect(second.index == first.index && second.term == first.term && second.replacesLog)
     }
 
-    /// The branch that a leader's snapshot replaced may outlast its mark on the disk, and must not come back when a
-    /// later snapshot is damaged.
-    @Test func theSnapshotsBehindOneThatReplacedALogAreMarkedToo() {
+    /// The entries that a leader's snapshot replaced may stay on disk longer than the snapshot's mark. They must not be
+    /// recovered if a later snapshot is damaged.
+    @Test func laterSnapshotsInheritReplacesLogFlag() {
         let nodes = ToyNodes(ToyNodes.snapshotsOften)
         func marks(_ node: UInt16) -> [Bool] {
             (nodes.records[NodeID(node)] ?? []).compactMap { record in
@@ -435,14 +436,14 @@ import Topology
         nodes.found()
         nodes.advance(milliseconds: 200)
         nodes.cut(NodeID(3))
-        comeAndGo(nodes)
+        forceSnapshot(nodes)
         nodes.heal(NodeID(3))
-        comeAndGo(nodes)
+        forceSnapshot(nodes)
         let before = marks(3).count
         nodes.restart()
         nodes.readAll()
         nodes.advance(milliseconds: 1_000)
-        comeAndGo(nodes)
+        forceSnapshot(nodes)
         #expect(before > 1 && marks(3).count > before && !marks(3).contains(false))
         #expect(!marks(1).isEmpty && !marks(1).contains(true))
     }

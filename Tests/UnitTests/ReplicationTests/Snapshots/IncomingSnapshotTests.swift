@@ -4,8 +4,8 @@ import Replication
 import Testing
 
 @Suite struct IncomingSnapshotTests {
-    /// An entry that was found damaged is asked for besides, and may be there before the part that holds it.
-    @Test func aRepairedEntryDoesNotDisplaceThoseBeforeIt() {
+    /// A damaged entry is fetched separately, and may arrive before the part of the snapshot that contains it.
+    @Test func earlyRepairedEntryDoesNotDisplaceEarlierEntries() {
         let name = SnapshotName(index: LogIndex(9), term: Term(2))
         let offer = SnapshotOffer(
             name: name, leaderTerm: Term(2), byteCount: 100, live: [LogIndex(3)...LogIndex(7)])
@@ -19,7 +19,7 @@ import Testing
         let repaired = location(LogIndex(6), 1_000)
         let isWanted = incoming.append(repaired)
         #expect(isWanted)
-        // The second copy of that one is of no use.
+        // The second copy of the repaired entry is rejected.
         let isTaken = part.map { incoming.append(location($0, 10 * UInt32($0.rawValue))) }
         #expect(isTaken == [true, true, true, false, true])
         #expect(incoming.received.map(\.index) == part)

@@ -7,7 +7,7 @@ import Topology
 /// The obsolete entries of all queues together are bounded, although no queue reaches its own threshold.
 @Suite struct LogBudgetTests {
     private static let queueCount = 12
-    /// What the queues may keep besides the budget.
+    /// The bytes that the queues may keep in addition to the budget.
     private static let remainder = queueCount * 700
 
     private func cluster(limit: Int) -> ToyNodes {
@@ -49,7 +49,7 @@ import Topology
     }
 
     @Test(arguments: [false, true])
-    func aDiskAlarmReleasesWhatTheBudgetAllowed(afterRestart: Bool) throws {
+    func diskAlarmCompactsLogsThatWereWithinBudget(afterRestart: Bool) throws {
         let nodes = cluster(limit: 640_000)
         let queues = try declareQueues(nodes)
         for queue in queues {

@@ -16,7 +16,7 @@ import Testing
         return writer.take()
     }
 
-    @Test func offersSayWhatIsLive() throws {
+    @Test func offerRoundTripsWithLiveRanges() throws {
         let live = [LogIndex(1)...LogIndex(1), LogIndex(3)...LogIndex(500), LogIndex(900)...LogIndex(900)]
         let offer = SnapshotOffer(name: name, leaderTerm: Term(9), byteCount: 12_345, live: live)
         guard case .offer(let found) = try roundTrip(.offer(offer)) else {
@@ -50,7 +50,7 @@ import Testing
         }
     }
 
-    @Test func nothingMalformedPassesOrTraps() {
+    @Test func malformedMessagesAreRejectedWithoutCrashing() {
         let live = [LogIndex(1)...LogIndex(1), LogIndex(3)...LogIndex(500)]
         let messages: [SnapshotMessage] = [
             .offer(SnapshotOffer(name: name, leaderTerm: Term(9), byteCount: 12_345, live: live)),
@@ -62,7 +62,7 @@ import Testing
             let bytes = encoded(message).toArray()
             for length in 0..<bytes.count {
                 let decoded = try? SnapshotMessage(decoding: Bytes(Array(bytes[..<length])), group: group)
-                // A part without entries is a part.
+                // A message that is cut off before its first entry is still valid.
                 if case .entries(_, _, _, let entries) = decoded {
                     #expect(entries.isEmpty)
                 } else {

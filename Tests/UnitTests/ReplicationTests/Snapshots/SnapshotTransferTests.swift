@@ -11,37 +11,37 @@ import Topology
     private func compacted(inlineStateLimit: Int = 1 << 20) throws -> ToyNodes {
         var configuration = ToyNodes.snapshotsOften
         configuration.inlineStateLimit = inlineStateLimit
-        let toys = ToyNodes.withHost(configuration)
-        toys.cut(follower)
+        let nodes = ToyNodes.withHost(configuration)
+        nodes.cut(follower)
         for _ in 0..<300 {
-            _ = toys[1].propose(.putVirtualHost(VirtualHostRecord(name: "later")), now: toys.now)
-            toys.advance(milliseconds: 5)
+            _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "later")), now: nodes.now)
+            nodes.advance(milliseconds: 5)
         }
-        try #require(toys[1].inspector.base(of: .topology) > toys[3].topologyApplied)
-        return toys
+        try #require(nodes[1].inspector.base(of: .topology) > nodes[3].topologyApplied)
+        return nodes
     }
 
-    private func installations(_ toys: ToyNodes) -> Int {
-        toys.events[follower, default: []].count { if case .snapshotInstalled = $0 { true } else { false } }
+    private func installations(_ nodes: ToyNodes) -> Int {
+        nodes.events[follower, default: []].count { if case .snapshotInstalled = $0 { true } else { false } }
     }
 
     @Test(arguments: [0, 1 << 20])
-    func aFollowerBehindTheLogInstallsOneSnapshot(inlineStateLimit: Int) throws {
-        let toys = try compacted(inlineStateLimit: inlineStateLimit)
-        toys.heal(follower)
-        toys.advance(milliseconds: 500)
-        #expect(installations(toys) == 1)
-        #expect(toys[3].topologyApplied == toys[1].topologyApplied)
+    func followerBehindCompactedLogInstallsOneSnapshot(inlineStateLimit: Int) throws {
+        let nodes = try compacted(inlineStateLimit: inlineStateLimit)
+        nodes.heal(follower)
+        nodes.advance(milliseconds: 500)
+        #expect(installations(nodes) == 1)
+        #expect(nodes[3].topologyApplied == nodes[1].topologyApplied)
     }
 
     @Test func aSnapshotTakesEffectOnlyWhenItIsDurable() throws {
-        let toys = try compacted()
-        toys.stalled = [follower]
-        toys.heal(follower)
-        toys.advance(milliseconds: 500)
-        #expect(installations(toys) == 0 && toys[3].topology.virtualHost("later") == nil)
-        toys.release(follower)
-        toys.advance(milliseconds: 500)
-        #expect(installations(toys) == 1 && toys[3].topology.virtualHost("later") != nil)
+        let nodes = try compacted()
+        nodes.stalled = [follower]
+        nodes.heal(follower)
+        nodes.advance(milliseconds: 500)
+        #expect(installations(nodes) == 0 && nodes[3].topology.virtualHost("later") == nil)
+        nodes.release(follower)
+        nodes.advance(milliseconds: 500)
+        #expect(installations(nodes) == 1 && nodes[3].topology.virtualHost("later") != nil)
     }
 }

@@ -5,10 +5,11 @@ import Replication
 import Testing
 import Topology
 
-/// The metadata's log is kept short like a queue's, and a node that was away gets the state instead.
+/// The metadata log is compacted like a queue's log, and a node that was disconnected gets a snapshot.
 @Suite struct TopologySnapshotTests {
-    /// - Parameter inlineStateLimit: 0 lets all states be encoded and decoded beside the shard.
-    private func awayAndBack(inlineStateLimit: Int) -> ToyNodes {
+    /// Returns a cluster in which node 3 has reconnected after the leader compacted its log. With an `inlineStateLimit`
+    /// of 0, all snapshots are encoded and decoded in the background.
+    private func clusterAfterRejoin(inlineStateLimit: Int) -> ToyNodes {
         var configuration = ToyNodes.snapshotsOften
         configuration.inlineStateLimit = inlineStateLimit
         let nodes = ToyNodes(configuration)
@@ -35,37 +36,37 @@ import Topology
         nodes.settle()
     }
 
-    private func took(_ node: UInt16, _ nodes: ToyNodes) -> Bool {
+    private func tookSnapshot(_ node: UInt16, _ nodes: ToyNodes) -> Bool {
         nodes.events[NodeID(node), default: []].contains {
             if case .snapshotTaken(.topology, _) = $0 { true } else { false }
         }
     }
 
-    private func installed(_ node: UInt16, _ nodes: ToyNodes) -> Bool {
+    private func installedSnapshot(_ node: UInt16, _ nodes: ToyNodes) -> Bool {
         nodes.events[NodeID(node), default: []].contains {
             if case .snapshotInstalled(.topology, _, NodeID(1)) = $0 { true } else { false }
         }
     }
 
     @Test(arguments: [0, 1 << 20])
-    func aNodeThatWasAwayGetsTheState(inlineStateLimit: Int) {
-        let nodes = awayAndBack(inlineStateLimit: inlineStateLimit)
-        #expect(took(1, nodes) && took(2, nodes))
-        #expect(installed(3, nodes) && !installed(2, nodes))
+    func disconnectedNodeCatchesUpFromSnapshot(inlineStateLimit: Int) {
+        let nodes = clusterAfterRejoin(inlineStateLimit: inlineStateLimit)
+        #expect(tookSnapshot(1, nodes) && tookSnapshot(2, nodes))
+        #expect(installedSnapshot(3, nodes) && !installedSnapshot(2, nodes))
         #expect(nodes[3].topology.virtualHosts.map(\.name) == ["kept", "late"])
         #expect([1, 2, 3].map { nodes[$0].topology.stateHash() }.allSatisfy { $0 == nodes[1].topology.stateHash() })
     }
 
-    /// Whoever follows the changes must learn what is gone, and that anything else may be different.
-    @Test func theChangesOfASnapshotAreTold() {
-        let nodes = awayAndBack(inlineStateLimit: 0)
+    /// Observers must learn what was deleted, and that anything else may have changed.
+    @Test func installedSnapshotReportsDeletionsAndReplacement() {
+        let nodes = clusterAfterRejoin(inlineStateLimit: 0)
         let replacement = nodes.applied[NodeID(3), default: []].last { $0.changes.contains(.replaced) }
         #expect(replacement?.changes == [.virtualHostDeleted("gone"), .replaced])
         #expect(replacement?.request == TopologyRequestID.none)
     }
 
-    /// A crash may come between the mark of a snapshot and the removals that follow from it.
-    @Test func aStartRemovesTheQueuesThatItsSnapshotKnowsToBeDeleted() throws {
+    /// A crash may occur after the snapshot mark is written and before the resulting removals are.
+    @Test func restartRemovesQueuesThatSnapshotShowsAsDeleted() throws {
         let configuration = ToyNodes.snapshotsOften
         let nodes = ToyNodes(configuration)
         nodes.found()
@@ -100,9 +101,8 @@ import Topology
             })
     }
 
-    /// The log goes on behind the snapshot.
-    @Test func aNodeThatGotTheStateFollows() {
-        let nodes = awayAndBack(inlineStateLimit: 1 << 20)
+    @Test func replicationContinuesAfterInstalledSnapshot() {
+        let nodes = clusterAfterRejoin(inlineStateLimit: 1 << 20)
         propose(.putVirtualHost(VirtualHostRecord(name: "after")), nodes)
         #expect(nodes[3].topology.virtualHost("after") != nil)
         #expect(nodes.topology(of: 3)?.applied == nodes.topology(of: 1)?.applied)
