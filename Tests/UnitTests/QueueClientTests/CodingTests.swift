@@ -67,7 +67,7 @@ private let leaderMessages: [LeaderMessage] = [
 
 @Suite struct CodingTests {
     @Test(arguments: clientMessages.indices)
-    func clientMessagesSurviveTheLink(_ index: Int) throws {
+    func clientMessagesRoundTrip(_ index: Int) throws {
         let bytes = encoded(clientMessages[index])
         let message = try ClientMessage(decoding: bytes, from: gateway.node)
         #expect(describe(message) == describe(clientMessages[index]))
@@ -79,7 +79,7 @@ private let leaderMessages: [LeaderMessage] = [
     }
 
     @Test(arguments: leaderMessages.indices)
-    func leaderMessagesSurviveTheLink(_ index: Int) throws {
+    func leaderMessagesRoundTrip(_ index: Int) throws {
         let bytes = encoded(leaderMessages[index])
         let message = try LeaderMessage(decoding: bytes)
         #expect("\(message)".count > 0)
@@ -89,7 +89,7 @@ private let leaderMessages: [LeaderMessage] = [
         }
     }
 
-    @Test func bodiesOfADeliveryAreTheSameBehindTheLink() throws {
+    @Test func deliveryBodiesRoundTrip() throws {
         let event = deliver(4, 9, 5, ["", "bb", "", "cccc"], redelivered: true)
         let sent = LeaderEvents(epoch: 1, number: 1, gateway: gateway, incarnation: Incarnation(1), events: [event])
         guard case .events(let events) = try LeaderMessage(decoding: encoded(.events(sent))),
@@ -101,7 +101,7 @@ private let leaderMessages: [LeaderMessage] = [
         #expect(bodies.map { String(decoding: $0) } == ["", "bb", "", "cccc"])
     }
 
-    @Test func aNodeSpeaksOnlyForItsOwnSessionsAndNeverForTheLeader() {
+    @Test func batchWithForeignSessionLeaderCommandOrWrongCountIsRejected() {
         func decode(_ batch: CommandBatch, as gateway: GatewayID) throws {
             let message = CommandMessage(gateway: gateway, epoch: 1, number: 1, batchID: 1, batch: batch)
             _ = try ClientMessage(decoding: encoded(.commands(message)), from: gateway.node)
@@ -116,7 +116,7 @@ private let leaderMessages: [LeaderMessage] = [
         #expect(throws: DecodingFailure.self) { try decode(miscounted, as: gateway) }
     }
 
-    @Test func damagedMessagesAreRefusedOrReadButNeverTrapped() {
+    @Test func corruptMessagesNeverCrashDecoder() {
         var random = SeededRandom(seed: 11)
         var refused = 0
         let all = clientMessages.map(encoded) + leaderMessages.map(encoded)

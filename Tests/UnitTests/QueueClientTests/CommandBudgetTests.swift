@@ -4,20 +4,20 @@ import QuorumQueue
 import Testing
 
 @Suite struct CommandBudgetTests {
-    @Test func whatFindsNoRoomIsSentByALaterFlush() {
+    @Test func batchesOverBudgetAreSentByLaterFlush() {
         let (dialogue, session) = attached()
         let body = String(repeating: "x", count: 700_000)
         for _ in 0..<3 { dialogue.publish(session, body) }
         #expect(dialogue.flush(capacity: 0) == [] && dialogue.needsFlush)
         #expect(dialogue.flush(capacity: 1_000_000) == ["n2 #2 b2 s5@2 enqueue×1", "n2 #3 b3 s5@3 enqueue×1"])
-        // It was not closed yet, and grows.
+        // The unsent batch is still open, so this publish joins it.
         dialogue.publish(session, "")
         #expect(dialogue.needsFlush)
         #expect(dialogue.flush(capacity: 1) == ["n2 #4 b4 s5@4 enqueue×1 enqueue×1"])
         #expect(!dialogue.needsFlush)
     }
 
-    @Test func aResumeNeedsNoRoom() {
+    @Test func resumeAndStatusAreSentWithoutBudget() {
         let (dialogue, session) = attached()
         dialogue.publish(session, "a")
         dialogue.client.status(requestID: 9)
@@ -28,7 +28,7 @@ import Testing
         #expect(!dialogue.needsFlush)
     }
 
-    /// Only the counts are asked for: there is nothing to resume for.
+    /// A client that only requests counts has no session to resume.
     @Test func aClientWithoutSessionsHasNothingLeftToSend() {
         let dialogue = Dialogue()
         dialogue.client.leaderChanged(to: firstLeader, term: Term(1))

@@ -4,8 +4,8 @@ import QuorumQueue
 import Testing
 
 @Suite struct ExpiredSessionTests {
-    /// The leader has taken its open, the answer was lost, and it has expired since: nothing of it is sent again.
-    @Test func aSessionThatExpiredUnheardIsLostByTheLog() {
+    /// The session's open was applied, the reply was lost, and the session has expired. No other command is resent.
+    @Test func sessionThatExpiredUnconfirmedIsLostWhenReopenIsRefused() {
         let (dialogue, _) = attached()
         _ = dialogue.client.openSession(number: 6)
         _ = dialogue.flush()

@@ -3,12 +3,12 @@ import QueueClient
 import QuorumQueue
 import Testing
 
-/// A leader of one queue whose every batch is committed at once.
-private final class Host {
+/// The leader of one queue. It commits every batch at once.
+private final class TestLeader {
     var port = LeaderPort()
     var machine = QueueMachine()
     var log: [Entry] = []
-    /// Bodies that are to be read first.
+    /// Whether message bodies are unavailable until they are read from disk.
     var isCold = false
     var isBackedUp = false
     var byteLimit = Int.max
@@ -17,7 +17,7 @@ private final class Host {
     private struct Source: MessageBodySource {
         var log: [Entry] = []
         var isCold = false
-        /// Entries that were given up.
+        /// Entries that have been compacted.
         var gone: Set<LogIndex> = []
         mutating func bodies(of delivery: Delivery) -> MessageBodies? {
             let entry = log[Int(delivery.index.rawValue) - 1]
@@ -138,9 +138,9 @@ extension CommandEncoder {
 }
 
 @Suite struct LeaderPortTests {
-    /// Leading and caught up, session 5 open under epoch 1.
-    private func leading() -> Host {
-        let host = Host()
+    /// Returns a caught-up leader on which session 5 is open in epoch 1.
+    private func leading() -> TestLeader {
+        let host = TestLeader()
         host.port.lead(term: Term(1))
         host.port.caughtUp(machine: host.machine)
         _ = host.receive(resume(1, session(5, 0, 1)))
@@ -149,8 +149,8 @@ extension CommandEncoder {
         return host
     }
 
-    @Test func attachesTakesBatchesAndAnswers() {
-        let host = Host()
+    @Test func answersResumeAndAppliesFirstBatch() {
+        let host = TestLeader()
         host.port.lead(term: Term(1))
         host.port.caughtUp(machine: host.machine)
         #expect(host.receive(resume(1, session(5, 0, 2))) == [])
@@ -178,13 +178,13 @@ extension CommandEncoder {
         #expect(host.flush() == ["#3 s5 c1 gone, s5 applied 4, s5 c1 gone"])
     }
 
-    @Test func aBatchIsTakenOnceATermAndOnlyInTurn() {
+    @Test func batchesAreAcceptedOncePerTermAndInOrder() {
         let host = leading()
         let second = commands(1, 2, batch: 2, at: 2) { $0.enqueue("a") }
         #expect(host.receive(second) == ["propose s5@2 enqueue×1"])
         #expect(host.receive(second) == [])
         #expect(host.receive(commands(1, 4, batch: 4, at: 4) { $0.enqueue("c") }) == ["resumeNeeded 1"])
-        // The lost one comes too late: what follows it would be missing.
+        // After a gap the leader requires a resume, even if the missing batch arrives.
         #expect(host.receive(commands(1, 3, batch: 3, at: 3) { $0.enqueue("b") }) == ["resumeNeeded 1"])
         #expect(host.flush() == [])
         #expect(host.receive(resume(2, session(5, 1, 4))) == [])
@@ -195,7 +195,7 @@ extension CommandEncoder {
         #expect(host.machine.messagesReady == 2)
     }
 
-    @Test func strangersAndOlderEpochsHaveNoEffect() {
+    @Test func unknownGatewaysAndOlderEpochsHaveNoEffect() {
         let host = leading()
         let stranger = GatewayID(node: NodeID(3), loop: 0)
         let message = CommandMessage(
@@ -209,7 +209,7 @@ extension CommandEncoder {
         #expect(host.flush() == ["resumed 3 b1 [s5@1] []"])
     }
 
-    @Test func theAnswerWaitsForTheMachineToCatchUp() {
+    @Test func resumeReplyWaitsUntilMachineHasCaughtUp() {
         let host = leading()
         host.port.lead(term: Term(2))
         #expect(host.receive(resume(2, session(5, 1, 2))) == [])
@@ -219,7 +219,7 @@ extension CommandEncoder {
         #expect(host.flush() == ["resumed 2 b2 [s5@2] []", "#1 s5 applied 2"])
     }
 
-    @Test func aResumeBringsOutcomesDeliveriesAndForgottenSessions() {
+    @Test func resumeReplaysOutcomesAndDeliveriesAndListsOmittedSessions() {
         let host = leading()
         let batch = commands(1, 2, batch: 2, at: 2) {
             $0.enqueue("a")
@@ -239,7 +239,7 @@ extension CommandEncoder {
             ])
     }
 
-    @Test func progressWaitsForItsSessionsDeliveries() {
+    @Test func appliedNoticeWaitsForDeliveriesOfItsSession() {
         let host = leading()
         _ = host.receive(commands(1, 2, batch: 2, session: 8, at: 1) { $0.open() })
         _ = host.receive(commands(1, 3, batch: 3, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
@@ -254,9 +254,9 @@ extension CommandEncoder {
         #expect(host.flush() == ["#5 s5 c1 1: a, s5 applied 3"])
     }
 
-    /// Its session was closed while it waited for the link or the disk, another consumer settled the message, and a
-    /// snapshot gave the entry up.
-    @Test func aDeliveryWhoseBodyIsGoneHoldsNothingUp() {
+    /// While a delivery waits for the link or the disk, its session is closed, another consumer settles the message,
+    /// and a snapshot compacts the entry.
+    @Test func deliveryWithCompactedBodyDoesNotBlockLaterOnes() {
         let host = leading()
         _ = host.receive(commands(1, 2, batch: 2, session: 8, at: 1) { $0.open() })
         _ = host.receive(commands(1, 3, batch: 3, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
@@ -270,8 +270,8 @@ extension CommandEncoder {
         #expect(host.flush() == ["#4 s5 c1 2: b, s8 applied 3"])
     }
 
-    /// Its attach, the silence of its node and another one's exclusive use come to be committed together.
-    @Test func aConsumerThatIsReplacedAtOnceWasAttachedFirst() {
+    /// One entry attaches a consumer, suspends its node, and attaches another exclusive consumer.
+    @Test func consumerReplacedInSameEntryIsReportedGoneAfterItsAttach() {
         let host = leading()
         var batch = CommandEncoder()
         batch.upgrade(to: 2)
@@ -289,7 +289,7 @@ extension CommandEncoder {
         #expect(host.flush() == ["#2 s5 c1 gone, s5 applied 2, s5 c1 gone"])
     }
 
-    @Test func deliveriesWaitForAFullLinkAndAnswersDoNot() {
+    @Test func backedUpLinkDelaysDeliveriesButNotConfirms() {
         let host = leading()
         _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
         _ = host.receive(commands(1, 3, batch: 3, session: 8, at: 1) { $0.open() })
@@ -318,7 +318,7 @@ extension CommandEncoder {
         _ = host.receive(commands(1, 5, batch: 4, at: 4) { for body in ["a", "b"] { $0.enqueue(body) } })
         #expect(host.flush() == ["#3 s5 c1 held 1, s5 c2 1: b, s5 applied 5"])
         #expect(!host.port.needsFlush)
-        // What was held back goes before what has only waited for the link.
+        // Deliveries held for the paused consumer are sent before those that only waited for the link.
         host.isBackedUp = true
         _ = host.receive(commands(1, 6, batch: 5, at: 6) { for body in ["c", "d"] { $0.enqueue(body) } })
         #expect(host.flush() == ["#4 s5 c1 held 2"])
@@ -328,7 +328,7 @@ extension CommandEncoder {
         #expect(host.receive(flow(9, .paused)) == ["resumeNeeded 1"])
     }
 
-    @Test func aFlushSendsSoManyBytesAndLeavesTheRestForTheNext() {
+    @Test func flushStopsAtByteLimitAndPostponesRest() {
         let host = leading()
         _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
         _ = host.receive(commands(1, 3, batch: 3, session: 8, at: 1) { $0.open() })
@@ -349,7 +349,7 @@ extension CommandEncoder {
         #expect(!host.port.isPostponed && !host.port.needsFlush)
     }
 
-    @Test func aSuspendedNodeThatResumesIsRaisedOnce() {
+    @Test func resumeOfSuspendedNodeProposesGatewayUpOnce() {
         let host = leading()
         var down = CommandEncoder()
         down.gatewayDown(gateway.node)
@@ -362,7 +362,7 @@ extension CommandEncoder {
         #expect(host.machine.suspendedNodes == [])
         _ = host.receive(resume(3, session(5, 1, 1)))
         #expect(host.ownCommands() == "")
-        // A new leader learns of it from the machine, once it has caught up.
+        // A new leader finds the suspension in the state machine once it has caught up.
         down.gatewayDown(gateway.node)
         host.commit(down.take())
         host.port.lead(term: Term(2))
@@ -372,7 +372,7 @@ extension CommandEncoder {
         #expect(host.ownCommands() == "up n1 inc1")
     }
 
-    @Test func aSuspensionStillOnItsWayIsOvertakenByNothing() {
+    @Test func resumeProposesGatewayUpWhileGatewayDownIsPending() {
         let host = leading()
         host.port.peerLinkReset(gateway.node)
         // The gatewayDown is proposed here, and not applied when the gateway resumes: the gatewayUp must follow it.
@@ -382,7 +382,7 @@ extension CommandEncoder {
         #expect(host.ownCommands() == "")
     }
 
-    @Test func whoStepsDownTellsThoseWhoAreAttached() {
+    @Test func steppingDownNotifiesAttachedGateways() {
         let host = leading()
         var out: [(GatewayID, LeaderMessage)] = []
         host.port.stepDown(term: Term(4), hint: NodeID(3), into: &out)

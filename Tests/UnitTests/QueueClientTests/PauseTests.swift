@@ -16,7 +16,7 @@ import Testing
         return (dialogue, session)
     }
 
-    @Test func aPauseFollowsEveryResume() {
+    @Test func pauseIsResentAfterSessionResume() {
         let (dialogue, session) = paused()
         dialogue.client.peerLinkReset(firstLeader)
         #expect(dialogue.flush() == ["\(firstLeader) resume [s5 2/2 c1@2]", "\(firstLeader) #1 s5 c1 paused"])
@@ -25,7 +25,7 @@ import Testing
         #expect(dialogue.flush() == ["\(firstLeader) #2 s5 c1 flowing"])
     }
 
-    @Test func whatWasNeverReceivedIsReturnedAfterTheDetach() {
+    @Test func unreceivedDeliveriesAreReturnedAfterDetach() {
         let (dialogue, session) = paused()
         dialogue.client.detach(session, consumer: 1)
         _ = dialogue.flush()
@@ -45,7 +45,7 @@ import Testing
         #expect(dialogue.flush().first == "\(firstLeader) resume [s5 2/3 c1@4]")
     }
 
-    @Test func theLeaderForgetsThePausesOfAClosedSession() {
+    @Test func closingSessionEndsItsPausesAtLeader() {
         let (dialogue, session) = paused()
         dialogue.client.closeSession(session)
         _ = dialogue.flush()

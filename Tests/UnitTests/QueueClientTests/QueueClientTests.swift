@@ -22,7 +22,7 @@ import Testing
         #expect(dialogue.unanswered(session) == 0)
     }
 
-    @Test func aClosedSessionLeavesNothingBehind() {
+    @Test func clientIsIdleAfterItsSessionCloses() {
         let (dialogue, session) = attached()
         #expect(!dialogue.isIdle)
         dialogue.client.closeSession(session)
@@ -53,8 +53,8 @@ import Testing
         #expect(dialogue.unansweredCommands == 0)
     }
 
-    /// On a node without a replica nobody says who leads: another member is asked, whatever the term was.
-    @Test func whatTheLostLeaderDidNotAnswerIsSentToAnotherMember() {
+    /// A node without a replica is not told who leads, so it tries another member regardless of the term.
+    @Test func redirectResendsUnansweredCommandsToAnotherMember() {
         let (dialogue, session) = attached()
         dialogue.publish(session, "a")
         _ = dialogue.flush()
@@ -67,7 +67,7 @@ import Testing
         #expect(dialogue.say(.applied(session: 5, through: 2), from: NodeID(3)) == ["applied s5 2"])
     }
 
-    @Test func theOldLeadersLastWordsAreNotHeard() {
+    @Test func lateEventsFromOldLeaderAreIgnored() {
         let (dialogue, session) = attached()
         dialogue.publish(session, "a")
         _ = dialogue.flush()
@@ -77,12 +77,12 @@ import Testing
         #expect(dialogue.sayStale(.applied(session: 5, through: 2), epoch: old, number: 2) == [])
         dialogue.resumed([5: 1], from: NodeID(3), term: 2)
         #expect(dialogue.sayStale(.applied(session: 5, through: 2), epoch: old, number: 2) == [])
-        // Nor one of the right epoch from the wrong node.
+        // An event with the current epoch is also ignored if it comes from the wrong node.
         #expect(dialogue.sayStale(.applied(session: 5, through: 2), epoch: dialogue.currentEpoch, number: 1) == [])
         #expect(dialogue.say(.applied(session: 5, through: 2), from: NodeID(3)) == ["applied s5 2"])
     }
 
-    @Test func newsOfOlderTermsIsIgnored() {
+    @Test func leaderChangeWithOlderTermIsIgnored() {
         let (dialogue, _) = attached()
         dialogue.client.leaderChanged(to: NodeID(3), term: Term(4))
         dialogue.client.leaderChanged(to: firstLeader, term: Term(3))
@@ -94,7 +94,7 @@ import Testing
         #expect(dialogue.term == Term(6))
     }
 
-    @Test func theSameNodeInALaterTermIsAnotherLeader() {
+    @Test func sameLeaderInLaterTermTriggersResume() {
         let (dialogue, _) = attached()
         dialogue.client.leaderChanged(to: firstLeader, term: Term(1))
         #expect(dialogue.flush() == [])
@@ -102,7 +102,7 @@ import Testing
         #expect(dialogue.flush() == ["n2 resume [s5 1/1]"])
     }
 
-    @Test func whatTheLeaderHasInItsLogIsNotSentAgain() {
+    @Test func batchesAcceptedByLeaderAreNotResent() {
         let (dialogue, session) = attached()
         for number in 0..<8 {
             let body = String(repeating: "x", count: QueueClient.eagerLimit / 2 + number)
@@ -133,7 +133,7 @@ import Testing
         #expect(dialogue.flush() == ["n3 #1 b2 s5@2 enqueue×1"])
     }
 
-    @Test func whatIsKnownToBeAppliedIsNotSentAgain() {
+    @Test func appliedBatchesAreNotResent() {
         let (dialogue, session) = attached()
         for _ in 0..<3 {
             dialogue.publish(session, String(repeating: "x", count: QueueClient.eagerLimit))
@@ -143,11 +143,11 @@ import Testing
         #expect(dialogue.flush() == ["n3 resume [s5 1/4]", "n3 #1 b2 s5@2 enqueue×1"])
         dialogue.resumed([5: 3], from: NodeID(3), term: 2)
         #expect(dialogue.flush() == ["n3 #2 b4 s5@4 enqueue×1"])
-        // Known to be applied is not answered: the outcomes may still be on their way.
+        // Applied commands still count as unanswered, because their outcomes may be in flight.
         #expect(dialogue.unanswered(session) == 3)
     }
 
-    @Test func anOutcomeIsReportedOnceAndBeforeItIsCovered() {
+    @Test func outcomeIsReportedOnceAndBeforeItsAppliedNotice() {
         let (dialogue, session) = attached()
         dialogue.client.get(session, autoAck: true)
         dialogue.client.perform(session, .purge)
@@ -162,14 +162,14 @@ import Testing
                 .applied(session: 5, through: 3)) == ["outcome s5 3 purged(4)", "applied s5 3"])
     }
 
-    @Test func aLostStretchMakesItResume() {
+    @Test func gapInEventBatchesTriggersResume() {
         let (dialogue, session) = attached()
         dialogue.publish(session, "a")
         _ = dialogue.flush()
         #expect(dialogue.sayStale(.applied(session: 5, through: 2), epoch: dialogue.currentEpoch, number: 3) == [])
         #expect(dialogue.flush() == ["n2 resume [s5 1/2]", "n2 #1 b2 s5@2 enqueue×1"])
         dialogue.resumed([5: 2])
-        // A stretch that comes twice counts once.
+        // A duplicate event batch is ignored.
         #expect(dialogue.say(.applied(session: 5, through: 2)) == ["applied s5 2"])
         #expect(dialogue.sayStale(.applied(session: 5, through: 2), epoch: dialogue.currentEpoch, number: 1) == [])
         #expect(dialogue.flush() == [])
@@ -189,12 +189,12 @@ import Testing
         #expect(dialogue.flush() == ["n2 resume [s5 1/2]", "n2 #1 b2 s5@2 enqueue×1"])
     }
 
-    @Test func aHintIsFollowedOnceATerm() {
+    @Test func leaderHintIsFollowedOncePerTerm() {
         let (dialogue, _) = attached()
         let first = dialogue.currentEpoch
         _ = dialogue.receive(.notLeader(epoch: first, term: Term(2), hint: NodeID(3)))
         #expect(dialogue.flush() == ["n3 resume [s5 1/1]"])
-        // Stale: it answers what was sent in another epoch.
+        // This reply is stale, because it belongs to an earlier epoch.
         _ = dialogue.receive(.notLeader(epoch: first, term: Term(2), hint: NodeID(1)), from: NodeID(3))
         #expect(dialogue.leader == NodeID(3))
         _ = dialogue.receive(
@@ -208,7 +208,7 @@ import Testing
         #expect(dialogue.flush() == ["n1 resume [s5 1/1]"])
     }
 
-    @Test func aRefusalWithoutAHintLeadsToTheNextMember() {
+    @Test func notLeaderWithoutHintTriesNextMember() {
         let (dialogue, _) = attached()
         _ = dialogue.receive(.notLeader(epoch: dialogue.currentEpoch, term: Term(2), hint: nil))
         for time: UInt64 in [0, 100] {
@@ -217,7 +217,7 @@ import Testing
         #expect(dialogue.flush() == ["n3 resume [s5 1/1]"])
     }
 
-    @Test func silenceMakesItResume() {
+    @Test func replyTimeoutTriggersResume() {
         let (dialogue, session) = attached()
         #expect(!dialogue.needsTick)
         dialogue.publish(session, "a")
@@ -226,7 +226,7 @@ import Testing
         #expect(dialogue.tick(1_000) == [])
         #expect(dialogue.tick(1_999) == [])
         #expect(dialogue.tick(2_000) == ["n2 resume [s5 1/2]", "n2 #1 b2 s5@2 enqueue×1"])
-        // An answer, even without the confirm, starts the wait anew.
+        // Any reply restarts the timeout, even one without the confirm.
         dialogue.resumed([5: 1], accepted: 2)
         #expect(dialogue.tick(3_000) == [])
         #expect(dialogue.tick(3_999) == [])
@@ -257,7 +257,7 @@ import Testing
         #expect(dialogue.say(.refused(session: 5, .unknown)) == [])
     }
 
-    @Test func aRefusedCloseIsAClose() {
+    @Test func refusedCloseIsNotReportedAsLoss() {
         let (dialogue, session) = attached()
         dialogue.client.closeSession(session)
         _ = dialogue.flush()
@@ -271,7 +271,7 @@ import Testing
         #expect(dialogue.isIdle)
     }
 
-    @Test func aSessionThatTheLeaderDoesNotKnowIsOnlyLostByTheLog() {
+    @Test func sessionUnknownToLeaderIsLostOnlyAfterReopenIsRefused() {
         let (dialogue, _) = attached()
         dialogue.client.leaderChanged(to: NodeID(3), term: Term(2))
         _ = dialogue.flush()
@@ -282,7 +282,7 @@ import Testing
                 == ["lost s5 refused(QuorumQueue.SessionRefusal.stale)"])
     }
 
-    @Test func aSessionThatNobodyRemembersIsClosed() {
+    @Test func sessionKnownOnlyToLeaderIsClosed() {
         let (dialogue, _) = attached()
         dialogue.client.peerLinkReset(firstLeader)
         _ = dialogue.flush()
@@ -291,7 +291,7 @@ import Testing
         #expect(dialogue.say(.applied(session: 3, through: 18)) == [])
     }
 
-    @Test func aDeletedQueueEndsEverything() {
+    @Test func deletedQueueEndsAllSessionsAndRequests() {
         let (dialogue, session) = attached()
         dialogue.publish(session, "a")
         dialogue.client.status(requestID: 1)
@@ -304,7 +304,7 @@ import Testing
         #expect(dialogue.flush() == [])
     }
 
-    @Test func sessionsShareABatchAndAreAnsweredEachForItself() {
+    @Test func sessionsShareBatchAndAreAnsweredSeparately() {
         let (dialogue, first) = attached()
         let second = dialogue.client.openSession(number: 9)
         dialogue.publish(first, "a")
@@ -318,7 +318,7 @@ import Testing
         #expect(dialogue.unansweredCommands == 0)
     }
 
-    @Test func countsAreAskedOfWhoeverLeads() {
+    @Test func statusRequestsFollowCurrentLeader() {
         let dialogue = Dialogue()
         dialogue.client.status(requestID: 4)
         dialogue.client.status(requestID: 5)
@@ -335,7 +335,7 @@ import Testing
         #expect(dialogue.isIdle)
     }
 
-    @Test func publishersWaitAtTheBoundAndGoOnAtHalf() {
+    @Test func publishersBlockAtLimitAndUnblockAtHalf() {
         let (dialogue, session) = attached()
         let body = String(repeating: "x", count: QueueClient.byteLimit / 16)
         for _ in 0..<15 { dialogue.publish(session, body) }
@@ -374,25 +374,25 @@ import Testing
         return (dialogue, session)
     }
 
-    @Test func aDeliveryProvesTheAttach() {
+    @Test func deliveryImpliesThatAttachWasApplied() {
         let (dialogue, _) = consuming()
         #expect(
             dialogue.say(deliver(5, 1, 1, ["a", "b"]), .applied(session: 5, through: 2))
                 == ["applied s5 2", "delivered s5 c1 1: a b"])
     }
 
-    @Test func repetitionsAreCutOffAndHolesPassed() {
+    @Test func duplicateDeliveriesAreDroppedAndGapsAccepted() {
         let (dialogue, _) = consuming()
         dialogue.say(.applied(session: 5, through: 2))
         #expect(dialogue.say(deliver(5, 1, 1, ["a", "b"])) == ["delivered s5 c1 1: a b"])
         #expect(dialogue.say(deliver(5, 1, 1, ["a", "b"])) == [])
         #expect(dialogue.say(deliver(5, 1, 2, ["b", "c", "d"])) == ["delivered s5 c1 3: c d"])
-        // The queue has taken back what it gave while the node was not heard.
+        // The gap arises when the queue requeues deliveries while the node is unreachable.
         #expect(dialogue.say(deliver(5, 1, 6, ["f"])) == ["delivered s5 c1 6: f"])
         #expect(dialogue.say(deliver(5, 1, 6, ["f", "g"])) == ["delivered s5 c1 7: g"])
     }
 
-    @Test func deliveriesGoOnUntilTheDetachIsAnswered() {
+    @Test func deliveriesContinueUntilDetachIsApplied() {
         let (dialogue, session) = consuming()
         dialogue.say(.applied(session: 5, through: 2))
         dialogue.client.detach(session, consumer: 1)
@@ -436,7 +436,7 @@ import Testing
         #expect(dialogue.flush() == [])
     }
 
-    @Test func aClosingSessionHearsOfNoDeliveries() {
+    @Test func closingSessionReceivesNoDeliveries() {
         let (dialogue, session) = consuming()
         dialogue.say(.applied(session: 5, through: 2))
         dialogue.client.settle(session, consumer: 1, 1...1)

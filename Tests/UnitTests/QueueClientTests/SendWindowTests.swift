@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct SendWindowTests {
     /// A full session forgets an eighth of its outcomes at once, and none of those may be unanswered.
-    @Test func aSessionNeverHasMoreCommandsAtTheLeaderThanTheQueueRemembers() {
+    @Test func unansweredCommandsStayWithinOutcomeLimit() {
         let (dialogue, session) = attached()
         let limit = QueueSettings().outcomeLimit
         let total = limit + 5_000

@@ -6,13 +6,13 @@ let gateway = GatewayID(node: NodeID(1), loop: 0)
 let group = GroupID(7)
 let firstLeader = NodeID(2)
 
-/// A queue client that tests talk with line by line.
+/// A `QueueClient` whose leader the test plays. Sent messages and reported events are returned as text.
 final class Dialogue {
     var client = QueueClient(group: group, gateway: gateway, incarnation: Incarnation(1))
     private var epoch: UInt64 = 0
     private var batchNumber: UInt64 = 0
 
-    /// What a flush sends, as text.
+    /// Flushes the client and returns the sent messages as text.
     func flush(capacity: Int = .max) -> [String] {
         var out: [(NodeID, ClientMessage)] = []
         client.flush(budget: capacity, into: &out)
@@ -23,13 +23,13 @@ final class Dialogue {
         return out.map { "\($0.0) \(describe($0.1))" }
     }
 
-    /// What a tick and the flush behind it send, as text.
+    /// Ticks and flushes the client, and returns the sent messages as text.
     func tick(_ milliseconds: UInt64) -> [String] {
         client.tick(now: Instant(nanoseconds: milliseconds * 1_000_000))
         return flush()
     }
 
-    /// Answers the last resume with what is applied of the sessions.
+    /// Answers the last resume request with the last applied sequence number of each session.
     @discardableResult
     func resumed(
         _ sessions: [UInt64: UInt64?] = [:], accepted: UInt64 = 0, unlisted: [SessionProgress] = [],
@@ -45,14 +45,14 @@ final class Dialogue {
             from: node)
     }
 
-    /// The next stretch of the leader's events.
+    /// Delivers the leader's next batch of events.
     @discardableResult
     func say(_ events: LeaderEvent..., from node: NodeID = firstLeader) -> [String] {
         batchNumber += 1
         return receive(batchOf(events, epoch: epoch, number: batchNumber), from: node)
     }
 
-    /// A stretch that comes out of turn.
+    /// Delivers a batch of events with an arbitrary epoch and number.
     func sayStale(_ events: LeaderEvent..., epoch: UInt64, number: UInt64, from node: NodeID = firstLeader) -> [String]
     {
         receive(batchOf(events, epoch: epoch, number: number), from: node)
@@ -72,7 +72,7 @@ final class Dialogue {
 
     var currentEpoch: UInt64 { epoch }
 
-    // Read through, as expectations cannot hold a client that is not copyable.
+    // These properties forward to `client`, because `#expect` cannot capture a noncopyable value.
     var leader: NodeID? { client.leader }
     var term: Term { client.term }
     var needsFlush: Bool { client.needsFlush }
@@ -132,7 +132,7 @@ func describe(_ message: ClientMessage) -> String {
     }
 }
 
-/// The commands of a batch: `s5@3` opens session 5's turn at number 3.
+/// Describes the commands of a batch. `s5@3` means that the commands of session 5 follow, from sequence number 3.
 func describe(_ batch: CommandBatch) -> String {
     batch.headers.withUnsafeBytes { headers in
         var reader = CommandReader(headers)

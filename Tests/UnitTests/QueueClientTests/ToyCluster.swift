@@ -2,13 +2,12 @@ import Primitives
 import QueueClient
 import QuorumQueue
 
-/// Three nodes, each with a replica and a gateway of one queue, over a log that behaves as Raft's and a network that
-/// does not behave.
+/// Three nodes, each with a replica and a gateway of one queue, over a model of the Raft log and a faulty network.
 final class ToyCluster {
     enum Weather {
-        /// Links keep order and lose nothing, until they are reset, which both sides hear of.
+        /// Links are ordered and lossless until they are reset. Both sides are told of a reset.
         case resets
-        /// Messages between nodes are also dropped, repeated and reordered, and nobody hears of it.
+        /// Messages between nodes are also silently dropped, duplicated and reordered.
         case storms
     }
 
@@ -22,10 +21,10 @@ final class ToyCluster {
         var knownLeader: NodeID?
         /// The index of the term's no-op.
         var noop = LogIndex.zero
-        /// Taken, but not in the log yet.
+        /// Batches that the leader has accepted but not yet appended to the log.
         var pending: [CommandBatch] = []
-        /// What a deposed leader may still apply.
-        var horizon = Int.max
+        /// The highest index that a deposed leader may still apply.
+        var applyLimit = Int.max
 
         init(id: NodeID, gateway: ToyGateway) {
             self.id = id
@@ -33,7 +32,7 @@ final class ToyCluster {
         }
     }
 
-    /// Bodies from the log; now and then they have to be read first.
+    /// Serves message bodies from the log. A random quarter of the requests fail as if the body were only on disk.
     private struct Source: MessageBodySource {
         let log: [Entry]
         var random: SeededRandom
@@ -58,17 +57,17 @@ final class ToyCluster {
 
     private var random: SeededRandom
     private let weather: Weather
-    private var calm = false
+    private var isFaultFree = false
     private var nodes: [Node] = []
     private var now = Instant.zero
     private var term = Term.zero
     private var leader = 0
     /// Committed entries.
     private var log: [Entry] = []
-    /// The leader's entries behind them.
+    /// The leader's uncommitted entries.
     private var tail: [Entry] = []
     private var wires: [Wire]
-    /// News of elections on their way to a gateway.
+    /// Leader-change notifications that are in flight to a gateway.
     private var notices: [(node: Int, leader: NodeID, term: Term)] = []
     private(set) var ledger = Ledger()
     private(set) var elections = 0
@@ -85,22 +84,22 @@ final class ToyCluster {
 
     // MARK: Running
 
-    /// Some of everything.
+    /// Runs one round of random client actions, faults and protocol progress.
     func step() {
         now = now + .milliseconds(5)
         for node in nodes { node.gateway.act(&random, &ledger) }
         if random.oneIn(60) { elect(Int(random.next(below: 3))) }
         if random.oneIn(50) { reset(Int(random.next(below: 3)), Int(random.next(below: 3))) }
-        if random.oneIn(20) { raiseLinks() }
+        if random.oneIn(20) { restoreLinks() }
         progress()
     }
 
-    /// Peace returns: true when everything is delivered, settled and confirmed within `rounds`.
+    /// Stops the faults. Returns true if every message is delivered, settled and confirmed within `rounds`.
     func quiesce(rounds: Int) -> Bool {
-        calm = true
-        raiseLinks()
+        isFaultFree = true
+        restoreLinks()
         for first in 0..<3 { for second in 0..<first { reset(first, second) } }
-        raiseLinks()
+        restoreLinks()
         for _ in 0..<rounds {
             now = now + .milliseconds(5)
             for node in nodes { node.gateway.drain() }
@@ -123,12 +122,12 @@ final class ToyCluster {
     private func progress() {
         deliverNotices()
         for from in 0..<3 { for to in 0..<3 { transmit(from, to) } }
-        for node in nodes where node.port != nil && node !== nodes[leader] && (calm || random.oneIn(15)) {
+        for node in nodes where node.port != nil && node !== nodes[leader] && (isFaultFree || random.oneIn(15)) {
             stepDown(node)
         }
         propose()
         commit()
-        for node in nodes where calm || random.oneIn(2) { apply(node, upTo: min(log.count, node.horizon)) }
+        for node in nodes where isFaultFree || random.oneIn(2) { apply(node, upTo: min(log.count, node.applyLimit)) }
         for index in nodes.indices {
             flushPort(index)
             flushClient(index)
@@ -137,16 +136,16 @@ final class ToyCluster {
 
     // MARK: The log
 
-    /// Makes a node the leader: the log's tail survives as far as the new leader has it.
+    /// Makes a node the leader. Only a random prefix of the uncommitted entries survives.
     private func elect(_ index: Int) {
         elections += 1
         term = term.next
-        nodes[leader].horizon = log.count
+        nodes[leader].applyLimit = log.count
         if !tail.isEmpty { tail.removeLast(Int(random.next(below: UInt64(tail.count + 1)))) }
         leader = index
         let node = nodes[index]
         if node.port != nil { stepDown(node) }
-        node.horizon = .max
+        node.applyLimit = .max
         node.term = term
         node.knownLeader = node.id
         node.port = LeaderPort()
@@ -161,7 +160,7 @@ final class ToyCluster {
         node.port?.stepDown(term: term, hint: random.oneIn(2) ? nodes[leader].id : nil, into: &out)
         node.port = nil
         node.pending = []
-        node.horizon = .max
+        node.applyLimit = .max
         send(out, from: node)
     }
 
@@ -193,7 +192,7 @@ final class ToyCluster {
     }
 
     private func commit() {
-        let count = calm ? tail.count : Int(random.next(below: UInt64(tail.count + 1)))
+        let count = isFaultFree ? tail.count : Int(random.next(below: UInt64(tail.count + 1)))
         log += tail[..<count]
         tail.removeFirst(count)
     }
@@ -220,7 +219,7 @@ final class ToyCluster {
     // MARK: The network
 
     private func deliverNotices() {
-        for _ in 0..<notices.count where calm || random.oneIn(6) {
+        for _ in 0..<notices.count where isFaultFree || random.oneIn(6) {
             let item = notices.remove(at: Int(random.next(below: UInt64(notices.count))))
             let node = nodes[item.node]
             if item.term > node.term || node.port == nil { node.knownLeader = item.leader }
@@ -228,10 +227,10 @@ final class ToyCluster {
         }
     }
 
-    /// Both sides lose what is between them and hear of it.
+    /// Drops the packets in flight between two nodes and tells both of the reset.
     private func reset(_ first: Int, _ second: Int) {
         guard first != second else { return }
-        let isDown = !calm && random.oneIn(2)
+        let isDown = !isFaultFree && random.oneIn(2)
         for (from, to) in [(first, second), (second, first)] {
             wires[from * 3 + to] = Wire(isDown: isDown)
             nodes[from].gateway.client.peerLinkReset(nodes[to].id)
@@ -245,7 +244,7 @@ final class ToyCluster {
         }
     }
 
-    private func raiseLinks() {
+    private func restoreLinks() {
         for from in 0..<3 {
             for to in 0..<3 where wires[from * 3 + to].isDown {
                 wires[from * 3 + to].isDown = false
@@ -270,14 +269,14 @@ final class ToyCluster {
     }
 
     private func transmit(_ from: Int, _ to: Int) {
-        let isStormy = weather == .storms && !calm && from != to
-        for _ in 0..<wires[from * 3 + to].packets.count where calm || !random.oneIn(3) {
+        let isLossy = weather == .storms && !isFaultFree && from != to
+        for _ in 0..<wires[from * 3 + to].packets.count where isFaultFree || !random.oneIn(3) {
             let count = wires[from * 3 + to].packets.count
             guard count > 0 else { return }
-            let index = isStormy && random.oneIn(8) ? Int(random.next(below: UInt64(count))) : 0
+            let index = isLossy && random.oneIn(8) ? Int(random.next(below: UInt64(count))) : 0
             let packet = wires[from * 3 + to].packets.remove(at: index)
-            if isStormy && random.oneIn(25) { continue }
-            if isStormy && random.oneIn(12) { wires[from * 3 + to].packets.append(packet) }
+            if isLossy && random.oneIn(25) { continue }
+            if isLossy && random.oneIn(12) { wires[from * 3 + to].packets.append(packet) }
             arrive(packet, from: from, at: to)
         }
     }
@@ -313,7 +312,7 @@ final class ToyCluster {
         guard nodes[index].port?.needsFlush == true else { return }
         var out: [(GatewayID, LeaderMessage)] = []
         var source = Source(log: log, random: SeededRandom(seed: random.next()))
-        let isFull = !calm && random.oneIn(5)
+        let isFull = !isFaultFree && random.oneIn(5)
         nodes[index].port?.flush(from: &source, isBackedUp: { _ in isFull }, into: &out)
         send(out, from: nodes[index])
     }

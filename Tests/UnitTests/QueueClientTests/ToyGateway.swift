@@ -2,19 +2,19 @@ import Primitives
 import QueueClient
 import QuorumQueue
 
-/// What all gateways together published and received.
+/// The record of the messages that all gateways published and received.
 struct Ledger {
-    /// Times a body was published, confirmed, delivered for the first time (unflagged) and delivered again.
+    /// The history of one message. `first` counts deliveries without the redelivered flag, and `again` those with it.
     struct Fate {
         var isConfirmed = false
-        /// Whether its session was closed before it was confirmed: nobody waits for the confirm any more.
+        /// Whether the session closed before the message was confirmed, so that no confirm is expected.
         var isAbandoned = false
         var first = 0
         var again = 0
     }
 
     var fates: [String: Fate] = [:]
-    /// What must not happen, and did.
+    /// The violations that were observed.
     var faults: [String] = []
 
     mutating func published(_ body: String) {
@@ -34,13 +34,13 @@ struct Ledger {
     }
 }
 
-/// A gateway under a random load, which checks what it is told.
+/// A gateway that generates a random load and checks the events that it receives.
 final class ToyGateway {
     /// What the clients of this gateway do.
     enum Manners {
-        /// Nothing is given back, and no session is closed.
+        /// Clients never requeue a message or close a session.
         case orderly
-        /// Messages are given back, consumers and sessions come and go.
+        /// Clients requeue messages, detach consumers and close sessions.
         case restless
     }
 
@@ -49,7 +49,7 @@ final class ToyGateway {
         var unsettled: [UInt64] = []
         var isDetaching = false
         var attach: UInt64 = 0
-        /// The last body of each publisher delivered unflagged.
+        /// For each publisher, the number of the last message delivered without the redelivered flag.
         var last: [String: Int] = [:]
     }
 
@@ -79,7 +79,7 @@ final class ToyGateway {
 
     // MARK: Load
 
-    /// Does one thing.
+    /// Performs one random client action.
     func act(_ random: inout SeededRandom, _ ledger: inout Ledger) {
         if sessions.isEmpty || (sessions.count < 4 && random.oneIn(40)) { open() }
         let session = sessions[Int(random.next(below: UInt64(sessions.count)))]
@@ -93,7 +93,7 @@ final class ToyGateway {
         }
     }
 
-    /// Works towards the end: settles everything, and makes sure that somebody consumes.
+    /// Settles all deliveries and makes sure that every session has a consumer, so that the queue drains.
     func drain() {
         if sessions.isEmpty { open() }
         for session in sessions {
@@ -231,7 +231,7 @@ final class ToyGateway {
         consumer.last[publisher] = counter
     }
 
-    /// Whether everything is answered, settled and given up.
+    /// Whether all commands are answered and all deliveries are settled.
     var isQuiet: Bool {
         client.unansweredCommands == 0
             && sessions.allSatisfy { $0.consumers.values.allSatisfy { $0.unsettled.isEmpty } }
