@@ -2,7 +2,7 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// A queue knows the bytes of its backlog, although it has no limit, in memory that does not grow with each message.
+/// Even without a length limit, a queue tracks the size of its backlog without using memory for every message.
 @Suite struct BacklogBytesTests {
     private let session = SessionID(
         gateway: GatewayID(node: NodeID(1), loop: 0), incarnation: Incarnation(1), number: 1)

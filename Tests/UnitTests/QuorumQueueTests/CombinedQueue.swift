@@ -6,7 +6,7 @@ enum QueueFeature: CaseIterable {
     case limits, delays, priorities, groups, jobKeys, transactions, operators
 }
 
-/// A queue with some features, which knows what was published at each position.
+/// A queue that combines several features and remembers the message published at each position.
 struct CombinedQueue {
     struct Message: Hashable {
         let name: Int
@@ -66,7 +66,7 @@ struct CombinedQueue {
         return messages[MessageID(index: delivery.index, ordinal: delivery.firstOrdinal)]
     }
 
-    /// Lifts the limits, and lets every delay end.
+    /// Removes the length limits and advances the time past every delay.
     mutating func ripen() {
         var rules = machine.rules
         (rules.maxLength, rules.limits.groupMaxLength) = (nil, 0)

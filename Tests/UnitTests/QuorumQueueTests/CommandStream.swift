@@ -1,20 +1,21 @@
 import Primitives
 import QuorumQueue
 
-/// Random entries as gateways and leaders would propose them, with repeats, gaps, dead sessions and restarts.
+/// Generates random entries as gateways and leaders would propose them, with duplicates, gaps, dead sessions and
+/// restarts.
 struct CommandStream {
     private var random: SeededRandom
-    /// What each session said so far, from number 1; a repeat says the same again.
-    private var said: [SessionID: [Command]] = [:]
-    /// Sessions, in the order of their making; some are closed or expired.
+    /// The commands that each session has sent, from sequence number 1. A retry resends the same command.
+    private var sent: [SessionID: [Command]] = [:]
+    /// Sessions in creation order. Some are closed or expired.
     private var sessions: [SessionID] = []
     private var incarnations: [UInt32] = [1, 1, 1]
     private var numbers: [UInt64] = [0, 0, 0]
     private var consumers: [SessionID: UInt32] = [:]
 
-    /// Whether queues have arguments and policies, and messages wishes.
+    /// Whether the queue has arguments and policies, and messages have publish options.
     private let hasRules: Bool
-    /// Of the machine: a later one knows more commands.
+    /// The state machine version. Later versions support more commands.
     private let version: UInt32
 
     /// Whether some consumers use credit, and annotate and postpone messages.
@@ -45,14 +46,14 @@ struct CommandStream {
             commands.append(.configure(rules, asOf: LogIndex(10 + time)))
         }
         for _ in 0..<1 + random.next(below: 4) {
-            if random.oneIn(8) { commands.append(leaders()) } else { commands += turn() }
+            if random.oneIn(8) { commands.append(leaderCommand()) } else { commands += sessionCommands() }
         }
         return commands
     }
 
-    private mutating func turn() -> [Command] {
+    private mutating func sessionCommands() -> [Command] {
         let id = pickSession()
-        let known = UInt64(said[id]?.count ?? 0)
+        let known = UInt64(sent[id]?.count ?? 0)
         var first = known + 1
         if random.oneIn(5) { first = max(1, first - min(first, random.next(below: 5))) }
         if random.oneIn(20) { first += 1 + random.next(below: 2) }
@@ -61,13 +62,13 @@ struct CommandStream {
         var sequence = first
         for _ in 0..<1 + random.next(below: 6) {
             let index = Int(sequence) - 1
-            if let old = said[id], index < old.count {
+            if let old = sent[id], index < old.count {
                 commands.append(old[index])
             } else {
                 let command = sequence == 1 ? .open : sessionCommand(id)
-                // What is said behind a gap is refused, and so not part of what was said.
-                if index == said[id]?.count ?? 0 {
-                    said[id, default: []] += Array(repeating: single(command), count: command.count)
+                // Commands after a gap are refused, so they are not recorded.
+                if index == sent[id]?.count ?? 0 {
+                    sent[id, default: []] += Array(repeating: single(command), count: command.count)
                 }
                 commands.append(command)
                 sequence += UInt64(command.count) - 1
@@ -77,7 +78,7 @@ struct CommandStream {
         return commands
     }
 
-    /// One of a run.
+    /// Reduces a run of enqueues to a single one.
     private func single(_ command: Command) -> Command {
         guard case .enqueue(var run) = command else { return command }
         run.count = 1
@@ -89,7 +90,7 @@ struct CommandStream {
             let node = Int(random.next(below: 3))
             numbers[node] += 1 + random.next(below: 2)
             if random.oneIn(15) { incarnations[node] += 1 }
-            // Now and then an old incarnation or a number used before.
+            // Occasionally reuse an earlier session number.
             let late = random.oneIn(15) ? min(numbers[node] - 1, 1) : 0
             let id = session(
                 numbers[node] - late, node: UInt16(node + 1), incarnation: incarnations[node])
@@ -136,7 +137,7 @@ struct CommandStream {
             if hasRules && random.oneIn(3) { return random.oneIn(2) ? .purgeDeadLetters : .reviveDeadLetters }
             return random.oneIn(3) ? .purge : .get(autoAck: false)
         default:
-            // Behind a seal nothing happens any more.
+            // Seal rarely, because a sealed queue, which is about to be deleted, accepts no further commands.
             if version >= 2, random.oneIn(40) {
                 return .seal(
                     SealConditions(rawValue: UInt8(1 + random.next(below: version >= 5 ? 15 : version >= 4 ? 7 : 3))))
@@ -163,7 +164,7 @@ struct CommandStream {
         case 4: return .close
         case 5..<10: return .settle(consumer: UInt32(random.next(below: 3)), 1...1_000)
         default:
-            // Neighbours that differ only in their group share a command.
+            // Adjacent messages that differ only in their group share a command.
             var options = PublishOptions()
             options.group = group()
             return .enqueue(1, length: 1, options)
@@ -186,10 +187,10 @@ struct CommandStream {
     private mutating func retryCommand(_ consumer: UInt32) -> Command {
         switch random.next(below: 4) {
         case 0:
-            let letters = BlockedDeadLetters(
+            let deadLetters = BlockedDeadLetters(
                 count: Int(random.next(below: 30)), bytes: Int(random.next(below: 60)),
                 queue: random.oneIn(2) ? "q" : nil, routingKey: random.oneIn(2) ? "" : nil)
-            return .blocked(consumer: consumer, letters)
+            return .blocked(consumer: consumer, deadLetters)
         case 1: return .reread(consumer: consumer, numberRange(), numberedFrom: time)
         default: return .return(consumer: consumer, 1 + random.next(below: 3)...1_000, .lost)
         }
@@ -247,7 +248,7 @@ struct CommandStream {
         return rules
     }
 
-    private mutating func leaders() -> Command {
+    private mutating func leaderCommand() -> Command {
         if hasRules && random.oneIn(3) {
             return .configure(rules(), asOf: LogIndex(random.next(below: 10)))
         }

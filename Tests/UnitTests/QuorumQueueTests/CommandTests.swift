@@ -71,7 +71,7 @@ struct CommandTests {
         try CommandReader.validate(batch, origin: .leader, checksums: true)
     }
 
-    /// The format is written to disks and spoken between versions: these bytes must never change.
+    /// The format is stored on disk and exchanged between releases, so these bytes must never change.
     @Test func theFormatIsFixed() {
         let bytes = Self.batch(Self.all).headers.toArray()
         let hex = bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
@@ -122,7 +122,7 @@ struct CommandTests {
         #expect(bodies == [[2, 2], [0, 0, 0, 0, 0, 0, 0]])
     }
 
-    @Test func whatMayNotBeProposedIsRefused() throws {
+    @Test func validationRejectsInvalidBatches() throws {
         let node = CommandOrigin.gateway(NodeID(1))
         func refuses(_ commands: [Command], origin: CommandOrigin = node) -> Bool {
             (try? CommandReader.validate(Self.batch(commands), origin: origin, checksums: true)) == nil
@@ -151,11 +151,11 @@ struct CommandTests {
         bad.bodies = Bytes([9] + good.bodies.toArray().dropFirst())
         #expect(refuses(bad))
         #expect((try? CommandReader.validate(bad, origin: node, checksums: false)) != nil)
-        // Session commands need a header of their own batch: a leader's command ends the one before.
-        let pieces = [Self.batch([header]), Self.batch([.tick]), Self.batch([header, .purge])]
+        // A leader command ends the preceding session header, so later session commands need a new one.
+        let batches = [Self.batch([header]), Self.batch([.tick]), Self.batch([header, .purge])]
         let headers = Bytes(
-            pieces[0].headers.toArray() + pieces[1].headers.toArray()
-                + pieces[2].headers.toArray().suffix(1))
+            batches[0].headers.toArray() + batches[1].headers.toArray()
+                + batches[2].headers.toArray().suffix(1))
         #expect(refuses(CommandBatch(headers: headers, bodies: Bytes(), commandCount: 2)))
     }
 

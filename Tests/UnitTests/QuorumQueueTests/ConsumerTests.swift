@@ -21,7 +21,7 @@ struct ConsumerTests {
             ])
     }
 
-    @Test func priorityGoesFirstWhileItHasCredit() {
+    @Test func higherPriorityConsumerIsServedWhileItHasCredit() {
         var queue = Dialogue()
         _ = queue.say(
             .session(a, 1), .open, .attach(consumer: 1, ConsumerOptions()),
@@ -33,7 +33,7 @@ struct ConsumerTests {
             ])
     }
 
-    @Test func creditBoundsWhatAConsumerHolds() {
+    @Test func prefetchLimitsUnacknowledgedMessages() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 3)), .enqueue(10))
         #expect(queue.machine.messagesUnacknowledged == 3)
@@ -48,17 +48,17 @@ struct ConsumerTests {
                 == [.applied(a, through: 17), Dialogue.delivery(consumer(1), 5, index: 1, 4...9)])
     }
 
-    @Test func countsWhatComesAndGoes() {
+    @Test func trafficCountsPublishesDeliveriesAndAcknowledgements() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 3)), .enqueue(5))
         _ = queue.say(.session(a, 8), .settle(consumer: 1, 1...1), .return(consumer: 1, 2...2, .unused))
         let traffic = queue.machine.traffic
         #expect(traffic.published == 5 && traffic.acknowledged == 1)
-        // Three at first, then one for each that left.
+        // Three initial deliveries, then one after the ack and one after the requeue.
         #expect(traffic.delivered == 5 && traffic.redelivered == 1)
     }
 
-    @Test func returnedMessagesGoBackToTheirPlaces() {
+    @Test func requeuedMessagesKeepTheirPositions() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 4)), .enqueue(6))
         #expect(
@@ -69,13 +69,13 @@ struct ConsumerTests {
                     Dialogue.delivery(consumer(1), 6, index: 1, 3...3, acquired: 1, failed: 1),
                     Dialogue.delivery(consumer(1), 7, index: 1, 4...4),
                 ])
-        // A new leader sends the rest again, as it was.
+        // A new leader can resend the outstanding deliveries with their original delivery counts.
         #expect(queue.machine.deliveries(to: consumer(1), after: 5).map(\.history.deliveryCount) == [1, 0])
         #expect(queue.machine.deliveries(to: consumer(1), after: 5).map(\.history.redelivered) == [true, false])
         #expect(queue.machine.deliveries(to: consumer(1), after: 7).isEmpty)
     }
 
-    @Test func aDetachedConsumerKeepsWhatItHoldsUntilSettled() {
+    @Test func detachedConsumerKeepsItsMessagesUntilSettled() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(exclusive: true)), .enqueue(2))
         #expect(queue.say(.session(a, 5), .detach(consumer: 1), .enqueue(1)) == [.applied(a, through: 6)])
@@ -87,7 +87,7 @@ struct ConsumerTests {
         #expect(queue.machine.messagesReady == 2)
     }
 
-    @Test func exclusiveMeansAlone() {
+    @Test func exclusiveConsumerConflictsWithAnyOther() {
         var queue = Dialogue()
         let b = session(2)
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions()))
@@ -116,7 +116,7 @@ struct ConsumerTests {
             ])
         #expect(queue.machine.consumers(of: a) == [consumer(0)])
         #expect(queue.machine.consumerCount == 0)
-        // The same get again: the same answer, no second message.
+        // A retried get has the same outcome and takes no second message.
         #expect(
             queue.say(.session(a, 4), .get(autoAck: false)) == [
                 .outcome(a, sequence: 4, .got(number: 1, remaining: 1)), .applied(a, through: 4),
@@ -130,7 +130,7 @@ struct ConsumerTests {
             ])
     }
 
-    @Test func aPurgeDropsWhatNobodyHolds() {
+    @Test func purgeKeepsUnacknowledgedMessages() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 2)), .enqueue(5))
         _ = queue.say(.session(a, 8), .detach(consumer: 1), .return(consumer: 1, 1...1, .failed))
@@ -139,7 +139,7 @@ struct ConsumerTests {
         #expect(queue.machine.liveMessages() == [MessageID(index: LogIndex(1), ordinal: 1)])
     }
 
-    @Test func whatNobodyKnowsIsGivenBackUncounted() {
+    @Test func detachingUnknownConsumerRequeuesWithoutCountingFailure() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions()), .enqueue(1))
         #expect(queue.say(.detachUnknown(consumer(1))) == [])
@@ -152,8 +152,8 @@ struct ConsumerTests {
         #expect(queue.machine.messagesUnacknowledged == 1)
     }
 
-    /// It would end with the queue, and nobody would have it.
-    @Test func whatIsOnItsWayIsInTheQueue() {
+    /// A message in flight to an auto-ack consumer would be lost if the queue were deleted.
+    @Test func inFlightAutoAckMessagesPreventDeleteIfEmpty() {
         var queue = Dialogue(settings: QueueSettings(version: 4))
         _ = queue.say(
             .session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 9, autoAck: true)), .enqueue(2))
@@ -165,8 +165,8 @@ struct ConsumerTests {
                 .outcome(a, sequence: 7, .sealed(ready: 0))))
     }
 
-    /// An operator has dead letters delivered again.
-    @Test func whatSomebodyRejectedComesAsRedelivered() {
+    /// Reviving is the operator's command to deliver dead letters again.
+    @Test func revivedRejectedMessageIsFlaggedRedelivered() {
         var queue = Dialogue(settings: QueueSettings(version: 4))
         var rules = QueueRules()
         rules.hasDeadLetterExchange = true

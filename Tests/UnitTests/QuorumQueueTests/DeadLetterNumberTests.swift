@@ -2,6 +2,8 @@ import Primitives
 import QuorumQueue
 import Testing
 
+/// A source queue numbers its dead letters so that the target can drop duplicates. The source has settled all
+/// numbers below its "floor", so the target can forget them.
 @Suite struct DeadLetterNumberTests {
     private let forward = Command.attach(consumer: 2, ConsumerOptions(takesDeadLetters: true))
 
@@ -15,7 +17,7 @@ import Testing
         }
     }
 
-    @Test func aLetterKeepsItsNumberUntilItIsRevived() throws {
+    @Test func deadLetterKeepsItsNumberUntilRevived() throws {
         var queue = try source()
         try queue.publish("a", "b")
         try queue.publish("c")
@@ -31,7 +33,7 @@ import Testing
     }
 
     /// The clock stands still, as it does after it has been far ahead.
-    @Test func aLogThatLostItsEndReusesNoNumber() throws {
+    @Test func logThatLostItsTailReusesNoNumber() throws {
         let survivor = try source()
         let issued = try [1, 1_000_000_001].map { (term: UInt64) in
             var queue = survivor
@@ -43,7 +45,7 @@ import Testing
         #expect(issued[0].distance(to: issued[1]).magnitude > 1 << 24)
     }
 
-    @Test func aTargetDropsRecentRepeatsAndKeepsFewGaps() throws {
+    @Test func targetDropsRecentDuplicatesWithBoundedState() throws {
         var queue = Dialogue(settings: QueueSettings(version: 7))
         _ = queue.say(.session(session(1), 1), .open)
         let numbers = (1...3_000).map { UInt64($0) * 100 }
@@ -64,27 +66,27 @@ import Testing
         return floor
     }
 
-    private func letter(_ number: UInt64) -> Command {
+    private func deadLetter(_ number: UInt64) -> Command {
         var options = PublishOptions(publishingID: PublishingID(publisher: 1, number: number))
         options.isDeadLetter = true
         return .enqueue(1, options)
     }
 
-    @Test(arguments: [false, true]) func aTargetForgetsOnlyWhatItsSourceHasSettled(isBlocked: Bool) throws {
+    @Test(arguments: [false, true]) func targetForgetsOnlyNumbersSettledAtSource(isBlocked: Bool) throws {
         var (queue, target) = (try source(), try LimitedQueue { _ in })
         try queue.send(forward)
         _ = try queue.apply([.enqueue(400)])
         let all = numbers(queue)
-        _ = try target.apply(stride(from: 1, to: 398, by: 2).map { letter(all[$0]) }, floor: try floor(of: &queue))
+        _ = try target.apply(stride(from: 1, to: 398, by: 2).map { deadLetter(all[$0]) }, floor: try floor(of: &queue))
         let size = target.snapshotSize
         try queue.send(.settle(consumer: 2, (isBlocked ? 2 : 1)...399))
         let later = try floor(of: &queue)
-        _ = try target.apply([letter(all[399]), letter(all[1]), letter(all[0])], floor: later)
+        _ = try target.apply([deadLetter(all[399]), deadLetter(all[1]), deadLetter(all[0])], floor: later)
         #expect(target.machine.messagesReady == (isBlocked ? 201 : 200))
         #expect((target.snapshotSize < size / 2) == !isBlocked)
     }
 
-    @Test func aFloorStopsAtAMoveInTransit() throws {
+    @Test func floorDoesNotPassMoveInTransit() throws {
         var (queue, target) = (try LimitedQueue { _ in }, try LimitedQueue { _ in })
         try queue.publish("a")
         try queue.edit(.beginMove(MoveOrder(destination: 9)), .ready, "a")
@@ -92,14 +94,14 @@ import Testing
         try queue.configure { ($0.hasDeadLetterExchange, $0.messageTTL) = (true, 0) }
         try queue.send(forward)
         try queue.publish("b", "c")
-        let letters = numbers(queue)
+        let issuedNumbers = numbers(queue)
         try queue.send(.settle(consumer: 2, 1...1))
-        _ = try target.apply([letter(letters[1]), letter(number)], floor: try floor(of: &queue))
+        _ = try target.apply([deadLetter(issuedNumbers[1]), deadLetter(number)], floor: try floor(of: &queue))
         #expect(target.machine.messagesReady == 2)
     }
 
     /// The floor of the lost log is above the numbers that the survivor still has to send.
-    @Test func aFloorOfAnEarlierEpochDropsNothing() throws {
+    @Test func floorFromEarlierEpochDropsNoMessage() throws {
         var (survivor, target) = (try source(), try LimitedQueue { _ in })
         try survivor.send(forward)
         try survivor.publish("a", "b")
@@ -107,9 +109,9 @@ import Testing
         var lost = survivor
         try lost.send(.settle(consumer: 2, 1...1))
         let stale = try floor(of: &lost)
-        _ = try target.apply([letter(all[1])], floor: stale)
+        _ = try target.apply([deadLetter(all[1])], floor: stale)
         survivor.begin(term: 1_000_000_001)
-        _ = try target.apply([letter(all[0]), letter(all[1])], floor: try floor(of: &survivor))
+        _ = try target.apply([deadLetter(all[0]), deadLetter(all[1])], floor: try floor(of: &survivor))
         #expect(target.machine.messagesReady == 2)
     }
 
@@ -123,7 +125,7 @@ import Testing
             var encoder = CommandEncoder()
             encoder.session(session(1), firstSequence: first + 2, lowWater: 0)
             for offset in first..<first + 2_000 {
-                guard case .enqueue(let run) = letter((1 << 60) + 2 * offset) else { return }
+                guard case .enqueue(let run) = deadLetter((1 << 60) + 2 * offset) else { return }
                 encoder.enqueue(run.options, job: nil, floor: floor, length: 0) { _ in }
             }
             target.index += 1
@@ -135,7 +137,7 @@ import Testing
         #expect(target.machine.messagesReady == 600_000 && (2_000_000..<2_700_000).contains(size))
     }
 
-    @Test func anEditRecallsOnlyTheChosenLetter() throws {
+    @Test func editRecallsOnlySelectedDeadLetter() throws {
         var queue = try source()
         try queue.send(forward)
         try queue.publish("a", "b", "c")

@@ -17,7 +17,7 @@ import Testing
         #expect(abs(delivered - 2 * Int(rate)) <= 1 && ticks <= 200)
     }
 
-    @Test func anOutageEarnsOneBurstAndRedeliveriesCount() throws {
+    @Test func outageAllowsOnlyOneBurstAndRedeliveriesUseRate() throws {
         var queue = try LimitedQueue {
             $0.limits.rate = 1
             $0.limits.burst = 2

@@ -4,7 +4,7 @@ import Testing
 
 struct DormantQueueTests {
     @Test(arguments: QueueMachine.versions)
-    func aUsedQueueContinuesAsIfItHadStayedAwake(version: UInt32) throws {
+    func expandedDormantQueueBehavesLikeOriginal(version: UInt32) throws {
         var awake = Dialogue()
         if version > 1 { _ = awake.say(.upgrade(version)) }
         _ = awake.say(.session(session(1), 1), .open, .enqueue(1), .get(autoAck: false))
@@ -24,7 +24,7 @@ struct DormantQueueTests {
         #expect(woken.machine.stateHash() == awake.machine.stateHash())
     }
 
-    @Test func aSessionOrAMessageKeepsAQueueAwake() {
+    @Test func queueWithSessionOrMessageCannotBecomeDormant() {
         var queue = Dialogue()
         _ = queue.say(.session(session(1), 1), .open)
         #expect(DormantQueue(queue.machine) == nil)
@@ -32,7 +32,7 @@ struct DormantQueueTests {
         #expect(DormantQueue(queue.machine) == nil)
     }
 
-    @Test func stateThatTheDormantFormLacksKeepsAQueueAwake() {
+    @Test func queueWithIgnoredEntriesCannotBecomeDormant() {
         var queue = Dialogue()
         _ = queue.say(.session(session(1), 1), .open, .close)
         #expect(DormantQueue(queue.machine) != nil)

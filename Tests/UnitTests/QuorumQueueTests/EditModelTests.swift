@@ -33,7 +33,7 @@ private struct EditedQueue {
         case 0: try publishBatches()
         case 1, 2: try publishJob()
         case 3, 4: try take()
-        case 5, 6: try giveUp()
+        case 5, 6: try returnDelivery()
         default: try edit()
         }
         let hash = queue.machine.stateHash()
@@ -114,7 +114,7 @@ private struct EditedQueue {
         }
     }
 
-    private mutating func giveUp() throws {
+    private mutating func returnDelivery() throws {
         guard let at = pick(from: messages.indices.filter { messages[$0].status == .unacknowledged }) else { return }
         let fails = random.oneIn(2)
         try queue.send(.return(consumer: 0, messages[at].number...messages[at].number, fails ? .failed : .unused))
@@ -163,14 +163,14 @@ struct EditModelTests {
     private func damageSnapshot(of edited: inout EditedQueue) throws {
         var writer = ByteWriter()
         edited.queue.machine.encodeSnapshot(into: &writer)
-        let whole = writer.take().toArray()
+        let intact = writer.take().toArray()
         let ids = edited.messages.suffix(MessageEdit.idLimit).map(\.id)
         guard !ids.isEmpty else { return }
         let commands: [Command] = [
             .session(session(2), 1), .open, .edit(MessageEdit(.finishMove, in: .ready, ids: ids)),
         ]
         for _ in 0..<200 {
-            var bytes = whole
+            var bytes = intact
             bytes[Int(edited.random.next(below: UInt64(bytes.count)))] ^= 1 << edited.random.next(below: 8)
             guard var machine = try? QueueMachine(snapshot: Bytes(bytes), settings: QueueSettings()) else { continue }
             var effects: [QueueEffect] = []

@@ -2,16 +2,16 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// Times to live and to wait; a dialogue's time is its entry's index in milliseconds.
+/// Message TTLs and delays. In these tests, an entry's time in milliseconds equals its index.
 @Suite struct ExpiryTests {
     private let a = session(1)
     private var consumer: ConsumerID { ConsumerID(session: a, number: 1) }
 
-    @Test func whatExpiredBehindALivingMessageIsNotDelivered() {
+    @Test func expiredMessageAfterQueueHeadIsNotDelivered() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .enqueue(1), .enqueue(1, PublishOptions(expiration: 2)), .enqueue(1))
         for _ in 0..<4 { _ = queue.say(.tick) }
-        // Nobody looks behind the first.
+        // Only the head of the queue is checked for expiry.
         #expect(queue.machine.messagesReady == 3)
         #expect(
             queue.say(.session(a, 5), .attach(consumer: 1, ConsumerOptions())) == [
@@ -21,7 +21,7 @@ import Testing
         #expect(queue.machine.isEmpty == false && queue.machine.messagesReady == 0)
     }
 
-    @Test func whatLivesForNoTimeGoesToWhoWaits() {
+    @Test func zeroTTLMessageIsDeliveredOnlyToWaitingConsumer() {
         var queue = Dialogue()
         let message = Command.enqueue(1, PublishOptions(expiration: 0))
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
@@ -31,8 +31,7 @@ import Testing
         #expect(queue.machine.messagesReady == 0)
     }
 
-    /// A delayed message is delivered in the order in which all were published.
-    @Test func whatWasDelayedWaitsItsTurn() {
+    @Test func delayedMessageIsDeliveredInPublishOrderOnceDue() {
         var queue = Dialogue(settings: QueueSettings(version: 3))
         let late = Command.enqueue(1, PublishOptions(delay: 3))
         _ = queue.say(.session(a, 1), .open, .enqueue(2), late)
@@ -46,8 +45,8 @@ import Testing
             ])
     }
 
-    /// What failed too often is kept for an operator, and nobody's room.
-    @Test func whatIsSetAsideTakesNoRoom() {
+    /// A message over its delivery limit is parked for an operator.
+    @Test func parkedMessageDoesNotCountTowardsLengthLimit() {
         var queue = Dialogue(settings: QueueSettings(version: 3))
         var rules = QueueRules()
         rules.maxLength = 1
@@ -58,7 +57,7 @@ import Testing
         _ = queue.say(.session(a, 4), .return(consumer: 1, 1...1, .failed), .detach(consumer: 1))
         #expect(queue.machine.messagesDead == 1)
         #expect(queue.say(.session(a, 6), .enqueue(1)) == [.applied(a, through: 6)])
-        // Where letters go elsewhere they take some until they have gone.
+        // With a dead-letter exchange, dead letters count towards the limit until they are forwarded.
         rules.hasDeadLetterExchange = true
         _ = queue.say(.configure(rules, asOf: .zero))
         _ = queue.say(.session(a, 7), .purge)
@@ -68,8 +67,8 @@ import Testing
             ])
     }
 
-    /// A new leader whose metadata are behind would drop messages by a limit that was lifted.
-    @Test func rulesOfOlderMetadataDoNotCount() {
+    /// Otherwise a new leader with stale metadata would drop messages under a limit that has been removed.
+    @Test func rulesFromOlderMetadataAreIgnored() {
         var queue = Dialogue()
         var rules = QueueRules()
         rules.maxLength = 1
@@ -81,7 +80,7 @@ import Testing
         #expect(queue.machine.messagesReady == 1)
     }
 
-    @Test func whatIsRefusedAgainAndAgainWaitsLongerEachTime() {
+    @Test func repeatedlyRejectedMessageBacksOffExponentially() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions()), .enqueue(1))
         var waits: [UInt64] = []

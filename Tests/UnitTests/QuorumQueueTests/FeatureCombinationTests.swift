@@ -7,7 +7,7 @@ import Testing
 /// follow the machine's design, so they notice a rule that both have left out.
 struct FeatureCombinationTests {
     @Test(arguments: 0..<1 << QueueFeature.allCases.count)
-    func promisesHold(combination: Int) throws {
+    func documentedGuaranteesHold(combination: Int) throws {
         let features = Set(
             QueueFeature.allCases.enumerated().filter { combination >> $0.offset & 1 != 0 }.map(\.element))
         for seed in 0..<UInt64(TestSeeds.isSampled ? 4 : TestSeeds.isLong ? 200 : 16) {
@@ -67,7 +67,7 @@ private struct Run {
         if random.next(below: 10) == 0 { try queue.restart() }
         let (count, before) = (queue.live.count, queue.machine.traffic)
         if draws(.operators, oneIn: 4) {
-            operate()
+            applyOperatorEdit()
             #expect(queue.machine.traffic.removals.dropped == before.removals.dropped, name)
         } else if random.next(below: 4) == 0 {
             _ = queue.take(requeues: random.next(below: 3) == 0)
@@ -80,15 +80,15 @@ private struct Run {
     }
 
     private mutating func publish() {
-        let isShare = draws(.transactions, oneIn: 2)
-        let batch = (0...(isShare ? random.next(below: 4) : 0)).map { _ in message() }
+        let isTransaction = draws(.transactions, oneIn: 2)
+        let batch = (0...(isTransaction ? random.next(below: 4) : 0)).map { _ in message() }
         let (before, rules) = (queue, queue.machine.rules)
-        let confirms = queue.publish(batch, asShare: isShare)
+        let confirms = queue.publish(batch, asShare: isTransaction)
         #expect(Set(confirms).count == 1, name)
         guard confirms[0] else { return #expect(queue.live == before.live && features.contains(.limits), name) }
-        // A full queue or group takes no message in addition, of any kind, and no other grows beyond its limit.
-        func check(limit: Int, _ isMeant: (CombinedQueue.Message) -> Bool) {
-            func count(_ ids: some Sequence<MessageID>) -> Int { ids.count { isMeant(queue.messages[$0]!) } }
+        // A full queue or group accepts no additional message of any kind, and none grows beyond its limit.
+        func check(limit: Int, _ isCounted: (CombinedQueue.Message) -> Bool) {
+            func count(_ ids: some Sequence<MessageID>) -> Int { ids.count { isCounted(queue.messages[$0]!) } }
             let ready = count(before.list(.ready))
             #expect(count(queue.list(.ready)) <= max(limit, ready), name)
             if ready >= limit && count(queue.list(.ready)) >= ready && batch.allSatisfy({ $0.job?.action != .replace })
@@ -102,7 +102,7 @@ private struct Run {
         }
     }
 
-    private mutating func operate() {
+    private mutating func applyOperatorEdit() {
         let status: MessageStatus = draws(.delays, oneIn: 2) ? .delayed : .ready
         let ids = queue.list(status)
         guard !ids.isEmpty else { return }
@@ -136,7 +136,7 @@ private struct Run {
         return message
     }
 
-    /// A backup, an export and a move give a queue that delivers in the same order, and knows the same jobs.
+    /// Checks that a backup, export or move yields a queue with the same delivery order and job keys.
     mutating func checkCopies() throws {
         queue.ripen()
         let saved = queue.machine.liveRanges.flatMap { range in

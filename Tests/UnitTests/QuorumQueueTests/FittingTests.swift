@@ -10,7 +10,7 @@ import Testing
     }
 
     @Test(arguments: [nil, 1_000] as [UInt64?])
-    func anOperatorsMessagesDisplaceNone(delay: UInt64?) throws {
+    func mustFitPublishIsRejectedInsteadOfDroppingHead(delay: UInt64?) throws {
         var queue = try LimitedQueue { $0.maxLength = 3 }
         try queue.publish("a")
         for name in ["b", "c", "d"] { try queue.publish(name, options: options(delay: delay)) }

@@ -12,11 +12,11 @@ import Testing
 
     /// With `WRITE_GOLDEN_LOGS=1` in the environment a missing log is written.
     @Test(arguments: QueueMachine.versions)
-    func theEntriesOfEachVersionLeadWhereTheyDid(version: UInt32) throws {
+    func replayReproducesRecordedStateHashes(version: UInt32) throws {
         let name = "queue-\(version).log"
         let file = GoldenLogTests.folder.appendingPathComponent(name)
-        let isThere = FileManager.default.fileExists(atPath: file.path)
-        if !isThere, ProcessInfo.processInfo.environment["WRITE_GOLDEN_LOGS"] == "1" {
+        let exists = FileManager.default.fileExists(atPath: file.path)
+        if !exists, ProcessInfo.processInfo.environment["WRITE_GOLDEN_LOGS"] == "1" {
             try FileManager.default.createDirectory(at: GoldenLogTests.folder, withIntermediateDirectories: true)
             try GoldenLogTests.write(version).write(to: file, atomically: true, encoding: .utf8)
         }
@@ -42,7 +42,7 @@ import Testing
         #expect(machine.appliedIndex == LogIndex(UInt64(GoldenLogTests.length)))
     }
 
-    /// A back-off, a suspect and blocked letters, which random commands seldom reach.
+    /// Commands that cause a backoff, a poison message and blocked dead letters, which random commands seldom do.
     private static var retries: [[Command]] {
         var commands: [Command] = [.open, .attach(consumer: 1, ConsumerOptions(prefetch: 3))]
         commands += [.enqueue(1)] + repeatElement(.return(consumer: 1, 1...99, .refused), count: 11)
@@ -56,8 +56,8 @@ import Testing
         return commands.enumerated().map { [.session(session(1, node: 9), UInt64($0 + 1)), $1] }
     }
 
-    /// Two letters with a gap between them, which carry a floor. The queue stands in for their source.
-    private static func letters(_ round: UInt64, floor: DeadLetterFloor) -> CommandBatch {
+    /// Two dead letters with non-adjacent numbers and a deduplication floor. The queue acts as its own source.
+    private static func deadLetters(_ round: UInt64, floor: DeadLetterFloor) -> CommandBatch {
         var encoder = CommandEncoder()
         encoder.session(session(2, node: 9), firstSequence: 3 * round + 1, lowWater: 0)
         if round == 0 { encoder.open() } else { encoder.readFloor() }
@@ -78,7 +78,7 @@ import Testing
         for index in 1...length {
             let entry =
                 if version >= 8, index > 150, index % 2 == 1 {
-                    entry(UInt64(index), letters(UInt64(index - 151) / 2, floor: DeadLetterFloor(of: &machine)))
+                    entry(UInt64(index), deadLetters(UInt64(index - 151) / 2, floor: DeadLetterFloor(of: &machine)))
                 } else {
                     entry(UInt64(index), index <= opening.count ? opening[index - 1] : stream.next())
                 }

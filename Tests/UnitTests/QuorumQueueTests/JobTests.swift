@@ -2,8 +2,9 @@ import Primitives
 import QuorumQueue
 import Testing
 
+/// Jobs are messages with a deduplication key. A receipt is the key that deduplicates a moved message.
 struct JobTests {
-    @Test func aKeyIsTakenOnlyUntilTheFirstDelivery() throws {
+    @Test func keyDeduplicatesOnlyUntilFirstDelivery() throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a", "b", job: job(.drop))
         #expect(try queue.consume(prefetch: 1) == ["a"])
@@ -12,7 +13,7 @@ struct JobTests {
         #expect(queue.list(.ready) == ["c"] && queue.machine.traffic.removals.duplicates == 1)
     }
 
-    @Test func aKeyIsRememberedForItsTimeUnlessItsMessageWasPurged() throws {
+    @Test func keyIsRememberedForItsTTLUnlessMessageIsPurged() throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a", job: job(.drop, ttl: 100))
         try queue.send(.purge)
@@ -36,7 +37,7 @@ struct JobTests {
         #expect(delivered == ["b1"])
     }
 
-    @Test func anExpiredMessageBehindTheHeadDoesNotDiscardItsSuccessor() throws {
+    @Test func expiredJobAfterQueueHeadDoesNotDeduplicateSuccessor() throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a")
         try queue.publish("b", options: PublishOptions(expiration: 5), job: job(.drop))
@@ -45,7 +46,7 @@ struct JobTests {
         #expect(try queue.consume() == ["a", "c"])
     }
 
-    @Test func rememberedKeysRefuseNothingAndLeaveAnIdleQueue() throws {
+    @Test func rememberedKeysDoNotBlockNewJobsAndExpireWhenIdle() throws {
         var queue = try LimitedQueue { _ in }
         try queue.consume(prefetch: 2_000)
         for key in 0..<1_024 as Range<UInt64> { try queue.publish("a", job: job(.drop, key, ttl: 5_000, size: 2_000)) }
@@ -54,14 +55,14 @@ struct JobTests {
         #expect(queue.machine.jobKeyCount == 0 && queue.machine.nextTimeout == nil)
     }
 
-    @Test func aFullCacheForgetsOrRefuses() throws {
+    @Test func fullKeyCacheEvictsForDropAndRejectsForReplace() throws {
         var queue = try LimitedQueue { _ in }
         for key in [1, 2, 3, 1, 3] as [UInt64] { try queue.publish("a\(key)", job: job(.drop, key, size: 2)) }
         try queue.publish("b", job: job(.replace, 4, size: 2))
         #expect(queue.outcomes == [.rejected(.full)] && queue.list(.ready) == ["a1", "a2", "a3", "a1"])
     }
 
-    @Test func aFullQueueTakesWhatDoesNotMakeItLarger() throws {
+    @Test func fullQueueAcceptsReplacementsThatDoNotGrowIt() throws {
         var queue = try LimitedQueue { ($0.maxLength, $0.maxLengthBytes, $0.overflow) = (1, 3, .rejectPublish) }
         try queue.publish("a", "b", job: job(.replace))
         _ = try queue.apply([.enqueue(1, length: 4)], job: job(.replace))
@@ -71,7 +72,7 @@ struct JobTests {
         #expect(queue.outcomes.isEmpty && queue.machine.isEmpty && queue.machine.jobKeyCount == 0)
     }
 
-    @Test func aReplacementKeepsItsPlaceAndItsGroupsTurn() throws {
+    @Test func replacementKeepsPositionAndGroupOrder() throws {
         var queue = try LimitedQueue { $0.limits.grouping = 1 }
         try queue.publish("a1", job: job(.replace))
         try queue.publish("b1")
@@ -121,7 +122,7 @@ struct JobTests {
         #expect(try queue.publish("c", job: job(.receipt)) == ["c"])
     }
 
-    @Test func anExpiredMessageBehindTheHeadIsNotReserved() throws {
+    @Test func expiredMessageAfterQueueHeadIsNotReserved() throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a")
         try queue.publish("b", options: PublishOptions(expiration: 5))

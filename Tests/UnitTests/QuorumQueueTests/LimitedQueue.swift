@@ -25,7 +25,7 @@ struct LimitedQueue {
         return try apply([.configure(rules, asOf: .zero)])
     }
 
-    /// The first letter of a name is the message's key, and `-` stands for none.
+    /// With grouping, the first character of a name is the message's group key. `-` means no key.
     @discardableResult
     mutating func publish(_ messages: String..., options: PublishOptions = PublishOptions(), job: JobHeader? = nil)
         throws -> [String]

@@ -29,7 +29,7 @@ import Testing
             try apply(.link(round), by: epoch)
         }
 
-        /// Returns a letter for each message: stored, dropped or refused.
+        /// Publishes the messages and returns one character for each: `s` (stored), `d` (dropped) or `r` (refused).
         mutating func send(_ fingerprints: UInt64..., again: Bool = false, epoch: UInt64 = 1) throws -> String {
             var verdicts = ""
             for fingerprint in fingerprints {
@@ -54,7 +54,7 @@ import Testing
 
     private var target = Target()
 
-    @Test mutating func aMessageWithoutARoundIsRefused() throws {
+    @Test mutating func linkMessageBeforeAnyRoundIsRefused() throws {
         #expect(try target.send(1) == "r")
     }
 
@@ -74,7 +74,7 @@ import Testing
         #expect(try target.send(1) == "s")
     }
 
-    @Test mutating func nothingOvertakesARefusedMessage() throws {
+    @Test mutating func messagesAfterRefusedOneAreRefusedUntilNextRound() throws {
         target.limit(to: 1)
         try target.begin(1)
         #expect(try target.send(1, 2) == "sr")
@@ -84,7 +84,7 @@ import Testing
         #expect(try target.send(2, 3, again: true) == "ss")
     }
 
-    @Test mutating func aFormerRunnerIsFenced() throws {
+    @Test mutating func runnerOfEarlierEpochIsRefused() throws {
         try target.begin(5)
         #expect(try target.send(1) == "s")
         try target.begin(1, epoch: 2)
@@ -94,22 +94,22 @@ import Testing
         #expect(try target.send(1, 2, again: true, epoch: 2) == "ds")
     }
 
-    @Test mutating func contentIsMatchedFromWhereTheRepetitionBegins() throws {
+    @Test mutating func contentIsMatchedFromStartOfRedeliveredSequence() throws {
         try target.begin(1, byContent: true)
         #expect(try target.send(1, 2, 3) == "sss")
         try target.begin(2, byContent: true)
         #expect(try target.send(2, 3, 3, 2, again: true) == "ddss")
     }
 
-    /// The source redelivers the last stored message for certain. Dropping more of the same could lose some.
-    @Test mutating func ofIdenticalMessagesOnlyTheLastIsTakenForARepetition() throws {
+    /// Only the last stored message is certain to be redelivered. Dropping more identical ones could lose messages.
+    @Test mutating func onlyOneOfIdenticalRedeliveriesIsDropped() throws {
         try target.begin(1, byContent: true)
         #expect(try target.send(9, 9, 9) == "sss")
         try target.begin(2, byContent: true)
         #expect(try target.send(9, 9, 9, again: true) == "dss")
     }
 
-    @Test(arguments: [true, false]) mutating func withOtherConsumersOnlyTheLastContentMatches(before: Bool) throws {
+    @Test(arguments: [true, false]) mutating func sharedSourceMatchesOnlyLastStoredContent(before: Bool) throws {
         try target.begin(1, byContent: true, shared: before)
         #expect(try target.send(1, 2, 3) == "sss")
         try target.begin(2, byContent: true, shared: !before)

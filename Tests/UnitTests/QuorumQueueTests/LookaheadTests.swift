@@ -2,7 +2,8 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// A leader that sends ahead to one worker, beside a second session that disturbs it.
+/// A leader that delivers to one worker speculatively, before the commit ("lookahead"). A second session sends
+/// interfering commands.
 private struct SendingLeader {
     static let worker = ConsumerID(session: session(1), number: 1)
 
@@ -12,7 +13,7 @@ private struct SendingLeader {
     /// The position of each message that the worker has got, by delivery number.
     var received: [UInt64: UInt64] = [:]
     var held: [UInt64] = []
-    /// The numbers that only a forecast has produced so far.
+    /// The delivery numbers that are speculative and not yet confirmed by the log.
     var ahead: Set<UInt64> = []
     private var index: UInt64 = 0
     private var sequences: [UInt64] = [1, 1]
@@ -52,7 +53,7 @@ private struct SendingLeader {
         }
     }
 
-    /// The new leader starts from a snapshot, and hears from the other session first.
+    /// The new leader starts from a snapshot and receives the other session's commands first.
     mutating func changeLeader() throws {
         index += 1
         var effects: [QueueEffect] = []
@@ -86,7 +87,7 @@ private struct SendingLeader {
 }
 
 struct LookaheadTests {
-    @Test func aWorkerRunsAheadUpToItsLimitAndTheMessagesStayReady() {
+    @Test func speculativeDeliveriesStopAtLimitAndMessagesStayReady() {
         var leader = SendingLeader(prefetch: 1)
         while !leader.held.isEmpty { leader.acknowledge() }
         #expect(leader.received.count == 7 && leader.machine.messagesReady == 19)
@@ -94,7 +95,7 @@ struct LookaheadTests {
         #expect(leader.held == [8] && leader.machine.messagesReady == 12)
     }
 
-    @Test func aPurgeDuringAFailoverSparesWhatTheWorkerMayHave() throws {
+    @Test func purgeDuringFailoverKeepsSpeculativelyDeliveredMessages() throws {
         var leader = SendingLeader(prefetch: 1)
         leader.acknowledge()
         leader.send(isWorker: false, .purge)
@@ -115,7 +116,7 @@ struct LookaheadTests {
         #expect(listed.map(\.ordinals) == [15..<20] && listed[0].isReserved)
     }
 
-    @Test func aMoveDoesNotTakeAReservedMessageForGone() throws {
+    @Test func moveSkipsReservedMessageWithoutReportingItGone() throws {
         var leader = SendingLeader(prefetch: 1)
         try leader.changeLeader()
         leader.unapplied = []
@@ -125,7 +126,7 @@ struct LookaheadTests {
         #expect(leader.machine.outcomes(of: session(1, node: 2), after: 21).map(\.outcome) == [.edited(mask: 0)])
     }
 
-    @Test func theReservationOfALostWorkerIsNoAttempt() throws {
+    @Test func reservationOfLostWorkerDoesNotCountAsDeliveryAttempt() throws {
         var leader = SendingLeader(prefetch: 1)
         try leader.changeLeader()
         leader.unapplied = []
@@ -137,7 +138,7 @@ struct LookaheadTests {
         #expect(deliveries.allSatisfy { $0.history == DeliveryRecord(redelivered: true) })
     }
 
-    @Test func theLogAgreesWithEveryForecastThroughAnyChangeOfLeader() throws {
+    @Test func logMatchesSpeculativeDeliveriesAcrossLeaderChanges() throws {
         var changesWhileAhead = 0
         for seed in 1...400 as ClosedRange<UInt64> {
             var random = SeededRandom(seed: seed)

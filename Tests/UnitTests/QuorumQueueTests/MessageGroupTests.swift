@@ -21,7 +21,7 @@ import Testing
     }
 
     @Test(arguments: [1, 2] as [UInt32])
-    func theBacklogFromBeforeTheGroupsTakesTurnsUnlessOrderMatters(concurrency: UInt32) throws {
+    func ungroupedBacklogAlternatesWithGroupsUnlessConcurrencyIsOne(concurrency: UInt32) throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a1", "a2", "a3")
         try queue.configure { ($0.limits.grouping, $0.limits.groupConcurrency) = (1, concurrency) }
@@ -59,14 +59,14 @@ import Testing
         #expect(try queue.ack("b1") + queue.ack("b2") == ["b2", "b3"])
     }
 
-    @Test func prioritiesRankGroupsAndDoNotReorderOne() throws {
+    @Test func prioritiesOrderGroupsButNotMessagesWithinGroup() throws {
         var queue = try grouped()
         try queue.publish("a1")
         try queue.publish("a2", "b1", options: PublishOptions(priority: 9))
         #expect(try queue.consume() == ["b1", "a1"])
     }
 
-    @Test func aRetryHoldsItsGroupAndAPublishDelayDoesNot() throws {
+    @Test func delayedRetryBlocksItsGroupButPublishDelayDoesNot() throws {
         var queue = try grouped {
             $0.delayedRetry = .all
             $0.delayedRetryMin = 100
@@ -80,7 +80,7 @@ import Testing
     }
 
     @Test(arguments: [(Command.reviveDeadLetters, "a1"), (.purgeDeadLetters, "a2")])
-    func aParkedMessageHoldsItsGroup(until command: Command, next: String) throws {
+    func parkedMessageBlocksItsGroup(until command: Command, next: String) throws {
         var queue = try grouped { $0.deliveryLimit = 0 }
         try queue.publish("a1", "a2")
         #expect(try queue.consume() + queue.nack("a1") == ["a1"])
@@ -98,9 +98,9 @@ import Testing
 
     @Test func aFullGroupTakesDeadLetters() throws {
         var queue = try grouped { $0.limits.groupMaxLength = 1 }
-        var letter = PublishOptions()
-        letter.isDeadLetter = true
-        try queue.publish("a1", "a2", options: letter)
+        var deadLetter = PublishOptions()
+        deadLetter.isDeadLetter = true
+        try queue.publish("a1", "a2", options: deadLetter)
         #expect(queue.outcomes.isEmpty && queue.machine.messagesReady == 2)
     }
 
@@ -132,7 +132,7 @@ import Testing
         #expect(try queue.send(.attach(consumer: 1, options)) + queue.nack("a1") == ["a1", "a1"])
     }
 
-    @Test func manyGroupsAreReleasedWhileOneStays() throws {
+    @Test func thousandsOfGroupsExpireWhileBlockedGroupRemains() throws {
         var queue = try grouped()
         try queue.publish("a1", "a2")
         try queue.consume(prefetch: 1)
@@ -149,7 +149,7 @@ import Testing
         #expect(try queue.ack("a1") == ["a2"])
     }
 
-    @Test func anOperatorReachesBlockedMessages() throws {
+    @Test func peekAndTakeReachBlockedMessages() throws {
         var queue = try grouped()
         try queue.publish("a1", "a2")
         try queue.consume()

@@ -22,7 +22,7 @@ struct ModelTests {
     static func single(_ deliveries: [Delivery]) -> [QueueEffect] { single(deliveries.map { .deliver($0) }) }
 
     @Test(arguments: ModelSeeds.selected, QueueMachine.versions)
-    func theMachineDoesWhatTheModelDoes(seed: UInt64, version: UInt32) throws {
+    func machineMatchesReferenceModel(seed: UInt64, version: UInt32) throws {
         try compareWithModel(seed: seed, version: version, hasRules: seed >= 10, hasCredit: false)
     }
 
@@ -63,7 +63,7 @@ struct ModelTests {
                     machine = try QueueMachine(snapshot: machine.snapshot, settings: QueueSettings(version: version))
                 }
             }
-            // First deliveries follow the log, whoever gets them. What somebody looked at is delivered later.
+            // First deliveries are in log order across all consumers. Later versions are exempt because of peeks.
             for case .deliver(let delivery) in effects
             where !hasRules && version == 1 && !delivery.history.redelivered {
                 let first = MessageID(index: delivery.index, ordinal: delivery.firstOrdinal)
@@ -149,7 +149,7 @@ struct ModelTests {
     }
 
     @Test(arguments: TestSeeds.sample(0..<100))
-    func damagedEntriesAreIgnoredAlikeAndNeverTrap(seed: UInt64) throws {
+    func damagedEntriesAreHandledDeterministicallyWithoutCrashing(seed: UInt64) throws {
         var stream = CommandStream(seed: seed, hasRules: seed % 2 == 1, hasCredit: seed >= 60, hasGroups: seed >= 80)
         var random = SeededRandom(seed: seed ^ 0xdada)
         var machines = [QueueMachine(), QueueMachine()]
@@ -171,7 +171,7 @@ struct ModelTests {
             for replica in 0..<2 { machines[replica].apply(damaged, into: &effects[replica]) }
             try #require(effects[0] == effects[1])
             try #require(machines[0].stateHash() == machines[1].stateHash())
-            // What the machine took from the entry, the table can find in it.
+            // The entry's message table must contain every message that the machine took from the entry.
             for message in machines[0].liveMessages() where index == step && message.index == damaged.index {
                 try #require(table[Int(message.ordinal)] != nil)
             }

@@ -14,7 +14,7 @@ struct MoveTests {
         return options
     }
 
-    @Test func aMoveKeepsItsNumberAndNeverLapses() throws {
+    @Test func moveKeepsItsNumberAndNeverExpires() throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a")
         let number = try #require(try begin("a", in: &queue))
@@ -30,7 +30,7 @@ struct MoveTests {
         #expect(queue.machine.isEmpty)
     }
 
-    @Test func aLateAnswerDoesNotEndTheNextMove() throws {
+    @Test func lateReplyDoesNotEndNextMove() throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a")
         let first = try #require(try begin("a", in: &queue))
@@ -48,7 +48,7 @@ struct MoveTests {
         #expect(try begin("a", in: &queue) == 0)
     }
 
-    @Test func destinationsTakeTurns() throws {
+    @Test func overdueMovesRotateAmongDestinations() throws {
         var queue = try LimitedQueue { _ in }
         try queue.publish("a", "b")
         _ = try (begin("a", in: &queue), begin("b", to: 2, in: &queue))
@@ -59,7 +59,7 @@ struct MoveTests {
             ])
     }
 
-    @Test func theFirstAnswerToANumberIsFinal() throws {
+    @Test func retriedMoveGetsItsFirstOutcome() throws {
         var queue = try LimitedQueue { ($0.maxLength, $0.overflow) = (1, .rejectPublish) }
         for (name, number) in [("a", 5), ("b", 6)] as [(String, UInt64)] {
             try queue.publish(name, options: moved(number), job: job(.move, 0))
@@ -80,7 +80,7 @@ struct MoveTests {
         #expect(queue.list(.ready) == ["a2"])
     }
 
-    @Test func aLetterBehindTooManyGapsIsStoredAgainAndCounted() throws {
+    @Test func duplicateOlderThanTrackedGapsIsStoredAgainAndCounted() throws {
         var queue = try LimitedQueue { _ in }
         for number in 1...70 as ClosedRange<UInt64> { try queue.publish("a", options: moved(number * 2_000)) }
         #expect(queue.machine.traffic.removals.unchecked == 0)

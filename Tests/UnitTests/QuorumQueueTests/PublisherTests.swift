@@ -20,7 +20,7 @@ import Testing
         return queue
     }
 
-    @Test func whatIsSentAgainIsConfirmedAndDropped() {
+    @Test func duplicatePublishIsConfirmedAndDropped() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, message(1), message(2))
         #expect(queue.say(.session(a, 4), message(2), message(1), message(3)) == [.applied(a, through: 6)])
@@ -34,8 +34,8 @@ import Testing
         #expect(queue.machine.messagesReady == 5)
     }
 
-    /// What a publisher got back, or what another channel sends, is not there yet.
-    @Test func whatWasPassedOverMayComeLater() {
+    /// A skipped number may belong to a returned message or to another channel's message.
+    @Test func skippedNumbersAreAcceptedLater() {
         var queue = Dialogue(settings: QueueSettings(version: 3))
         _ = queue.say(.session(a, 1), .open, message(5), message(9))
         _ = queue.say(.session(a, 4), message(7), message(7), message(6), message(9), message(5))
@@ -44,8 +44,8 @@ import Testing
         #expect(queue.machine.messagesReady == 6)
     }
 
-    /// Of two channels the one with the higher number may be first.
-    @Test func whatComesBelowTheFirstIsKnownFromThenOn() {
+    /// With two channels, the higher number may arrive first.
+    @Test func numbersBelowFirstAreAcceptedOnce() {
         var queue = Dialogue(settings: QueueSettings(version: 4))
         _ = queue.say(.session(a, 1), .open, message(5), message(2), message(2), message(3), message(3))
         #expect(queue.machine.messagesReady == 3)
@@ -53,14 +53,14 @@ import Testing
         #expect(queue.machine.messagesReady == 6)
     }
 
-    @Test func whatWasRefusedMayComeAgain() {
+    @Test func refusedNumberIsAcceptedOnRetry() {
         var queue = refusing(beyond: 1)
         _ = queue.say(.session(a, 1), .open, message(1))
         #expect(
             queue.say(.session(a, 3), message(2)) == [
                 .outcome(a, sequence: 3, .rejected(.full)), .applied(a, through: 3),
             ])
-        // It may come behind a later one, which found room.
+        // The retry may arrive after a later number that was accepted.
         _ = queue.say(.session(a, 4), .purge, message(3))
         _ = queue.say(.session(a, 6), .purge, message(2))
         #expect(queue.machine.messagesReady == 1)
@@ -68,8 +68,8 @@ import Testing
         #expect(queue.machine.messagesReady == 0)
     }
 
-    /// More were refused than the queue remembers: none of them may pass for stored.
-    @Test func whatWasRefusedIsNeverTakenForKnown() {
+    /// The queue refuses more numbers than it can remember. None of them may be mistaken for a stored message.
+    @Test func refusedNumbersAreNeverTreatedAsDuplicates() {
         var queue = refusing(beyond: 0)
         _ = queue.say(.session(a, 1), .open)
         for number in 1...300 as ClosedRange<UInt64> { _ = queue.say(.session(a, 1 + number), message(number)) }
@@ -80,7 +80,7 @@ import Testing
         #expect(queue.machine.messagesReady == 300)
     }
 
-    @Test func whoWasSilentLongestIsForgotten() {
+    @Test func leastRecentlyActivePublisherIsEvicted() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open)
         for publisher in 0...4_096 as ClosedRange<UInt64> {

@@ -1,11 +1,11 @@
 import Primitives
 import QuorumQueue
 
-// Message groups, delivery limits and the pause. Everything about a group is counted anew from the list of messages.
+// Message groups, delivery limits and pausing. The model recomputes all group state from the list of messages.
 extension ReferenceModel {
     struct Work {
         var pausedUntil: UInt64 = 0
-        /// From when the allowance of each group has accrued, in nanoseconds. The queue's own is under 0.
+        /// The time, in nanoseconds, at which each group's token bucket was empty. Key 0 is the queue's own bucket.
         var emptyAt: [UInt32: Int] = [:]
         /// Groups that are otherwise equal are served in this order.
         var turns: [UInt32] = []
@@ -17,8 +17,8 @@ extension ReferenceModel {
     var isGrouping: Bool { rules.limits.grouping != 0 }
 
     func concurrency(of group: UInt32) -> Int {
-        let isFree = !isGrouping || group == 0 || group == MessageGroup.keyless || rules.limits.groupConcurrency == 0
-        return isFree ? .max : Int(rules.limits.groupConcurrency)
+        let noLimit = !isGrouping || group == 0 || group == MessageGroup.keyless || rules.limits.groupConcurrency == 0
+        return noLimit ? .max : Int(rules.limits.groupConcurrency)
     }
 
     func isFull(_ group: UInt32) -> Bool {
@@ -51,7 +51,7 @@ extension ReferenceModel {
 
     // MARK: Rates
 
-    /// The nanoseconds that earn one delivery and a whole burst, in a group or, for 0, in the queue.
+    /// Returns the nanoseconds needed to earn one delivery and a whole burst. Group 0 stands for the queue.
     private func pace(of group: UInt32) -> (spacing: Int, window: Int)? {
         let rate = Int(group == 0 ? rules.limits.rate : isGrouping ? rules.limits.groupRate : 0)
         guard rate > 0 else { return nil }
@@ -87,7 +87,7 @@ extension ReferenceModel {
         work.turns = work.turns.filter { $0 != group } + [group]
     }
 
-    /// Draws turns for the groups that begin to wait with these messages.
+    /// Appends groups to the round-robin order if these messages are their first ready ones.
     mutating func join(_ ids: [MessageID], behind waiting: [UInt32: Int]) {
         guard !ids.isEmpty else { return }
         var known = Set(waiting.keys)
@@ -97,11 +97,12 @@ extension ReferenceModel {
         }
     }
 
-    /// Draws turns for the messages that consumers are about to give up. Each gives up its failed ones first.
-    mutating func release(failed: Set<MessageID> = [], where isMeant: (Message) -> Bool) {
+    /// Moves the groups of messages that consumers are about to release to the end of the round-robin order. Each
+    /// consumer releases its failed messages first.
+    mutating func release(failed: Set<MessageID> = [], where matches: (Message) -> Bool) {
         guard work.hasGroups else { return }
         let released = messages.compactMap { message -> (ConsumerID, Int, UInt64, UInt32)? in
-            guard let holder = message.holder, message.isInProgress, isMeant(message) else { return nil }
+            guard let holder = message.holder, message.isInProgress, matches(message) else { return nil }
             return (holder, failed.contains(message.id) ? 0 : 1, message.number, message.group)
         }
         for (_, _, _, group) in released.sorted(by: <) { drawTurn(group) }
@@ -128,7 +129,7 @@ extension ReferenceModel {
 
     var nextDropped: Int? { front(or: heads.values.min()) }
 
-    /// The message that is delivered next. If no group is eligible, only an operator may have it.
+    /// The message that is delivered next. If no group is eligible, only an operator can take it.
     var nextAssigned: Int? {
         let ranks = heads.map { group, at -> [Int] in
             let isNew = messages[at].id.index.rawValue >= work.regroupedAt
@@ -154,7 +155,8 @@ extension ReferenceModel {
             && heads.keys.contains { isEligible(group: $0) }
     }
 
-    /// Draws the turn for a message that is about to be assigned. Messages without a group take turns as group 0.
+    /// Moves the group of the message that is about to be assigned to the end of the round-robin order. Messages
+    /// without a group count as group 0.
     mutating func drawTurn(serving at: Int) {
         guard messages[at].group == 0, backlogTakesTurns else { return drawTurn(messages[at].group) }
         work.turns = work.turns.filter { $0 != 0 } + [0]

@@ -5,9 +5,10 @@ import QuorumQueue
 extension ReferenceModel {
     func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.history.losses > $0 / 2 } ?? false }
 
-    /// Takes what lost consumers leave. Their suspects have failed, or else the oldest message of each.
-    mutating func takeLeft(_ numbers: ClosedRange<UInt64> = 0...UInt64.max, by isMeant: (ConsumerID) -> Bool) {
-        let left = messages.filter { $0.holder.map(isMeant) == true && numbers.contains($0.number) }
+    /// Requeues the messages of lost consumers. A consumer's possible poison messages count as failed; if it held none,
+    /// its oldest message does.
+    mutating func takeLeft(_ numbers: ClosedRange<UInt64> = 0...UInt64.max, by matches: (ConsumerID) -> Bool) {
+        let left = messages.filter { $0.holder.map(matches) == true && numbers.contains($0.number) }
         var failed: Set<MessageID> = []
         for (holder, held) in Dictionary(grouping: left, by: \.holder) {
             if version < 2 || holder?.number == 0 {
@@ -33,16 +34,16 @@ extension ReferenceModel {
         }
     }
 
-    /// Takes messages back from consumers, in the order in which each of them got them.
-    mutating func takeBack(_ reason: ReturnReason, until due: UInt64? = nil, where isMeant: (Message) -> Bool) {
-        release(where: isMeant)
-        requeue(reason, until: due, where: isMeant)
+    /// Requeues messages in the order in which each consumer received them.
+    mutating func takeBack(_ reason: ReturnReason, until due: UInt64? = nil, where matches: (Message) -> Bool) {
+        release(where: matches)
+        requeue(reason, until: due, where: matches)
     }
 
-    private mutating func requeue(_ reason: ReturnReason, until due: UInt64? = nil, where isMeant: (Message) -> Bool) {
+    private mutating func requeue(_ reason: ReturnReason, until due: UInt64? = nil, where matches: (Message) -> Bool) {
         let waiting = heads
         var returned: [(holder: ConsumerID, number: UInt64, id: MessageID)] = []
-        for at in messages.indices where isMeant(messages[at]) {
+        for at in messages.indices where matches(messages[at]) {
             guard let holder = messages[at].holder else { continue }
             returned.append((holder, messages[at].number, messages[at].id))
             holds[holder, default: 0] -= 1
@@ -62,7 +63,7 @@ extension ReferenceModel {
         join(returned.map(\.id), behind: waiting)
     }
 
-    /// What came back goes on: it dies, waits or is ready. In the order of delivery numbers, as consumers gave it back.
+    /// Dead-letters or delays requeued messages as the rules require, in the order of their delivery numbers.
     mutating func settleReturned(_ ids: [MessageID], _ reason: ReturnReason, until due: UInt64?) {
         for id in ids {
             guard let at = messages.firstIndex(where: { $0.id == id }), messages[at].history.death == nil else {
@@ -95,7 +96,7 @@ extension ReferenceModel {
         dead = []
     }
 
-    /// The blocked letters beyond their consumer's prefetch.
+    /// The blocked dead letters in excess of their consumer's prefetch.
     var excessLetters: (count: Int, bytes: Int) {
         guard let id = deadConsumer, let consumer = sessions[id.session]?.consumers[id.number] else { return (0, 0) }
         let count = max(0, consumer.blocked.count - consumer.prefetch)
@@ -111,11 +112,11 @@ extension ReferenceModel {
 
     mutating func reread(_ numbers: ClosedRange<UInt64>, of id: ConsumerID, numberedFrom first: UInt64) {
         let held = messages.filter { id == deadConsumer && $0.holder == id && numbers.contains($0.number) }
-        for letter in held.sorted(by: { $0.number < $1.number }) {
+        for message in held.sorted(by: { $0.number < $1.number }) {
             let copy = Delivery(
                 consumer: ConsumerID(session: id.session, number: 0),
-                firstNumber: first + letter.number - numbers.lowerBound, index: letter.id.index,
-                firstOrdinal: letter.id.ordinal, count: 1, history: letter.history)
+                firstNumber: first + message.number - numbers.lowerBound, index: message.id.index,
+                firstOrdinal: message.id.ordinal, count: 1, history: message.history)
             effects.append(.deliver(copy))
         }
     }

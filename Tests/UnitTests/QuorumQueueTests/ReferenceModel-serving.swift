@@ -1,6 +1,6 @@
 import QuorumQueue
 
-// Who gets which message.
+// The assignment of messages to consumers.
 extension ReferenceModel {
     var attached: [Consumer] {
         sessions.values.flatMap { $0.consumers.values.filter { $0.attached && !$0.takesDeadLetters } }
@@ -26,7 +26,7 @@ extension ReferenceModel {
         return nil
     }
 
-    /// Ends all consumers, if the nodes of all are unheard.
+    /// Detaches all consumers if all of them are suspended. Returns whether it did.
     mutating func replaceSuspended() -> Bool {
         var found: [ConsumerID] = []
         for (id, session) in sessions.sorted(by: { $0.key < $1.key }) {
@@ -90,7 +90,7 @@ extension ReferenceModel {
     }
 
     mutating func peek(skipped: Int, count: Int, _ id: SessionID, _ sequence: UInt64) {
-        // In turn, as consumers would get them.
+        // List the messages in delivery order.
         var order: [Int] = []
         var copy = self
         while order.count < skipped + count, let at = copy.nextAssigned {
@@ -136,16 +136,16 @@ extension ReferenceModel {
         return turn.remove(at: at)
     }
 
-    /// The next message without a group, or the next of those that `isMeant` picks.
-    func front(where isMeant: (Message) -> Bool = { _ in true }) -> Int? {
-        let ready = messages.indices.filter { messages[$0].isReady && messages[$0].group == 0 && isMeant(messages[$0]) }
+    /// The next message without a group, or the next of those that `matches` picks.
+    func front(where matches: (Message) -> Bool = { _ in true }) -> Int? {
+        let ready = messages.indices.filter { messages[$0].isReady && messages[$0].group == 0 && matches(messages[$0]) }
         guard let highest = ready.map({ messages[$0].priority }).max() else { return nil }
         let first = ready.filter { messages[$0].priority == highest }
-        // From version 3 on a delayed one waits its turn.
+        // From version 3 on, a delayed message that is due no longer goes ahead of earlier messages.
         return version < 3 ? first.first { messages[$0].isReturned } ?? first.first : first.first
     }
 
-    /// Whether a consumer can have a message: what has expired before now is gone by then.
+    /// Expires overdue messages, and returns whether any message can be delivered.
     mutating func hasMessage() -> Bool {
         expire(before: now)
         return messages.contains { $0.isReady && $0.group == 0 } || heads.keys.contains { isEligible(group: $0) }
@@ -215,7 +215,7 @@ extension ReferenceModel {
     }
 
     mutating func seal(_ conditions: SealConditions) -> Outcome {
-        let given = Set(
+        let autoAckConsumers = Set(
             sessions.flatMap { id, session in
                 session.consumers.filter(\.value.autoAck).map {
                     ConsumerID(session: id, number: $0.key)
@@ -224,12 +224,12 @@ extension ReferenceModel {
         let needed = messages.count { message in
             guard let holder = message.holder else { return true }
             if conditions.contains(.ignoringHeld) { return message.history.death != nil }
-            return version >= 4 || !given.contains(holder)
+            return version >= 4 || !autoAckConsumers.contains(holder)
         }
-        let letters = rules.hasDeadLetterExchange ? messages.count { $0.history.death != nil } : 0
+        let deadLetters = rules.hasDeadLetterExchange ? messages.count { $0.history.death != nil } : 0
         let (ready, others) =
             conditions.contains(.ifEmpty)
-            ? (readyCount, needed - readyCount) : (0, conditions.contains(.ifDeadLettersForwarded) ? letters : 0)
+            ? (readyCount, needed - readyCount) : (0, conditions.contains(.ifDeadLettersForwarded) ? deadLetters : 0)
         let consumers = conditions.contains(.ifUnused) ? attached.count : 0
         guard ready + others + consumers == 0 else {
             return .inUse(ready: UInt64(ready), others: UInt64(others), consumers: UInt64(consumers))

@@ -1,24 +1,24 @@
 import Primitives
 import QuorumQueue
 
-/// What a queue promises, written as plainly as possible: a list of messages, dictionaries, one step a message.
+/// The reference model of a queue. It uses plain lists and dictionaries and handles one message at a time.
 struct ReferenceModel {
     struct Message: Equatable {
         var id: MessageID
         var priority: UInt8 = 4
         var length = 0
-        /// Milliseconds, as all times.
+        /// All times are in milliseconds.
         var expiry: UInt64?
         var history = DeliveryRecord()
-        /// It stands before those that never left the queue.
+        /// Whether the message is served before those that never left the queue.
         var isReturned = false
-        /// It waits for this time.
+        /// The time until which the message is delayed.
         var due: UInt64?
         var holder: ConsumerID?
         var number: UInt64 = 0
         var annotations: [Annotation] = []
         var group: UInt32 = 0
-        /// It is parked and keeps its slot.
+        /// Whether the message is parked and still counts towards its group's concurrency limit.
         var holdsGroup = false
 
         var isInProgress: Bool { holder != nil && history.death == nil }
@@ -33,10 +33,10 @@ struct ReferenceModel {
         var takesDeadLetters = false
         var autoAck = false
         var next: UInt64 = 1
-        /// The highest delivery number that it may get; nil unless it uses credit.
+        /// The highest delivery number that the consumer may receive; nil unless it uses credit.
         var creditLimit: UInt64?
         var blocked = BlockedDeadLetters()
-        /// The delivery number of its last suspect.
+        /// The delivery number of the last possible poison message that the consumer received.
         var poisonCandidate: UInt64?
     }
     struct Session {
@@ -55,7 +55,7 @@ struct ReferenceModel {
     var published: [UInt64: ClosedRange<UInt64>] = [:]
     var refused: Set<PublishingID> = []
     var now: UInt64 = 0
-    /// The dead letters that wait, in the order of their deaths.
+    /// The waiting dead letters, in the order in which they were dead-lettered.
     var dead: [MessageID] = []
     var deadConsumer: ConsumerID?
     var active: ConsumerID?
@@ -64,12 +64,12 @@ struct ReferenceModel {
     var sessions: [SessionID: Session] = [:]
     var opened: [GatewayID: (UInt32, UInt64)] = [:]
     var incarnations: [NodeID: Incarnation] = [:]
-    /// Consumers in turn.
+    /// The consumers in round-robin order.
     var turn: [ConsumerID] = []
     var effects: [QueueEffect] = []
-    /// Messages by holder, counted along: counting them anew would make the model useless for long streams.
+    /// The number of messages that each consumer holds. Recounting would be too slow for long streams.
     var holds: [ConsumerID: Int] = [:]
-    /// Of the bodies in the present entry, if they are similar.
+    /// The mean body length of the current entry, if its bodies have similar lengths.
     var meanLength: Int?
     var work = Work()
 
@@ -187,7 +187,7 @@ struct ReferenceModel {
 
     mutating func expire() { expire(before: now + 1) }
 
-    /// Messages expire at the front of those that came back and of each priority; the usual one is looked at first.
+    /// Expires messages at the head of the requeued messages and of each priority, the default priority first.
     mutating func expire(before time: UInt64) {
         func isExpired(_ at: Int) -> Bool { messages[at].expiry.map { $0 < time } ?? false }
         while true {
@@ -214,9 +214,9 @@ struct ReferenceModel {
     func hasCapacity(for length: Int, _ options: PublishOptions) -> Bool {
         if isFull(options.group) && !options.isDeadLetter { return false }
         if rules.overflow == .dropHead { return true }
-        let countsLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && options.isDeadLetter)
-        let leaving = countsLetters ? dead : []
-        let excess = countsLetters ? excessLetters : (count: 0, bytes: 0)
+        let countsDeadLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && options.isDeadLetter)
+        let leaving = countsDeadLetters ? dead : []
+        let excess = countsDeadLetters ? excessLetters : (count: 0, bytes: 0)
         if let limit = rules.maxLength, readyCount + excess.count + leaving.count + 1 > limit { return false }
         let deadBytes = messages.reduce(excess.bytes) { leaving.contains($1.id) ? $0 + $1.length : $0 }
         if let limit = rules.maxLengthBytes, length > 0, readyBytes + deadBytes + length > limit { return false }
@@ -228,7 +228,7 @@ struct ReferenceModel {
         return min(highest, priority ?? 0, rules.isClassic ? .max : 31)
     }
 
-    /// - Returns: whether the queue has taken it.
+    /// - Returns: whether the queue accepted the message.
     mutating func enqueue(
         _ run: EnqueueRun, _ id: MessageID, _ session: SessionID, _ sequence: UInt64
     ) -> Bool {
@@ -242,7 +242,7 @@ struct ReferenceModel {
         if rules.maxLengthBytes != nil { message.length = max(0, run.length - Int(run.options.headLength)) }
         let isDelayed = run.options.delay ?? 0 > 0
         if isDelayed && (version < 7 || run.options.isKept) {
-            // There is always room.
+            // These delayed messages are exempt from the length limits.
         } else if version >= 6, !isDelayed, mayRefuse, run.options.isDeadLetter,
             sessions[session]?.outcomes.max(by: { $0.key < $1.key })?.value == .rejected(.full)
         {
@@ -253,8 +253,8 @@ struct ReferenceModel {
             if version >= 8 { expire() }
             if !hasCapacity(for: message.length, run.options) {
                 let isDeadLettered = rules.overflow == .rejectPublishDeadLetter && !run.options.isKept
-                let isThere = version >= 4 && isDeadLettered && rules.hasDeadLetterExchange
-                record(.rejected(isThere ? .deadLettered : .full), session, sequence)
+                let isForwarded = version >= 4 && isDeadLettered && rules.hasDeadLetterExchange
+                record(.rejected(isForwarded ? .deadLettered : .full), session, sequence)
                 if isDeadLettered {
                     messages.append(message)
                     deadLetter(messages.count - 1, .maxlen)
@@ -300,7 +300,7 @@ struct ReferenceModel {
         }
     }
 
-    /// A command finds the queue as if those before it had come by themselves.
+    /// Before a command that observes the queue, completes the deliveries, expiry and trimming of earlier commands.
     mutating func prepare(for command: Command) {
         switch command {
         case .get, .take, .peek, .purge, .seal, .serve:
@@ -336,7 +336,7 @@ struct ReferenceModel {
             }
             let first = version >= 4 ? min(known.lowerBound, numbered.number) : known.lowerBound
             published[numbered.publisher] = first...max(known.upperBound, numbered.number)
-            // A letter that the queue has dead-lettered in turn is not lost, so its repeat is a duplicate.
+            // A dead letter that this queue dead-letters again is not lost, so its retry is a duplicate.
             let isPassedOn =
                 version >= 7 && run.options.isDeadLetter && sessions[id]?.outcomes[sequence] == .rejected(.deadLettered)
             if isTaken || isPassedOn { refused.remove(numbered) } else { refused.insert(numbered) }
@@ -374,9 +374,9 @@ struct ReferenceModel {
             let consumer = ConsumerID(session: id, number: number)
             takeLeft(numbers) { $0 == consumer }
             released(consumer)
-        case .blocked(let number, let letters):
+        case .blocked(let number, let deadLetters):
             if deadConsumer == ConsumerID(session: id, number: number) {
-                sessions[id]?.consumers[number]?.blocked = letters
+                sessions[id]?.consumers[number]?.blocked = deadLetters
             }
         case .reread(let number, let numbers, let first):
             reread(numbers, of: ConsumerID(session: id, number: number), numberedFrom: first)

@@ -4,10 +4,10 @@ import TestSeeds
 import Testing
 
 /// A queue with one session. It is restored from its snapshot after every entry, so the tests also cover the format.
-private struct Workbench {
+private struct RetryQueue {
     private var queue = Dialogue(settings: QueueSettings(version: 5))
     private var sequence: UInt64 = 1
-    /// The deliveries that the test has not taken yet. A message is named by its ordinal.
+    /// The deliveries that the test has not handled yet. A message is identified by its ordinal.
     var inbox: [(numbers: ClosedRange<UInt64>, message: Int)] = []
     var machine: QueueMachine { queue.machine }
 
@@ -57,7 +57,7 @@ struct RetryTests {
     @Test(arguments: TestSeeds.sample(0..<12))
     func aConsumerWithAPrefetchOfOneSeesTheQueuesOrder(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
-        var queue = try Workbench(messages: 6) { $0.singleActiveConsumer = seed % 2 == 0 }
+        var queue = try RetryQueue(messages: 6) { $0.singleActiveConsumer = seed % 2 == 0 }
         try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
         var backOffs = 0
         for message in 0..<6 {
@@ -77,8 +77,8 @@ struct RetryTests {
         #expect(backOffs > 0 && queue.machine.isEmpty)
     }
 
-    @Test(arguments: [false, true]) func aLargerPrefetchLetsOthersPassUnlessOneConsumerIsActive(isSingle: Bool) throws {
-        var queue = try Workbench(messages: 5) { $0.singleActiveConsumer = isSingle }
+    @Test(arguments: [false, true]) func otherMessagesBypassBackoffUnlessSingleActiveConsumer(isSingle: Bool) throws {
+        var queue = try RetryQueue(messages: 5) { $0.singleActiveConsumer = isSingle }
         try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 2)))
         try queue.refuseFirst()
         #expect(queue.inbox.count == (isSingle ? 1 : 2))
@@ -88,7 +88,7 @@ struct RetryTests {
     }
 
     @Test(arguments: [6, 7] as [UInt32]) func aFailingJobDoesNotStopOtherWorkers(version: UInt32) throws {
-        var queue = try Workbench(messages: 3, version: version)
+        var queue = try RetryQueue(messages: 3, version: version)
         try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
         try queue.refuseFirst()
         try queue.say(.attach(consumer: 2, ConsumerOptions(prefetch: 1)))
@@ -97,7 +97,7 @@ struct RetryTests {
 
     @Test(arguments: [(7, false), (8, false), (8, true)] as [(UInt32, Bool)])
     func aFailingJobStopsASoleWorkerForLessThanAMinute(version: UInt32, hasChosenLimit: Bool) throws {
-        var queue = try Workbench(messages: 2, version: version) { $0.hasChosenDefaultLimit = hasChosenLimit }
+        var queue = try RetryQueue(messages: 2, version: version) { $0.hasChosenDefaultLimit = hasChosenLimit }
         try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
         var passed: UInt64?
         while queue.machine.messagesDead == 0 {
@@ -111,21 +111,21 @@ struct RetryTests {
         #expect((version == 7 || hasChosenLimit ? 0..<36_000 : 900_000..<1_200_000).contains(parked))
     }
 
-    @Test(arguments: [nil, 500] as [UInt64?]) func aDelayGrowsByItsMultiplier(most: UInt64?) throws {
-        var queue = try Workbench(messages: 1) {
-            ($0.delayedRetry, $0.delayedRetryMin, $0.delayedRetryMax, $0.delayedRetryMultiplier) = (.all, 100, most, 3)
+    @Test(arguments: [nil, 500] as [UInt64?]) func aDelayGrowsByItsMultiplier(cap: UInt64?) throws {
+        var queue = try RetryQueue(messages: 1) {
+            ($0.delayedRetry, $0.delayedRetryMin, $0.delayedRetryMax, $0.delayedRetryMultiplier) = (.all, 100, cap, 3)
         }
         try queue.say(.attach(consumer: 1, ConsumerOptions()))
         for delay in [100, 300, 900, 2_700] as [UInt64] {
             try queue.say(.return(consumer: 1, queue.inbox.removeFirst().numbers, .refused))
             #expect(
-                queue.machine.nextTimeout?.milliseconds == queue.machine.time.milliseconds + min(delay, most ?? .max))
+                queue.machine.nextTimeout?.milliseconds == queue.machine.time.milliseconds + min(delay, cap ?? .max))
             try queue.awaitTimeout()
         }
     }
 
     @Test func jitterSpreadsMessagesThatFailedTogether() throws {
-        var queue = try Workbench(messages: 50) {
+        var queue = try RetryQueue(messages: 50) {
             ($0.delayedRetry, $0.delayedRetryMin, $0.delayedRetryJitter) = (.all, 10_000, 40)
         }
         try queue.say(.attach(consumer: 1, ConsumerOptions()))
@@ -139,8 +139,8 @@ struct RetryTests {
         #expect(delays.count > 40 && delays.allSatisfy { (6_000...10_000).contains($0) })
     }
 
-    @Test func aSessionThatPollsWaitsForWhatItRefused() throws {
-        var queue = try Workbench(messages: 2)
+    @Test func pollingSessionWaitsForBackoffOfMessageItRejected() throws {
+        var queue = try RetryQueue(messages: 2)
         try queue.refuseFirst(by: 0)
         try queue.say(.get(autoAck: false))
         try queue.awaitTimeout()
@@ -148,9 +148,9 @@ struct RetryTests {
         #expect(queue.inbox.map(\.message) == [0])
     }
 
-    /// Runs a worker that starts all its messages at once and dies as soon as it has the poison.
+    /// Runs a worker that processes all its messages at once and crashes as soon as it receives the poison message.
     private func run(poison: Int, limit: UInt32, version: UInt32 = 6) throws -> (deaths: UInt32, dead: Int) {
-        var queue = try Workbench(messages: 14, version: version) { $0.deliveryLimit = limit }
+        var queue = try RetryQueue(messages: 14, version: version) { $0.deliveryLimit = limit }
         let attach = Command.attach(consumer: 1, ConsumerOptions(prefetch: 10))
         var deaths: UInt32 = 0
         try queue.say(attach)
@@ -168,7 +168,7 @@ struct RetryTests {
     }
 
     @Test(arguments: [0, 3, 9, 13], [1, 2, 5, 20] as [UInt32])
-    func onlyThePoisonDiesWithinTheLimitPlusTwo(poison: Int, limit: UInt32) throws {
+    func onlyPoisonMessageIsDeadLetteredWithinLimitPlusTwoCrashes(poison: Int, limit: UInt32) throws {
         let (deaths, dead) = try run(poison: poison, limit: limit)
         #expect(deaths == limit + (poison == 0 ? 1 : 2) && dead == 1)
     }
@@ -178,8 +178,8 @@ struct RetryTests {
         #expect(deaths == 12 && dead == 4)
     }
 
-    @Test func aConsumerThatKeepsASuspectGetsTheOthersLater() throws {
-        var queue = try Workbench(messages: 4) { $0.deliveryLimit = 1 }
+    @Test func consumerHoldingPoisonCandidateGetsOtherMessagesAfterTimeout() throws {
+        var queue = try RetryQueue(messages: 4) { $0.deliveryLimit = 1 }
         try queue.say(.attach(consumer: 1, ConsumerOptions()))
         queue.inbox = []
         try queue.say(.return(consumer: 1, 1...4, .lost))

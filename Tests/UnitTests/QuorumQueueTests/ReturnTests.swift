@@ -45,7 +45,7 @@ struct ReturnTests {
         #expect(large < 120 * small)
     }
 
-    @Test(arguments: [false, true]) func theOrderOfReturnsLeavesNoTrace(areAlike: Bool) {
+    @Test(arguments: [false, true]) func orderOfRequeuesDoesNotAffectState(areAlike: Bool) {
         let count = 12_000
         var random = SeededRandom(seed: 5)
         let ascending = Array(1...UInt64(count))

@@ -2,7 +2,7 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// What homogeneous traffic must not cost: work or memory by the message.
+/// Uniform traffic is handled in runs of consecutive messages, without work or memory per message.
 struct RunsTests {
     @Test func aThousandMessagesAreOneRunEverywhere() {
         var queue = Dialogue()
@@ -11,14 +11,14 @@ struct RunsTests {
         _ = queue.say(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 5_000)))
         let effects = queue.say(.session(id, 3), .enqueue(1_000, length: 10))
         #expect(effects == [.applied(id, through: 1_002), Dialogue.delivery(consumer, 1, index: 2, 0...999)])
-        // Messages of unequal length are as consecutive as others.
+        // Messages of unequal length also form one run.
         let mixed = (0..<500).flatMap { _ in [Command.enqueue(1, length: 1), .enqueue(1, length: 2)] }
         #expect(
             queue.say([.session(id, 1_003)] + mixed)
                 == [.applied(id, through: 2_002), Dialogue.delivery(consumer, 1_001, index: 3, 0...999)])
         #expect(queue.machine.deliveries(to: consumer, after: 0).count == 2)
         #expect(queue.machine.deliveries(to: consumer, after: 1_990).map(\.count) == [10])
-        // Given back in two parts, they are one run again.
+        // Messages that are requeued in two parts form one run again.
         let returned = queue.say(
             .session(id, 2_003), .detach(consumer: 1), .return(consumer: 1, 1_500...2_000, .failed),
             .return(consumer: 1, 1_001...1_499, .failed), .settle(consumer: 1, 1...1_000),
@@ -60,7 +60,7 @@ struct RunsTests {
         #expect(taken == expected)
     }
 
-    /// Settling every other message, from the back, leaves as many holes as it can.
+    /// Settling every other message, from the end, fragments the runs as much as possible.
     @Test func settlingInAnyOrderKeepsTheRest() {
         var queue = Dialogue()
         let id = session(1)

@@ -8,13 +8,13 @@ struct SessionTests {
     @Test func commandsAreAppliedOnceAndInOrder() {
         var queue = Dialogue()
         #expect(queue.say(.session(a, 1), .open, .enqueue(2)) == [.applied(a, through: 3)])
-        // Sent again, as after a leader change: the same answer, nothing stored.
+        // A retry, as after a leader change, gets the same reply and stores nothing.
         #expect(queue.say(.session(a, 1), .open, .enqueue(2)) == [.applied(a, through: 3)])
         #expect(queue.machine.messagesReady == 2)
-        // A gap is refused with all behind it.
+        // After a gap, all following commands are refused.
         #expect(queue.say(.session(a, 5), .enqueue(1), .enqueue(1, length: 9)) == [.outOfSequence(a, expected: 4)])
         #expect(queue.machine.messagesReady == 2)
-        // A run that is partly known: the rest of it counts, and is the right part.
+        // Of a partly applied run, only the remaining messages are stored.
         #expect(queue.say(.session(a, 2), .enqueue(5)) == [.applied(a, through: 6)])
         #expect(
             queue.machine.liveMessages() == [
@@ -33,27 +33,27 @@ struct SessionTests {
         #expect(effects == [.applied(a, through: 6), .applied(b, through: 1)])
     }
 
-    @Test func outcomesAreGivenAgainUntilReceived() {
+    @Test func outcomesAreRepeatedUntilAcknowledgedByLowWater() {
         var queue = Dialogue()
         let empty = QueueEffect.outcome(a, sequence: 2, .getEmpty)
         let purged = QueueEffect.outcome(a, sequence: 4, .purged(1))
         let commands: [Command] = [.get(autoAck: false), .enqueue(1), .purge]
         #expect(
             queue.say([.session(a, 1), .open] + commands) == [empty, purged, .applied(a, through: 4)])
-        // The queue has changed, the answers have not.
+        // The repeated outcomes are the original ones, although the queue has changed.
         _ = queue.say(.session(a, 5), .enqueue(3))
         #expect(queue.say([.session(a, 2)] + commands) == [empty, purged, .applied(a, through: 7)])
         #expect(queue.machine.outcomes(of: a, after: 2).map(\.sequence) == [4])
         #expect(
             queue.say([.session(a, firstSequence: 2, lowWater: 3)] + commands) == [purged, .applied(a, through: 7)])
-        // The mark never goes back, nor beyond what was applied.
+        // The low-water mark never decreases and never exceeds the last applied command.
         _ = queue.say(.session(a, firstSequence: 8, lowWater: 100), .get(autoAck: false))
         _ = queue.say(.session(a, firstSequence: 9, lowWater: 1), .tick)
         #expect(queue.machine.outcomes(of: a, after: 0).map(\.sequence) == [8])
         #expect(queue.machine.messagesReady == 2)
     }
 
-    @Test func aSessionThatIsGoneStaysGone() {
+    @Test func closedSessionCannotBeReopened() {
         var queue = Dialogue()
         _ = queue.say(.session(session(5), 1), .open, .close)
         #expect(queue.say(.session(session(5), 1), .open, .enqueue(1)) == [.refused(session(5), .stale)])
@@ -68,29 +68,29 @@ struct SessionTests {
         #expect(queue.machine.messagesReady == 0)
     }
 
-    @Test func aRestartedNodeIsANewGateway() {
+    @Test func newIncarnationClosesSessionsOfPreviousOne() {
         var queue = Dialogue()
         let consumer = ConsumerID(session: a, number: 1)
         _ = queue.say(
             .session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 1)), .enqueue(2))
-        let reborn = session(1, incarnation: 2)
-        let effects = queue.say(.session(reborn, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
-        let again = ConsumerID(session: reborn, number: 1)
+        let restarted = session(1, incarnation: 2)
+        let effects = queue.say(.session(restarted, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+        let again = ConsumerID(session: restarted, number: 1)
         #expect(
             effects == [
-                .sessionClosed(a), .applied(reborn, through: 2),
+                .sessionClosed(a), .applied(restarted, through: 2),
                 Dialogue.delivery(again, 1, index: 1, 0...0, acquired: 1, failed: 1),
             ])
         #expect(queue.machine.deliveries(to: consumer, after: 0).isEmpty)
         #expect(queue.say(.session(session(9), 1), .open) == [.refused(session(9), .stale)])
-        // Word of an older incarnation comes too late for anything.
+        // A `gatewayUp` of an older incarnation is ignored.
         #expect(queue.say(.gatewayUp(NodeID(1), Incarnation(1))) == [])
-        #expect(queue.say(.gatewayUp(NodeID(1), Incarnation(3))) == [.sessionClosed(reborn)])
+        #expect(queue.say(.gatewayUp(NodeID(1), Incarnation(3))) == [.sessionClosed(restarted)])
         #expect(queue.machine.messagesReady == 2)
         #expect(queue.machine.sessionCount == 0)
     }
 
-    @Test func anUnheardNodeIsSuspendedUntilItReturnsOrExpires() {
+    @Test func unreachableNodeIsSuspendedUntilItReturnsOrExpires() {
         var queue = Dialogue()
         let b = session(1, node: 2)
         let held = ConsumerID(session: a, number: 1)
@@ -102,7 +102,7 @@ struct SessionTests {
         #expect(queue.machine.deliveries(to: held, after: 0).count == 1)
         #expect(
             queue.say(.gatewayUp(NodeID(1), Incarnation(1))) == [Dialogue.delivery(held, 2, index: 3, 0...0)])
-        // Down again, and for good: only what was suspended expires.
+        // The node goes down permanently. Only its suspended sessions expire.
         _ = queue.say(.gatewayDown(NodeID(1)))
         let late = session(2)
         _ = queue.say(.session(late, 1), .open)
@@ -113,7 +113,7 @@ struct SessionTests {
         #expect(queue.machine.gatewayNodes.map(\.node) == [NodeID(1), NodeID(2)])
     }
 
-    @Test func limitsHold() {
+    @Test func sessionConsumerAndOutcomeLimitsAreEnforced() {
         var queue = Dialogue(settings: QueueSettings(sessionLimit: 1, consumerLimit: 1, outcomeLimit: 3))
         _ = queue.say(.session(a, 1), .open)
         #expect(queue.say(.session(session(2), 1), .open) == [.refused(session(2), .limit)])

@@ -3,7 +3,7 @@ import QuorumQueue
 import TestSeeds
 import Testing
 
-/// Bytes that are no snapshot are refused, or are a machine that works; they never end the process.
+/// A damaged snapshot is either rejected or yields a working machine. It never crashes the process.
 struct SnapshotDamageTests {
     private func machine(seed: UInt64, entries: UInt64 = 120) -> QueueMachine {
         var stream = CommandStream(seed: seed)
@@ -17,12 +17,12 @@ struct SnapshotDamageTests {
         try? QueueMachine(snapshot: Bytes(bytes), settings: QueueSettings())
     }
 
-    @Test func everyPartOfASnapshotIsRefused() {
+    @Test func everyTruncatedSnapshotIsRejected() {
         for seed in 0..<UInt64(5) {
-            let whole = machine(seed: seed).snapshot.toArray()
-            for length in whole.indices { #expect(restored(Array(whole[..<length])) == nil) }
-            #expect(restored(whole) != nil)
-            #expect(restored(whole + [0]) == nil)
+            let intact = machine(seed: seed).snapshot.toArray()
+            for length in intact.indices { #expect(restored(Array(intact[..<length])) == nil) }
+            #expect(restored(intact) != nil)
+            #expect(restored(intact + [0]) == nil)
         }
     }
 
@@ -45,11 +45,11 @@ struct SnapshotDamageTests {
 
     @Test(arguments: TestSeeds.sample(0..<20))
     func damagedSnapshotsNeverTrap(seed: UInt64) throws {
-        let whole = machine(seed: seed, entries: 40 + seed * 12).snapshot.toArray()
+        let intact = machine(seed: seed, entries: 40 + seed * 12).snapshot.toArray()
         var random = SeededRandom(seed: seed ^ 0xdead)
         var accepted = 0
         for _ in 0..<1_000 {
-            var bytes = whole
+            var bytes = intact
             for _ in 0..<1 + random.next(below: 3) {
                 let at = Int(random.next(below: UInt64(bytes.count)))
                 switch random.next(below: 6) {
@@ -64,44 +64,44 @@ struct SnapshotDamageTests {
             _ = try? QueueSnapshotSummary(snapshot: Bytes(bytes))
             guard var machine = restored(bytes) else { continue }
             accepted += 1
-            // What was accepted is a state like any other.
+            // An accepted snapshot must be a valid state.
             let again = try QueueMachine(snapshot: machine.snapshot, settings: QueueSettings())
             try #require(again.snapshot == machine.snapshot)
             let live = machine.liveIndices
             try #require(zip(live, live.dropFirst()).allSatisfy { $0.upperBound.next < $1.lowerBound })
-            try work(&machine, seed: random.next())
+            try exercise(&machine, seed: random.next())
         }
-        // Most damage is noticed without a checksum; times, tags and counts of deliveries can be any.
+        // Most damage is detected without a checksum. Times, tags and delivery counts can have any value.
         #expect(accepted < 500)
         #expect(accepted > 0)
     }
 
-    /// Serves, returns and closes everything that a damaged snapshot brought along.
-    private func work(_ machine: inout QueueMachine, seed: UInt64) throws {
+    /// Applies more commands, then expires every session that the damaged snapshot contained.
+    private func exercise(_ machine: inout QueueMachine, seed: UInt64) throws {
         var stream = CommandStream(seed: seed)
         var effects: [QueueEffect] = []
         let index = machine.appliedIndex.rawValue
         guard index < 1 << 40 else { return }
         for step in 1...UInt64(4) { machine.apply(entry(index + step, stream.next()), into: &effects) }
         let nodes = machine.gatewayNodes
-        var leaders: [Command] = nodes.map { .gatewayDown($0.node) }
-        leaders += nodes.map { .gatewayUp($0.node, $0.incarnation) }
-        leaders += nodes.map { .gatewayDown($0.node) } + nodes.map { .gatewayExpired($0.node) }
-        machine.apply(entry(index + 5, leaders), into: &effects)
+        var leaderCommands: [Command] = nodes.map { .gatewayDown($0.node) }
+        leaderCommands += nodes.map { .gatewayUp($0.node, $0.incarnation) }
+        leaderCommands += nodes.map { .gatewayDown($0.node) } + nodes.map { .gatewayExpired($0.node) }
+        machine.apply(entry(index + 5, leaderCommands), into: &effects)
         try #require(machine.sessionCount == 0)
         try #require(machine.messagesUnacknowledged == 0)
         try #require(machine.consumerCount == 0)
     }
 
-    /// Each is a snapshot but for one fact that no machine can have.
+    /// Each case changes one byte of a valid snapshot to a value that no machine can have.
     @Test func impossibleStatesAreRefused() throws {
         var queue = Dialogue()
         let id = session(1)
         _ = queue.say(
             .session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 2)), .enqueue(7))
         let bytes = queue.machine.snapshot.toArray()
-        // Head: format, machine, index 1, time 1, 5 ready, 2 held, 1 session, 1 consumer; then no faults, rules with a
-        // delivery limit of 20 and delays for what is refused again and again, of no metadata; one node.
+        // Header: format, version, index 1, time 1, 5 ready, 2 unacknowledged, 1 session, 1 consumer. Then no faults;
+        // rules with a delivery limit of 20, backoff for repeated rejections and metadata index 0; one node.
         #expect(bytes[..<17] == [2, 1, 1, 1, 5, 2, 1, 1, 0, 136, 0, 0, 20, 4, 0, 0, 1])
         for (at, value) in [
             (2, 0), (4, 4), (5, 3), (6, 0), (6, 2), (7, 0), (7, 2), (10, 8), (11, 9), (13, 0), (13, 5), (16, 0),
@@ -111,8 +111,8 @@ struct SnapshotDamageTests {
             changed[at] = UInt8(value)
             #expect(restored(changed) == nil, "byte \(at)")
         }
-        // Tail: no turn, nothing returned, one priority: 4, one stretch: entry 1, ordinal 2, 5 messages, 1 entry, no
-        // states; nothing delayed, no dead letters, no publishers.
+        // Tail: no waiting consumer, nothing requeued, one priority (4), one run (entry 1, ordinal 2, 5 messages, 1
+        // entry), no states, nothing delayed, no dead letters, no publishers.
         #expect(bytes.suffix(13) == [0, 0, 1, 4, 1, 1, 2, 5, 1, 0, 0, 0, 0])
         for (index, value) in [(5, 0), (5, 2), (6, 0), (6, 4), (6, 6), (7, 0), (7, 1), (8, 0), (8, 2), (9, 2), (11, 2)]
         {

@@ -11,13 +11,12 @@ extension QueueMachine {
     }
 }
 
-/// A machine restored from a snapshot is the machine that it was taken of.
+/// A machine restored from a snapshot behaves like the original.
 struct SnapshotTests {
-    /// A snapshot at random points, of the machine that read the log or of one that began with a snapshot itself; from
-    /// then on both have the same entries. What a snapshot forgets shows at once, as other bytes, or later, as other
-    /// effects.
+    /// At random points, restores a machine from a snapshot of the original or of the restored machine, and applies the
+    /// same entries to both. State that a snapshot omits shows up as different bytes or different effects.
     @Test(arguments: TestSeeds.sample(1_000..<1_120))
-    func aRestoredMachineGoesOnAlike(seed: UInt64) throws {
+    func restoredMachineBehavesLikeOriginal(seed: UInt64) throws {
         let version: UInt32 = seed >= 1_100 ? 3 : seed >= 1_080 ? 2 : 1
         try compareRestored(seed: seed, version: version, hasRules: seed >= 1_040, hasCredit: false)
     }
@@ -40,7 +39,7 @@ struct SnapshotTests {
         var stream = CommandStream(
             seed: seed, hasRules: hasRules, version: version, hasCredit: hasCredit, hasGroups: hasGroups)
         var random = SeededRandom(seed: seed ^ 0x5afe)
-        // Tight limits show what is counted anew.
+        // Tight limits reveal errors in the counts that a restore recomputes.
         let settings =
             seed % 2 == 0
             ? QueueSettings(version: version)
@@ -83,7 +82,7 @@ struct SnapshotTests {
             good.index.rawValue, CommandBatch(headers: Bytes(headers), bodies: good.bodies, commandCount: 0))
     }
 
-    /// The indices of messages in ascending order, as ranges; one at a time.
+    /// Merges the log indexes of ascending messages into ranges, one message at a time.
     static func ranges(_ messages: [MessageID]) -> [ClosedRange<LogIndex>] {
         var ranges: [ClosedRange<LogIndex>] = []
         for message in messages {
@@ -96,8 +95,8 @@ struct SnapshotTests {
         return ranges
     }
 
-    /// The random streams restore machines in every state that a snapshot could get wrong.
-    @Test func theStreamsVisitWhatASnapshotHolds() throws {
+    /// Checks that the random streams reach every state that a snapshot could get wrong.
+    @Test func randomStreamsCoverAllSnapshotFields() throws {
         var seen: [String: Int] = [:]
         for seed in 1_000..<UInt64(1_040) {
             var stream = CommandStream(seed: seed)
@@ -127,8 +126,8 @@ struct SnapshotTests {
         for state in states { #expect(seen[state, default: 0] > 100, "\(state)") }
     }
 
-    /// The highest session ever opened, and the newest incarnation heard of, outlive the sessions.
-    @Test func whatIsGoneStaysGone() throws {
+    /// The highest session number and the newest incarnation must be remembered after their sessions have closed.
+    @Test func closedSessionsStayClosedAfterRestore() throws {
         var queue = Dialogue()
         let gone = session(5)
         _ = queue.say(.session(gone, 1), .open, .enqueue(1), .close)
@@ -147,19 +146,18 @@ struct SnapshotTests {
         #expect(queue.machine.messagesReady == 1)
     }
 
-    /// Stretches of one shape that were never joined in memory are one run in a snapshot, as they are in a machine that
-    /// has them from a snapshot.
-    @Test func theBytesDoNotDependOnHowRunsCameAbout() throws {
+    /// Adjacent runs of the same shape are merged in a snapshot, even if they are separate in memory.
+    @Test func snapshotBytesDoNotDependOnRunBoundaries() throws {
         var queue = Dialogue()
         let id = session(1)
         _ = queue.say(.session(id, 1), .open, .enqueue(4))
-        // One of these four is known already: the new ones are ordinals 1 to 3.
+        // The first of these four messages is a duplicate, so the new ones are ordinals 1 to 3.
         for entry in 0..<UInt64(5) { _ = queue.say(.session(id, 5 + entry * 3), .enqueue(4)) }
         let last = try #require(queue.machine.lastApplied(id))
         _ = queue.say(.session(id, last + 1), .get(autoAck: false))
         #expect(queue.machine.messagesReady == 18)
-        // The get took ordinal 0 of entry 1. One stretch: at index 1, ordinal 1, 3 messages, 6 entries.
-        // Behind it no states, nothing delayed, no dead letters, no publishers.
+        // The get took ordinal 0 of entry 1, which leaves one run: index 1, ordinal 1, 3 messages, 6 entries. Then no
+        // states, nothing delayed, no dead letters, no publishers.
         #expect(queue.machine.snapshot.toArray().suffix(9) == [1, 1, 1, 3, 6, 0, 0, 0, 0])
         var other = queue
         other.machine = try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings())
@@ -173,8 +171,8 @@ struct SnapshotTests {
         }
     }
 
-    /// A snapshot costs bytes by the run: a backlog of equal entries is one.
-    @Test func aBacklogIsSmall() throws {
+    /// A snapshot's size grows with the number of runs, and a backlog of equal entries is one run.
+    @Test func snapshotOfUniformBacklogIsSmall() throws {
         var queue = Dialogue()
         let id = session(1)
         _ = queue.say(.session(id, 1), .open)
@@ -184,7 +182,7 @@ struct SnapshotTests {
         #expect(queue.machine.liveIndices == [LogIndex(2)...LogIndex(4_001)])
         let restored = try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings())
         #expect(restored.messagesReady == 1_000_000)
-        // Unequal ones are a run each.
+        // Unequal entries are one run each.
         var sequence: UInt64 = 1_000_002
         for number in 0..<4_000 {
             let count = 1 + number % 7
@@ -195,14 +193,14 @@ struct SnapshotTests {
         #expect(queue.machine.liveIndices == [LogIndex(2)...LogIndex(8_001)])
     }
 
-    @Test func liveIndicesFollowWhatIsHeld() {
+    @Test func liveIndicesTrackUnsettledMessages() {
         var queue = Dialogue()
         let id = session(1)
         _ = queue.say(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 6)))
         #expect(queue.machine.liveIndices.isEmpty)
         for number in 0..<UInt64(5) { _ = queue.say(.session(id, 3 + number * 2), .enqueue(2)) }
         #expect(queue.machine.liveIndices == [LogIndex(2)...LogIndex(6)])
-        // Half of entry 3 keeps it; all of entry 2 is gone, and 4 goes to the last of its messages.
+        // Entries 2 and 4 are fully settled. Entry 3 stays live, because one of its messages is unsettled.
         _ = queue.say(.session(id, 13), .settle(consumer: 1, 1...3))
         _ = queue.say(.session(id, 14), .settle(consumer: 1, 5...6))
         #expect(queue.machine.liveIndices == [LogIndex(3)...LogIndex(3), LogIndex(5)...LogIndex(6)])
@@ -212,7 +210,7 @@ struct SnapshotTests {
         #expect(queue.machine.liveIndices == [LogIndex(3)...LogIndex(3), LogIndex(5)...LogIndex(6)])
     }
 
-    @Test func theHeadTellsWhatASnapshotHolds() throws {
+    @Test func snapshotHeaderHasSummary() throws {
         var queue = Dialogue()
         let id = session(1)
         _ = queue.say(
@@ -228,8 +226,8 @@ struct SnapshotTests {
         #expect(summary.consumerCount == 1)
     }
 
-    /// A tag of bytes that are not UTF-8 takes three times the room once it is text.
-    @Test func theLongestTagComesBack() throws {
+    /// A tag of invalid UTF-8 bytes triples in size when it is decoded.
+    @Test func longestConsumerTagSurvivesSnapshot() throws {
         var queue = Dialogue()
         let id = session(1)
         let tag = String(repeating: "\u{fffd}", count: CommandLimits.tag)

@@ -2,6 +2,7 @@ import Primitives
 import QuorumQueue
 import Testing
 
+/// A spool is hinted handoff: the metadata keeps the messages for a node-local queue whose node is unreachable.
 @Suite struct SpooledBatchesTests {
     private func batch(_ commands: Command...) -> CommandBatch {
         var encoder = CommandEncoder()
@@ -34,7 +35,7 @@ import Testing
         }
     }
 
-    @Test func theSameMessagesOfOtherSessionsGiveTheSamePieces() {
+    @Test func encodingDoesNotDependOnSession() {
         let pieces = [4, 5].map { (number: UInt64) in
             SpooledBatches.encode([batch(.session(session(number), number), .enqueue(2, length: 700))], pieceLimit: 500)
         }

@@ -4,10 +4,10 @@ import StreamLog
 import Testing
 
 extension Command {
-    fileprivate static func own(_ command: StreamCommand) -> Command {
+    fileprivate static func client(_ command: StreamCommand) -> Command {
         .stream(EmbeddedStreamCommand(command: command))
     }
-    fileprivate static func leaders(_ command: StreamCommand) -> Command {
+    fileprivate static func leader(_ command: StreamCommand) -> Command {
         .leaderStream(EmbeddedStreamCommand(command: command))
     }
 }
@@ -25,34 +25,34 @@ extension Dialogue {
     private let a = session(1)
     private let b = session(1, node: 2)
 
-    @Test func aStreamAppendsEachMessageOnceAndRefersToNoEntry() {
+    @Test func streamAppendsEachMessageOnceAndKeepsNoEntryLive() {
         var stream = Dialogue()
-        _ = stream.say(.session(a, 1), .open, .own(.create(initialOffset: 10)), .enqueue(2), .enqueue(1, length: 5))
+        _ = stream.say(.session(a, 1), .open, .client(.create(initialOffset: 10)), .enqueue(2), .enqueue(1, length: 5))
         #expect(stream.appended == ["10..<13 of 1"])
         #expect(stream.say(.session(a, 4), .enqueue(3)) == [.applied(a, through: 6)])
         #expect(stream.appended == ["13..<14 of 2"])
-        _ = stream.say(.session(b, 1), .open, .own(.create(initialOffset: 0)))
+        _ = stream.say(.session(b, 1), .open, .client(.create(initialOffset: 0)))
         #expect(stream.appended.isEmpty && stream.machine.liveIndices.isEmpty)
         #expect(stream.machine.listedMessages == 4 && stream.machine.messagesReady == 0)
     }
 
-    @Test func aHistoryKeepsMessagesInTheOrderOfTheirAcknowledgements() {
+    @Test func archiveKeepsMessagesInAcknowledgementOrder() {
         var queue = Dialogue()
         _ = queue.say(.session(a, 1), .open, .enqueue(5), .attach(consumer: 1, ConsumerOptions()))
-        _ = queue.say(.session(a, 8), .settle(consumer: 1, 1...1), .leaders(.keepHistory(true)))
+        _ = queue.say(.session(a, 8), .settle(consumer: 1, 1...1), .leader(.keepHistory(true)))
         #expect(queue.appended.isEmpty)
         _ = queue.say(
             .session(a, 9), .settle(consumer: 1, 4...5), .discard(consumer: 1, 3...3), .settle(consumer: 1, 1...3))
         #expect(queue.appended == ["0..<2 of 1", "2..<3 of 1"])
-        _ = queue.say(.leaders(.keepHistory(false)), .session(a, 12), .enqueue(1))
+        _ = queue.say(.leader(.keepHistory(false)), .session(a, 12), .enqueue(1))
         _ = queue.say(.session(a, 13), .settle(consumer: 1, 6...6))
         #expect(queue.appended.isEmpty && queue.machine.stream?.status.recordCount == 3)
     }
 
     @Test func theConsumersOfAnExpiredSessionLeaveTheirGroups() throws {
         var stream = Dialogue()
-        let join = Command.own(.join(group: "g", consumer: 1, partition: nil))
-        _ = stream.say(.session(a, 1), .open, .own(.create(initialOffset: 0)), join, .session(b, 1), .open, join)
+        let join = Command.client(.join(group: "g", consumer: 1, partition: nil))
+        _ = stream.say(.session(a, 1), .open, .client(.create(initialOffset: 0)), join, .session(b, 1), .open, join)
         var writer = ByteWriter()
         stream.machine.encodeSnapshot(into: &writer)
         let restored = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())

@@ -86,7 +86,7 @@ func session(_ number: UInt64, node: UInt16 = 1, shard: UInt16 = 0, incarnation:
         gateway: GatewayID(node: NodeID(node), loop: shard), incarnation: Incarnation(incarnation), number: number)
 }
 
-/// A queue spoken to in dialogue: each call is one entry and returns its effects.
+/// A `QueueMachine` that the test drives directly. Each call applies one entry and returns its effects.
 struct Dialogue {
     var machine: QueueMachine
     var index: UInt64 = 0

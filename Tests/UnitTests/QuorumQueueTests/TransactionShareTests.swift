@@ -13,16 +13,16 @@ import Testing
         return .enqueue(count, options)
     }
 
-    private let share = Command.share(TransactionPart(.first))
+    private let firstPart = Command.share(TransactionPart(.first))
 
     @Test(arguments: [false, true], [4, 5] as [UInt64])
-    func aShareIsStoredWholeOrNotAtAll(isSplit: Bool, room: UInt64) throws {
+    func transactionPartIsStoredWholeOrNotAtAll(isSplit: Bool, room: UInt64) throws {
         var queue = try queue(room: room)
         if isSplit {
             _ = try queue.apply([.share(TransactionPart(.first, laterMessages: 3, laterBytes: 9)), messages(2)])
             _ = try queue.apply([.share(TransactionPart(.next)), messages(3)])
         } else {
-            _ = try queue.apply([share, messages(5)])
+            _ = try queue.apply([firstPart, messages(5)])
         }
         #expect(queue.machine.messagesReady == (room == 5 ? 5 : 0))
     }
@@ -31,27 +31,29 @@ import Testing
         var queue = try queue(room: 3)
         var delayed = PublishOptions(delay: 1_000)
         delayed.isInTransaction = true
-        _ = try queue.apply([share, messages(3)])
+        _ = try queue.apply([firstPart, messages(3)])
         _ = try queue.apply([.share(TransactionPart(.next)), .enqueue(1, delayed)])
         #expect(queue.list(.ready).count == 3 && queue.list(.delayed).count == 1)
     }
 
-    @Test func aRefusedShareDoesNotAffectTheNext() throws {
+    @Test func refusedPartDoesNotAffectNextOne() throws {
         var queue = try queue(room: 3)
-        _ = try queue.apply([share, messages(5), share, messages(2), .share(TransactionPart(.refused)), messages(1)])
+        _ = try queue.apply([
+            firstPart, messages(5), firstPart, messages(2), .share(TransactionPart(.refused)), messages(1),
+        ])
         #expect(queue.machine.messagesReady == 2)
     }
 
     @Test(arguments: [14, 15] as [UInt64]) func theByteLimitCountsToo(limit: UInt64) throws {
         var queue = try LimitedQueue { ($0.maxLengthBytes, $0.overflow) = (limit, .rejectPublish) }
-        _ = try queue.apply([share, messages(5)])
+        _ = try queue.apply([firstPart, messages(5)])
         #expect(queue.machine.messagesReady == (limit == 15 ? 5 : 0))
     }
 
-    @Test(arguments: [1, 2] as [UInt32]) func whatConsumersTakeNeedsNoRoom(prefetch: UInt32) throws {
+    @Test(arguments: [1, 2] as [UInt32]) func messagesDeliveredAtOnceDoNotCountTowardsLimit(prefetch: UInt32) throws {
         var queue = try queue(room: 3)
         try queue.consume(prefetch: prefetch)
-        _ = try queue.apply([share, messages(5)])
+        _ = try queue.apply([firstPart, messages(5)])
         #expect(queue.machine.messagesReady + queue.machine.messagesUnacknowledged == (prefetch == 2 ? 5 : 0))
     }
 
@@ -62,13 +64,13 @@ import Testing
         #expect(queue.machine.messagesReady == (count == 2 ? 3 : 0))
     }
 
-    /// The queue is full: its keys 1 and 2 are ready and 3 is delayed. In a share, `-` cancels, `+` adds three bytes to
-    /// the body, and `~` delays.
+    /// The queue is full: keys 1 and 2 are ready, and key 3 is delayed. In `steps`, `-` cancels a job, `+` adds three
+    /// bytes to its body, and `~` delays it.
     @Test(arguments: [
         ("1 1 2", true), ("-1 4", true), ("~1 3", true), ("-3 ~4", false), ("-1 -1 4 5", false), ("-3 4", false),
         ("3 1", false), ("+1 2", false), ("+1 -2", true),
     ])
-    func onlyTheGrowthOfAQueueOfJobsCounts(steps: String, isAdmitted: Bool) {
+    func fullJobQueueAdmitsTransactionThatDoesNotGrowIt(steps: String, isAdmitted: Bool) {
         var rules = QueueRules()
         (rules.maxLength, rules.maxLengthBytes, rules.overflow) = (2, 6, .rejectPublish)
         var encoder = CommandEncoder()
@@ -84,7 +86,7 @@ import Testing
             }
         }
         publish("~3 1 2", isInTransaction: false)
-        encoder.add(share)
+        encoder.add(firstPart)
         publish(steps, isInTransaction: true)
         var machine = QueueMachine(settings: QueueSettings(version: 7))
         var effects: [QueueEffect] = []
