@@ -20,7 +20,7 @@ final class CrashingDisk: Disk, @unchecked Sendable {
     private var directories: [[String: File]] = [[:]]
     var failsNextSync = false
     var countsLinks = true
-    /// The write after this many stores half of its bytes and fails.
+    /// The number of writes that succeed before one stores half of its bytes and fails.
     var writesBeforeFailure: Int?
     private(set) var bytesRead = 0
     private(set) var openCount = 0
@@ -100,7 +100,7 @@ final class CrashingDisk: Disk, @unchecked Sendable {
 
     func syncDirectory() { directories = [files] }
 
-    /// Makes everything durable, as the kernel does in time.
+    /// Makes everything durable, as the kernel's writeback eventually does.
     func writeBack() {
         for file in files.values { try? sync(file) }
         syncDirectory()

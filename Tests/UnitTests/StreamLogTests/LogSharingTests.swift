@@ -6,7 +6,8 @@ private let first = GroupID(1)
 private let second = GroupID(2)
 private let limits = SegmentLimits(bytes: 64 << 20)
 
-/// A store beside a log whose segments hold ten chunks of 4,000 bytes.
+/// A stream store and a node log whose segments hold ten chunks of 4,000 bytes. The store shares the log's data through
+/// hard links instead of copying it.
 private final class Node {
     let disk = CrashingDisk()
     let log: FakeNodeLog
@@ -69,7 +70,7 @@ private final class Node {
         #expect(node.disk.list().isEmpty && node.disk.openCount == 0)
     }
 
-    @Test func smallThinAndCompressibleStreamsAreCopied() throws {
+    @Test func smallSparseAndCompressibleStreamsAreCopied() throws {
         let small = Node { $0.initialBytes = 80_000 }
         try small.publish(20)
         let thin = Node { ($0.bytesPerLink, $0.percentToShare) = (8_000, 50) }
@@ -100,7 +101,7 @@ private final class Node {
         #expect(try node.holdsAll() && node.links.isEmpty)
     }
 
-    @Test func aFileIsFreedOnceItsMainUserIsGoneAndTheCopyHasRoom() throws {
+    @Test func sharedFileIsFreedAfterMainUserIsRemovedAndCopySucceeds() throws {
         let node = Node()
         try node.publish(3)
         try node.publish(7, to: second)
@@ -118,7 +119,7 @@ private final class Node {
         #expect(try node.holdsAll())
     }
 
-    @Test func anAlarmFreesAFileWithLessWaste() throws {
+    @Test func diskAlarmFreesFileBelowNormalWasteThreshold() throws {
         let node = Node()
         try node.publish(7)
         try node.publish(3, to: second)
@@ -141,7 +142,7 @@ private final class Node {
         #expect(try node.holdsAll() && node.links.isEmpty)
     }
 
-    @Test func streamsThatShareTheLogKeepNoneOfIt() throws {
+    @Test func interleavedStreamsAreCopiedInsteadOfLinked() throws {
         let node = Node { ($0.bytesPerLink, $0.percentToShare) = (8_000, SharingPolicy().percentToShare) }
         for turn in 0..<40 { try node.publish(1, to: turn % 2 == 0 ? first : second) }
         #expect(try node.holdsAll() && node.links.isEmpty)
@@ -165,7 +166,7 @@ private final class Node {
         #expect(try node.holdsAll() && node.links.isEmpty)
     }
 
-    @Test func aFileThatCouldNotBeScannedGoesOnceAllThatItMayHoldIsRepaired() throws {
+    @Test func unscannableFileIsFreedOnceAllItsOffsetsAreRepaired() throws {
         let node = Node()
         try node.publish(1, padding: 40_000)
         try node.log.retireAll()

@@ -29,12 +29,12 @@ import Testing
         #expect(compressed(randomWords: [6, 12]) == [true, false])
     }
 
-    @Test func largeBatchesFollowEveryChangeOfTheData() {
+    @Test func largeBatchesAreCompressedWheneverCompressible() {
         let words = [16, 2, 16, 16, 16, 16, 2, 2, 16]
         #expect(compressed(randomWords: words) == words.map { $0 == 2 })
     }
 
-    @Test func smallBatchesAreCompressedAgainAfterAPause() {
+    @Test func smallBatchesResumeCompressionAfterBackoff() {
         #expect(compressed(randomWords: [16, 2, 2], messages: 16) == [false, false, true])
     }
 }

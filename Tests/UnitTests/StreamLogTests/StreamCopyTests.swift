@@ -36,7 +36,7 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
         #expect(reached == [true, false])
     }
 
-    @Test mutating func aClientsMessageLiesBehindAllOffsetsOfTheSource() throws {
+    @Test mutating func clientMessageGetsOffsetBeyondSourceRange() throws {
         replica.publish([copied(0), [77], copied(1)])
         replica.state = try restored(replica.state)
         replica.publish([copied(1), gap(2..<4), copied(4), [78]])
@@ -74,7 +74,7 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
         #expect(messages == [[0, 0], [1, 77], [2, 1]] && replica.state.storedOffsets.count == 0)
     }
 
-    @Test func aStreamWithMessagesTakesNoCopy() {
+    @Test func nonEmptyStreamRejectsCopy() {
         var used = Replica()
         used.publish([[77]])
         used.apply(.copy(.begin(isOpen: true)))
@@ -83,7 +83,7 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
         #expect(!isAccepted && used.state.nextOffset == 1)
     }
 
-    @Test mutating func aClientsStoredOffsetStays() throws {
+    @Test mutating func copyDoesNotOverwriteOffsetStoredByClient() throws {
         for name in ["moved", "rewound"] { replica.apply(.copy(.storeOffset(name: name, offset: 8))) }
         replica.apply(.storeOffset(name: "moved", offset: 2))
         replica.state = try restored(replica.state)
@@ -100,7 +100,7 @@ private func gap(_ offsets: Range<UInt64>) -> [UInt8] {
         #expect(replica.state.sequences.all.map(\.value) == [1])
     }
 
-    @Test func aRestoreKeepsTheOffsetsBehindAGap() throws {
+    @Test func restoreKeepsOffsetsAfterGap() throws {
         var (restoring, last) = (Replica(), StreamChunk(envelopes: Bytes([1]), lengths: [1]))
         last.firstOffset = reserve
         let part = StreamBackupPart([StreamChunk(gap: 3..<reserve, time: .zero), last], orAt: 3)

@@ -71,7 +71,7 @@ func restored(_ state: StreamState) throws -> StreamState {
 }
 
 @Suite struct StreamStateTests {
-    @Test(arguments: [UInt32(5), 6]) func forgetsOffsetsBeforeTheFirstOneFirst(version: UInt32) {
+    @Test(arguments: [UInt32(5), 6]) func fullOffsetTableEvictsObsoleteOffsetsFirst(version: UInt32) {
         var state = StreamState(role: .stream, initialOffset: 100)
         state.begin(time: .zero, term: Term(1), version: version)
         _ = state.apply(.storeOffset(name: "nightly", offset: 99), from: nil)
@@ -80,7 +80,7 @@ func restored(_ state: StreamState) throws -> StreamState {
         #expect(state.storedOffsets.evictedCount == (version == 6 ? 0 : 16_384))
     }
 
-    @Test func keepsTheRetainedPartOfRangesThatWereGivenUp() throws {
+    @Test func abandonedRangesAreClampedToRetainedOffsets() throws {
         var replica = Replica()
         replica.publish(Array(repeating: [1, 2, 3], count: 20))
         for command in [StreamCommand.giveUp(2..<6), .giveUp(18..<90), .trim(before: 4)] {
@@ -132,7 +132,7 @@ func restored(_ state: StreamState) throws -> StreamState {
         #expect(replica.state.status == StreamStatus(firstOffset: 0, nextOffset: 6, lastChunkOffset: 5))
     }
 
-    @Test func aReferenceDropsExactlyTheIDsThatItHasUsed() throws {
+    @Test func publisherReferenceDeduplicatesOnlyItsOwnIDs() throws {
         var replica = Replica()
         replica.publish([batch(0...2, reference: "a"), batch(1...2, reference: "a")])
         replica.state = try restored(replica.state)
@@ -178,7 +178,7 @@ func restored(_ state: StreamState) throws -> StreamState {
         }
     }
 
-    @Test func aFullTableForgetsTheSameNamesAfterASnapshot() throws {
+    @Test func fullPublisherTableEvictsSameNamesAfterSnapshot() throws {
         var replica = Replica()
         for name in 0..<4_096 { replica.publish([batch(1...1, reference: "\(name)")]) }
         replica.publish([batch(2...2, reference: "0")])

@@ -215,7 +215,7 @@ private struct Model {
         #expect(disk.list().isEmpty)
     }
 
-    @Test func aLostFirstFileIsNotTakenForATrim() throws {
+    @Test func lostFirstFileIsNotMistakenForTrim() throws {
         let store = StreamStore(disk: disk)
         try store.append(makeChunks(0..<40, size: 100), to: group, limits: SegmentLimits(bytes: 500))
         try store.sync(group)
@@ -224,7 +224,7 @@ private struct Model {
         #expect(inventory.storedTrimOffset == 0 && inventory.firstGap(in: 0..<40)?.lowerBound == 0)
     }
 
-    @Test func filesThatBeginAtATrimRecordItUntilEarlierRecordsAreAppended() throws {
+    @Test func trimOffsetIsStoredUntilEarlierRecordsAreAppended() throws {
         let store = StreamStore(disk: disk)
         try store.trim(group, before: 20)
         try store.insert(makeChunks(20..<30, size: 10), into: group, limits: large)
@@ -302,7 +302,7 @@ private struct Model {
     }
 
     /// The scan that replaces the index ends at the damaged header, so the blocks after it have to be fetched.
-    @Test func theScrubFindsWhatALostIndexWouldCostAtTheNextStart() throws {
+    @Test func scrubReportsSameLossAsRestartAfterIndexIsLost() throws {
         let store = StreamStore(disk: disk)
         for first in stride(from: 0 as UInt64, to: 80, by: 8) {
             try store.append(
