@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test(arguments: 0..<10 as Range<UInt64>)
-    func aRestoreHasTheSameContentsAlsoWhenItIsInterruptedOrRepeated(seed: UInt64) throws {
+    func interruptedOrRepeatedRestoreYieldsSameContents(seed: UInt64) throws {
         let workload = Workload(seed: seed)
         for _ in 0..<150 { workload.step() }
         let records = try workload.store.export().flatMap(\.self)
@@ -38,7 +38,7 @@ import Testing
         }
     }
 
-    @Test func aBackupOfSeveralPagesHasTheMessagesFromItsStart() throws {
+    @Test func multiPageBackupExcludesMessagesQueuedAfterItsStart() throws {
         let (source, target) = (TestStore(), TestStore())
         source.connect("a", 1, to: subscription("t"), subscription("$share/g/t"))
         source.disconnect(1)
@@ -60,7 +60,7 @@ import Testing
         #expect(target.retained() == "new")
     }
 
-    @Test func aRestoreReplacesNothing() throws {
+    @Test func restoreDoesNotOverwriteExistingState() throws {
         let (source, target) = (TestStore(), TestStore())
         for (store, payload) in [(source, "backup"), (target, "current")] {
             store.connect("a", 1, to: subscription("t"))

@@ -3,13 +3,13 @@ import MQTTStore
 import Primitives
 import Testing
 
-/// What a store still takes when it is full, and what subscribing may add to it.
+/// What a full MQTT store still accepts, and how much a subscription may add to it.
 @Suite struct CapacityTests {
     enum Filling: CaseIterable {
         case retained, queued, connectedQueues, sessions, subscriptions, packetIDs
     }
 
-    /// Adds one thing, and returns the outcome.
+    /// Adds one item of the given kind and returns the outcome.
     private func add(_ filling: Filling, _ number: UInt64, to store: TestStore) -> MQTTStoreOutcome {
         switch filling {
         case .retained: return store.publish(message("r/\(number)", "x", retain: true))
@@ -34,7 +34,7 @@ import Testing
             #expect(outcome == .connected(connection: number, isPresent: false))
         }
         #expect(store.connect("offline", 7, will: will) == .connected(connection: 7, isPresent: true))
-        // Their share is bounded too.
+        // The space reserved for such clients is limited too.
         #expect((5_000...5_100).contains { store.connect("c\($0)", $0, expiry: 0, will: will) == .quotaExceeded })
     }
 
@@ -62,7 +62,7 @@ import Testing
     }
 
     @Test(arguments: [(MQTTStoreRules.second(), ""), (nil, "x")] as [(MQTTStoreRules?, String)])
-    func aRetainedMessageThatNobodyRepeatsRemovesTheOutdatedOne(rules: MQTTStoreRules?, retained: String) {
+    func oversizedRetainedMessageWithoutRetryRemovesOldOne(rules: MQTTStoreRules?, retained: String) {
         let store = TestStore(rules: rules) { $0.retainedBytes = message("t", "x").bytes.count }
         store.publish(message("t", "x", retain: true))
         #expect(store.publish(message("t", "larger", retain: true)) == .quotaExceeded && store.retained() == "x")
@@ -74,7 +74,7 @@ import Testing
         #expect(store.retained() == retained && store.effects.contains(.notRetained(topic: Bytes("t"))))
     }
 
-    @Test func subscribingAgainAddsOnlyWhatMayHaveBeenSent() throws {
+    @Test func resubscribingDuplicatesOnlyInFlightRetainedMessages() throws {
         let (count, window) = (2_500, Int(DeliveryQueue.window))
         let store = TestStore { ($0.queuedMessages, $0.totalQueuedMessages) = (2, count + window) }
         let commands = (0..<count).map {
@@ -88,7 +88,7 @@ import Testing
         let items = store.items("a")
         #expect(items.count == count + window && Set(items.dropFirst(window).map(\.message)).count == count)
         store.machine = try MQTTStoreMachine(snapshot: store.machine.snapshot)
-        // Only the messages of publishers count towards their limits.
+        // Replayed retained messages do not count towards the limits for publishes.
         #expect((0..<3).map { _ in store.publish(message("t/live", "x")) } == [.done, .done, .quotaExceeded])
         let acknowledgements = (1...UInt64(items.count)).map { MQTTStoreCommand.acknowledge(connection: 4, number: $0) }
         store.apply([store.batch(acknowledgements, from: store.sender(1))])

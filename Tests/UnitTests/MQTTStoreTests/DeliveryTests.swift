@@ -15,7 +15,7 @@ import Testing
         #expect(store.items("a").map(\.subscriptionID) == [QueuedMessage.severalIDs, 7])
     }
 
-    @Test func sessionsKeepNeitherQoS0NorTheirOwnMessagesWithNoLocal() {
+    @Test func sessionsSkipQoS0AndOwnNoLocalMessages() {
         store.connect("a", 1, to: subscription("t", 1 | 4))
         store.connect("b", 2, to: subscription("t", 0))
         #expect(store.publish(message("t", "own"), from: 1) == .notFound)
@@ -24,7 +24,7 @@ import Testing
         #expect([store.queued("a"), store.queued("b")] == ["x", ""])
     }
 
-    @Test func gatewaysLearnWhichFiltersTheStoreWants() {
+    @Test func filterInterestChangesAreReportedToGateways() {
         func changes(_ command: MQTTStoreCommand) -> [Interest] {
             store.send(command)
             return store.effects.compactMap { if case .filterChanged(_, let interest) = $0 { interest } else { nil } }
@@ -51,7 +51,7 @@ import Testing
         #expect(store.machine.queues.messages.liveIndices.isEmpty && store.summary.logBytes == 0)
     }
 
-    @Test func aQoS2MessageIsTakenOnceUntilItIsReleased() {
+    @Test func qos2MessageIsAcceptedOnceUntilReleased() {
         store.connect("a", 1, to: subscription("t", 2))
         store.connect("p", 2)
         let content = message("t", "x", .exactlyOnce)
@@ -165,7 +165,7 @@ import Testing
         store.connect("b", 2, to: subscription("t"))
         #expect(
             store.publish(message("t", "y", qos, retain: true), from: 2, id: qos == .exactlyOnce ? 1 : 0) == outcome)
-        // A refused QoS 2 message may be sent again, so it must leave no trace.
+        // A refused QoS 2 message may be sent again, so it must have no effect.
         #expect([store.queued("full"), store.queued("b"), store.retained()] == ["x", delivered, delivered])
         #expect(store.summary.losses.overflowed == 1)
     }

@@ -3,9 +3,9 @@ import MQTTStore
 import Primitives
 import Testing
 
-/// The log of an MQTT store as a release wrote it, in `../Golden`. Each line has an entry and the checksum of the
-/// snapshot after it. The last two lines are the final snapshot and a backup. An existing log is never written again,
-/// because a store that lives through an upgrade has such entries.
+/// Replays the MQTT store logs that releases wrote, from `../Golden`. Each line has an entry and the checksum of the
+/// snapshot after it. The last two lines are the final snapshot and a backup. An existing log is never rewritten,
+/// because an upgraded store still has such entries.
 @Suite struct GoldenLogTests {
     private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         .appendingPathComponent("Golden")

@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test(arguments: [MQTTStoreQuery.messages([1, 2, 3]), .export(ExportCursor())])
-    func aReaderNamesTheEntriesThatItNeeds(query: MQTTStoreQuery) {
+    func readerReportsEntriesThatItStillNeeds(query: MQTTStoreQuery) {
         var reader = MQTTStoreReader(store.machine, time: store.time) { _ in nil }
         let answer = reader.answer(query)
         #expect(answer == nil)
@@ -58,7 +58,7 @@ import Testing
         #expect(tags == [5, 6])
     }
 
-    @Test func aSearchInStepsFindsWhatWasRetainedWhenItBegan() {
+    @Test func incrementalSearchFindsMessagesRetainedAtItsStart() {
         for number in 0..<50 { store.publish(message("many/\(number)/x", "x", retain: true)) }
         let filters = [Bytes("many/+/x"), Bytes("#")]
         guard case .retained(let expected, _)? = store.answer(.retained(filters)) else { return #expect(Bool(false)) }
@@ -73,7 +73,7 @@ import Testing
         #expect(matches == expected && matches.count == 102 && steps > 20)
     }
 
-    @Test func requestsAndEventsAreDecodedAsTheyWereEncoded() throws {
+    @Test func requestsAndEventsRoundTrip() throws {
         var exact = SessionSelection()
         (exact.prefix, exact.isExact) = (Bytes("b1"), true)
         let queries: [MQTTStoreQuery] = [

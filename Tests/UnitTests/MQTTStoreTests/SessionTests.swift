@@ -27,7 +27,7 @@ import Testing
         #expect(store.queued("a") == "" && store.summary.losses.abandoned == 1)
     }
 
-    @Test func theHighestStampOwnsTheSession() {
+    @Test func newestConnectRequestOwnsSession() {
         store.connect("a", 1, to: subscription("t"))
         store.publish(message("t", "x"))
         store.connect("a", 5, node: 2)

@@ -103,7 +103,7 @@ final class TestStore {
 
     // MARK: Commands
 
-    /// The stamp is the connection's number unless it is given.
+    /// `stamp` orders the connect requests of one client: the highest wins. It defaults to `connection`.
     @discardableResult func connect(
         _ client: String, _ connection: UInt64, node: UInt16 = 1, stamp: UInt64? = nil, clean: Bool = false,
         expiry: UInt32 = 100, receiveMaximum: UInt16 = 100, will: Will? = nil, to filters: MQTTSubscription...
@@ -155,7 +155,7 @@ final class TestStore {
         machine.retained.messages(matching: Bytes(filter)).map(payload).joined(separator: " ")
     }
 
-    /// The reasons for which the last entry has taken sessions from their connections.
+    /// The reasons for which the last entry closed connections.
     var closeReasons: [CloseReason] {
         effects.compactMap { if case .closed(_, _, let reason) = $0 { reason } else { nil } }
     }

@@ -31,7 +31,7 @@ import Testing
         #expect(store.summary.messageBytes == 0)
     }
 
-    @Test func anEndedSessionLosesManySubscriptionsInSteps() throws {
+    @Test func endedSessionRemovesManySubscriptionsInSteps() throws {
         let store = TestStore(rules: .second(workPerStep: 20_000))
         store.connect("a", 1, to: subscription("$share/g/s"))
         store.send(.subscribe(connection: 1, (0..<4_200).map { subscription("t\($0)") }))
@@ -41,7 +41,7 @@ import Testing
 
         var (copy, effects) = (try MQTTStoreMachine(snapshot: store.machine.snapshot), [MQTTStoreEffect]())
         #expect(copy.freeBytes == store.machine.freeBytes)
-        // The ended session still has this filter in the index, and must not count as a full one.
+        // The ended session still has this filter in the index, but must not be treated as a full session.
         #expect(store.publish(message("t999", "x")) == .done)
         copy.apply(store.log[store.log.count - 1], into: &effects)
         #expect(effects == store.effects && copy.snapshot == store.machine.snapshot)
@@ -91,14 +91,14 @@ import Testing
         joinShared(members: 30, each: 5)
         store.apply([MQTTStoreBatch([.nodeLost(NodeID(2))])])
         #expect(store.summary.connected == 0 && store.summary.shared.map(\.waiting) == [10])
-        // A member that comes back first returns its messages at once.
+        // A member that reconnects before its turn returns its messages at once.
         store.connect("m30", 31, receiveMaximum: 1)
         #expect(store.items("m30").count == 1)
         expectSteps(atLeast: 10)
         #expect(store.summary.shared.map(\.waiting) == [149] && store.summary.queued == 150)
     }
 
-    @Test func theEstimatesCoverTheWorkOfLeavingAndOfBroadcasts() {
+    @Test func workEstimatesCoverDisconnectsAndFanOut() {
         func check(_ command: MQTTStoreCommand, atLeast least: Int) {
             let estimate = store.machine.work(of: command, from: store.sender(2).gateway)
             store.send(command, node: 2)
