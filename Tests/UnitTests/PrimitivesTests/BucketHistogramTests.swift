@@ -8,7 +8,7 @@ import Testing
         #expect(histogram.counts == [2, 2, 2] && histogram.sum == 5_222)
     }
 
-    @Test func addsUp() {
+    @Test func additionMergesCountsAndSums() {
         var a = BucketHistogram(bounds: [1])
         var b = a
         a.note(1)
@@ -16,7 +16,7 @@ import Testing
         #expect((a + b).counts == [1, 1] && (a + b).sum == 3)
     }
 
-    @Test func timesGoFromATenthOfAMillisecondToFiveSeconds() {
+    @Test func timeBucketsSpan100MicrosecondsToFiveSeconds() {
         let bounds = BucketHistogram.times.bounds
         #expect(bounds == bounds.sorted() && Set(bounds).count == bounds.count)
         #expect(bounds.first == 100_000 && bounds.last == 5_000_000_000)

@@ -42,7 +42,7 @@ import Testing
         #expect(writer.take().toArray() == [7])
     }
 
-    @Test func appendTakesThePrefixThatWasFilled() {
+    @Test func appendKeepsOnlyFilledPrefix() {
         var writer = ByteWriter()
         writer.append(maximum: 8) { memory in
             memory.storeBytes(of: 0x11, as: UInt8.self)
@@ -52,7 +52,7 @@ import Testing
         #expect(writer.take().toArray() == [0x11])
     }
 
-    @Test func aWriterThatTookNothingStaysEmpty() {
+    @Test func emptyWritesLeaveWriterEmpty() {
         var writer = ByteWriter()
         writer.write([UInt8]())
         writer.write(Bytes())

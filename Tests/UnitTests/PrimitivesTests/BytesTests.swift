@@ -19,7 +19,7 @@ import Testing
         #expect(sharesStorage)
     }
 
-    @Test func emptyIsEmpty() {
+    @Test func emptyBytesAreEqualHoweverCreated() {
         #expect(Bytes().isEmpty)
         #expect(Bytes() == Bytes([]))
         #expect(Bytes([1, 2])[1..<1] == Bytes())

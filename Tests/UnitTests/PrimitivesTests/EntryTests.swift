@@ -12,7 +12,7 @@ import Testing
         }
     }
 
-    /// The format is on disks and on the wire: this text never changes.
+    /// The format is used on disk and on the wire, so these bytes must never change.
     private static let golden =
         "0088c119" + "01" + "02" + "0000" + "04000000" + "0a000000" + "0807060504030201" + "1211000000000000"
         + "2100000000000000" + "0068e5cf8b010000" + "68656164" + "626f6479206f66206974"
@@ -49,8 +49,8 @@ import Testing
         #expect(throws: DecodingFailure.invalid("entry length")) { try Entry(Bytes(all + [0])) }
     }
 
-    /// Every flipped bit in front of the bodies is noticed; the bodies have checksums of their own in the headers.
-    @Test func everyFlippedBitInFrontOfTheBodiesIsNoticed() {
+    /// The entry's checksum does not cover the bodies, whose own checksums are in the command headers.
+    @Test func everyFlippedBitBeforeBodiesIsDetected() {
         let all = bytes(EntryTests.golden)
         for bit in 0..<(EntryHeader.size + 4) * 8 {
             var damaged = all
@@ -81,7 +81,7 @@ import Testing
         }
     }
 
-    @Test func aCompactedEntryStandsAlone() throws {
+    @Test func compactedEntryEqualsOriginal() throws {
         let all = Bytes(bytes("00" + EntryTests.golden + "00"))
         let inside = try Entry(all[1..<all.count - 1])
         let alone = inside.compacted()

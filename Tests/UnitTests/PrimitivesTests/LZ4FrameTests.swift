@@ -28,24 +28,24 @@ struct LZ4FrameTests {
     }
 
     @Test(arguments: [0, 1, 2, 15, 64, 1_000, 65_535, 65_536, 65_537, 262_144, 262_145, 1_000_000])
-    func whatWasCompressedComesBack(count: Int) throws {
+    func compressionRoundTrips(count: Int) throws {
         for content in [text(count, seed: 1), noise(count, seed: 2), [UInt8](repeating: 7, count: count)] {
             let frame = LZ4Frame.compress(Bytes(content))
             #expect(try LZ4Frame.decompress(frame, limit: count).toArray() == content)
-            // From the middle of something larger.
+            // Decompress from a slice of a larger buffer.
             let padded = Bytes([1, 2, 3] + frame.toArray() + [4])
             #expect(try LZ4Frame.decompress(padded[3..<3 + frame.count], limit: count).toArray() == content)
         }
     }
 
-    @Test func repetitionIsShort() {
+    @Test func repetitiveDataCompressesWell() {
         let frame = LZ4Frame.compress(Bytes([UInt8](repeating: 0, count: 1 << 20)))
         #expect(frame.count < 6_000)
         #expect(LZ4Frame.compress(Bytes(text(100_000, seed: 3))).count < 50_000)
     }
 
-    /// Blocks of 256 KiB refer to those before them: noise that returns within 64 KiB is short,
-    /// even across blocks; four blocks of their own would have 40,000 bytes each.
+    /// Each 256 KiB block can refer to the previous one, so noise that repeats within 64 KiB compresses across blocks.
+    /// Four independent blocks would take 40,000 bytes each.
     @Test func blocksAreLinked() {
         let noise = noise(40_000, seed: 4)
         let content = (0..<20).flatMap { _ in noise }
@@ -53,7 +53,7 @@ struct LZ4FrameTests {
     }
 
     /// As the format describes it: magic, flags (version 1, linked or a single block, content size and checksum).
-    @Test func theHeadSaysSizeAndChecksum() throws {
+    @Test func headerDeclaresContentSizeAndChecksum() throws {
         let short = LZ4Frame.compress(Bytes(text(1_000, seed: 5)))
         #expect(hex(short[0..<4]) == "04224d18")
         #expect(short[4] == 0b0110_1100)
@@ -64,8 +64,9 @@ struct LZ4FrameTests {
         #expect(long[5] == 5 << 4)
     }
 
-    /// Frames that liblz4 made with other settings; those that say too little, or need too much memory, are refused.
-    @Test func framesOfOthersAreReadIfTheyAreSafe() throws {
+    /// Frames that liblz4 made with other settings. Those that lack a size or checksum, or need too much memory, are
+    /// refused.
+    @Test func foreignFramesAreReadOnlyIfSafe() throws {
         let block = "0f000000 6e 68656c6c6f20 0600 50 68656c6c6f"
         let end = "00000000"
         let checksum = "79b1fff9"
@@ -83,24 +84,24 @@ struct LZ4FrameTests {
         #expect(failure(bytes("502a4d18 10000000") + [UInt8](repeating: 0, count: 16)) == .invalid("frame type"))
     }
 
-    /// A size that a frame only claims is not believed.
-    @Test func aBombIsRefusedBeforeItIsGivenMemory() {
-        // 1 GiB of content in a few bytes; one of the 256 checksums of the head is the right one.
-        var believed = 0
+    /// The content size in the header is not trusted.
+    @Test func decompressionBombIsRefusedBeforeAllocation() {
+        // The header claims 1 GiB of content. Exactly one of the 256 header checksums is valid.
+        var validHeaders = 0
         for checksum in UInt8.min...UInt8.max {
             let head = bytes("04224d18 6c40 0000004000000000") + [checksum]
             let failure = failure(
                 head + bytes("0f000000 6e68656c6c6f2006005068656c6c6f 00000000 79b1fff9"), limit: 1 << 31)
             if failure == .invalid("content size") {
-                believed += 1
+                validHeaders += 1
             } else {
                 #expect(failure == .invalid("ERROR_headerChecksum_invalid"))
             }
         }
-        #expect(believed == 1)
+        #expect(validHeaders == 1)
     }
 
-    @Test func theLimitHolds() throws {
+    @Test func contentOverLimitIsRefused() throws {
         let frame = LZ4Frame.compress(Bytes([UInt8](repeating: 0, count: 10_000)))
         #expect(try LZ4Frame.decompress(frame, limit: 10_000).count == 10_000)
         #expect(failure(frame.toArray(), limit: 9_999) == .tooLarge(byteCount: 10_000))
@@ -109,7 +110,7 @@ struct LZ4FrameTests {
         #expect(try LZ4Frame.decompress(LZ4Frame.compress(Bytes()), limit: 0).isEmpty)
     }
 
-    @Test func onlyOneWholeFrameIsRead() {
+    @Test func truncatedOrTrailingBytesAreRefused() {
         let frame = LZ4Frame.compress(Bytes(text(3_000, seed: 6))).toArray()
         for length in 0..<frame.count { #expect(failure(Array(frame[..<length])) == .truncated, "\(length) bytes") }
         #expect(failure(frame + [0]) == .invalid("bytes behind the frame"))
@@ -134,7 +135,7 @@ struct LZ4FrameTests {
             let content = contents[round % contents.count]
             var frame = frames[round % contents.count]
             for _ in 0..<1 + random.next(below: 3) {
-                // Heads are a small part of a frame and most of the rules.
+                // Favor the header, which is small but has most of the fields to validate.
                 let span = random.oneIn(3) ? min(16, frame.count) : frame.count
                 let at = Int(random.next(below: UInt64(span)))
                 switch random.next(below: 5) {

@@ -2,7 +2,7 @@ import Primitives
 import Testing
 
 @Suite struct LineBacklogTests {
-    /// The lines, and how many were left out behind them.
+    /// Returns the buffered lines and the number of lines that were dropped after them.
     private func take(_ backlog: inout LineBacklog) -> (String, Int) {
         let portion = backlog.take()
         return (String(decoding: portion.text, as: UTF8.self), portion.omitted)
@@ -17,7 +17,7 @@ import Testing
         #expect(backlog.isEmpty)
     }
 
-    @Test func whatFindsNoRoomIsCounted() {
+    @Test func linesOverLimitAreDroppedAndCounted() {
         var backlog = LineBacklog(limit: 5)
         for line in ["one\n", "two\n", "3", "four\n"] { backlog.append(line) }
         #expect(take(&backlog) == ("one\n", 3))

@@ -12,7 +12,7 @@ import Testing
         #expect(ring.isEmpty)
     }
 
-    @Test func aCopyIsAValue() {
+    @Test func copiesAreIndependent() {
         var ring = Ring<Int>()
         ring.append(1)
         let copy = ring

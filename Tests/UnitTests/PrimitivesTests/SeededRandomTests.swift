@@ -2,7 +2,7 @@ import Primitives
 import Testing
 
 @Suite struct SeededRandomTests {
-    /// SplitMix64 as published; a seed that found a bug must find it again anywhere.
+    /// These are the published SplitMix64 values. A seed that found a bug must reproduce it on any platform.
     @Test func theSequenceIsFrozen() {
         var zero = SeededRandom(seed: 0)
         #expect(zero.next() == 0xe220_a839_7b1d_cdaf)
